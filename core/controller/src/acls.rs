@@ -72,7 +72,7 @@ pub fn acl_filter(filter: &DeleteAclsFilter) -> Result<AclFilter<'_>, RequestErr
     })
 }
 
-fn acl(creation: &AclCreation) -> Result<Acl, RequestError> {
+pub(super) fn acl(creation: &AclCreation) -> Result<Acl, RequestError> {
     let acl = Acl {
         resource_type: decode(creation.resource_type, ResourceType::from_code, "resource type")?,
         name: creation.resource_name.to_string(),

@@ -9,6 +9,7 @@ mod decide;
 mod duplicates;
 mod elections;
 mod liveness;
+pub mod mirror;
 mod placement;
 mod registration;
 mod request_error;

@@ -4,6 +4,7 @@ use quorate_consensus::ProposeError;
 use quorate_metadata::{
     apply::{AlterPartitionError, ElectionError, Rejection},
     configs::ConfigError,
+    mirror::MirrorError,
     reassignment::ReassignmentError,
 };
 use quorate_protocol::errors::ErrorCode;
@@ -51,12 +52,27 @@ impl From<Rejection> for RequestError {
             Rejection::InvalidCredential(_) => ErrorCode::UNACCEPTABLE_CREDENTIAL,
             Rejection::UnknownCredential(_) => ErrorCode::RESOURCE_NOT_FOUND,
             Rejection::UnknownToken => ErrorCode::DELEGATION_TOKEN_NOT_FOUND,
+            Rejection::Mirror(MirrorError::IsCopy { .. } | MirrorError::IsReturned { .. }) => {
+                ErrorCode::POLICY_VIOLATION
+            }
+            Rejection::Mirror(MirrorError::UnknownMirror(_)) => ErrorCode::RESOURCE_NOT_FOUND,
+            Rejection::Mirror(MirrorError::OtherCluster { .. }) => ErrorCode::INCONSISTENT_CLUSTER_ID,
+            Rejection::Mirror(MirrorError::StaleEnds(_)) => ErrorCode::FENCED_LEADER_EPOCH,
+            Rejection::Mirror(MirrorError::NoLeader { .. }) => ErrorCode::LEADER_NOT_AVAILABLE,
+            Rejection::Mirror(MirrorError::Outdated) => ErrorCode::INVALID_UPDATE_VERSION,
+            Rejection::Mirror(_) => ErrorCode::INVALID_REQUEST,
             Rejection::UnknownTopic => ErrorCode::UNKNOWN_TOPIC_ID,
             Rejection::InvalidAssignment(_) | Rejection::NoActiveReplica(_) => {
                 ErrorCode::INVALID_REPLICA_ASSIGNMENT
             }
         };
         Self::new(code, rejection.to_string())
+    }
+}
+
+impl From<MirrorError> for RequestError {
+    fn from(error: MirrorError) -> Self {
+        Rejection::from(error).into()
     }
 }
 

@@ -22,7 +22,7 @@ use super::{RequestError, place};
 /// Kafka's name of the metadata log. No topic may have it.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Maximum number of partitions per request, as in Kafka.
-const PARTITIONS_MAX: usize = 10_000;
+pub(super) const PARTITIONS_MAX: usize = 10_000;
 /// Maximum number of replicas in a manual assignment.
 const REPLICAS_MAX: usize = 1000;
 
@@ -121,6 +121,7 @@ pub fn plan_partitions(
         let message = format!("There is no topic '{name}'.");
         return Err(RequestError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message));
     };
+    topics.image.mirrors.check_new_partitions(topic)?;
     let first = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     if wanted == first {
         return invalid(format!("Topic already has {first} partition(s)."));
@@ -146,14 +147,14 @@ pub fn plan_partitions(
     Ok(Command::CreatePartitions(CreatePartitions { topic: Some(topic.id.0.into()), first, partitions }))
 }
 
-fn assignment(nodes: &Nodes) -> Assignment {
+pub(super) fn assignment(nodes: &Nodes) -> Assignment {
     Assignment { replicas: nodes.iter().map(|node| node.0).collect() }
 }
 
 /// Returns the command that deletes a topic by name or id.
 ///
 /// # Errors
-/// The topic does not exist, or `delete.topic.enable` is false.
+/// The topic does not exist or is a copy in a mirror, or `delete.topic.enable` is false.
 pub fn plan_deletion(
     topics: &TopicPlanner<'_>,
     name: Option<&str>,
@@ -180,6 +181,7 @@ pub fn plan_deletion(
             .ok_or((ErrorCode::UNKNOWN_TOPIC_ID, format!("There is no topic with id {id}."))),
     };
     let topic = found.map_err(|(code, message)| RequestError::new(code, message))?;
+    image.mirrors.check_deletion(topic)?;
     let command = Command::DeleteTopic(DeleteTopic { topic: Some(topic.id.0.into()) });
     Ok((topic.id, topic.name.to_string(), command))
 }
@@ -236,7 +238,11 @@ impl TopicPlanner<'_> {
         }
     }
 
-    fn place(&self, request: &TopicRequest, partitions_left: usize) -> Result<Vec<Nodes>, RequestError> {
+    pub(super) fn place(
+        &self,
+        request: &TopicRequest,
+        partitions_left: usize,
+    ) -> Result<Vec<Nodes>, RequestError> {
         let replicas = match request.replication_factor {
             -1 => self.settings().replication_factor,
             factor if factor > 0 => usize::try_from(factor).unwrap_or_default(),
@@ -266,7 +272,7 @@ impl TopicPlanner<'_> {
 
     /// Returns the replicas of `additional` partitions of a topic, as many for each as partition 0 has. During its
     /// reassignment, that suffices for both the completion and a cancellation.
-    fn additional_partitions(
+    pub(super) fn additional_partitions(
         &self,
         topic: &Topic,
         first: i32,
@@ -366,7 +372,7 @@ fn check_count(partitions: usize, left: usize) -> Result<(), RequestError> {
 }
 
 /// Checks a topic name with Kafka's rules.
-fn check_name(name: &str) -> Result<(), RequestError> {
+pub(super) fn check_name(name: &str) -> Result<(), RequestError> {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let problem = match name {
         "" => "the empty string is not allowed".to_owned(),

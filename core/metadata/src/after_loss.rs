@@ -16,6 +16,7 @@ use super::{
     configs::keys::QUORATE_LOG_CLEANUP_PAUSED,
     generation::Loss,
     image::{BrokerRegistration, Image, Nodes, Partition, Topic},
+    mirror::{Halt, MirroredTopic},
     reassignment::Reassignment,
     settings,
     version::{self, MetadataVersion},
@@ -44,8 +45,22 @@ pub(super) fn reset(image: &Image, loss: &Loss) -> Image {
         });
         let partitions = partitions.collect();
         next.topics.insert(topic.id, Arc::new(Topic { partitions, ..Topic::clone(topic) }));
+        if let Some(copy) = image.mirrors.topics.get(&topic.id).filter(|mirrored| mirrored.state().is_copy())
+        {
+            Arc::make_mut(&mut next.mirrors).topics.insert(topic.id, Arc::new(halted(topic, copy)));
+        }
     }
     next
+}
+
+/// The lost entries may have promoted a copy, so that it has records which the source lacks.
+fn halted(topic: &Topic, copy: &MirroredTopic) -> MirroredTopic {
+    let mut halted = copy.clone();
+    for index in (0..).take(topic.partitions.len()) {
+        let partition = halted.partitions.entry(index).or_default();
+        (partition.halt, partition.truncate_to) = (Some(Halt::after_loss()), None);
+    }
+    halted
 }
 
 /// The operator has accepted the loss of all log directories except the survivors', so the others may register with any.

@@ -1,10 +1,11 @@
 //! Invariants of every image. Debug builds check them after each entry; tests check them too.
 
-use quorate_consensus::ids::{NodeId, PartitionId};
+use quorate_consensus::ids::{NodeId, PartitionId, TopicId};
 
 use super::{
     generation::Generation,
     image::{Image, Partition, Topic},
+    mirror::{MirrorState, MirroredPartition, MirroredTopic},
     reassignment::Reassignment,
     settings,
     version::{self, MetadataVersion},
@@ -27,6 +28,14 @@ pub fn violation(image: &Image) -> Option<String> {
     }
     if let Some(violation) = generation_violation(image) {
         return Some(violation.to_owned());
+    }
+    if version::of(image) < MetadataVersion::Mirrors && !image.mirrors.mirrors.is_empty() {
+        return Some("the cluster has mirrors before the metadata version permits it".to_owned());
+    }
+    for (id, mirrored) in &image.mirrors.topics {
+        if let Some(violation) = mirror_violation(image, *id, mirrored) {
+            return Some(format!("mirrored topic {id}: {violation}"));
+        }
     }
     for topic in image.topics.values() {
         if image.names.get(&topic.name) != Some(&topic.id) {
@@ -59,6 +68,36 @@ fn generation_violation(image: &Image) -> Option<&'static str> {
         ),
     ];
     rules.into_iter().find(|(holds, _)| !holds).map(|(_, violation)| violation)
+}
+
+fn mirror_violation(image: &Image, id: TopicId, mirrored: &MirroredTopic) -> Option<&'static str> {
+    let (Some(topic), Ok(state)) = (image.topics.get(&id), MirrorState::try_from(mirrored.state)) else {
+        return Some("the topic and its state exist");
+    };
+    let all = |holds: &dyn Fn(&MirroredPartition, &Partition) -> bool| {
+        let mut states = mirrored.partitions.iter();
+        states.all(|(index, state)| topic.partition(*index).is_some_and(|partition| holds(state, partition)))
+    };
+    let is_released = mirrored.mirror.is_empty() && state == MirrorState::Promoted;
+    let rules = [
+        (is_released || image.mirrors.mirrors.contains_key(mirrored.mirror.as_str()), "its mirror exists"),
+        (
+            all(&|own, _| *own != MirroredPartition::default()),
+            "a partition with an entry exists and has a state",
+        ),
+        (all(&|own, _| own.halt.is_none() || state.is_copy()), "only a copy is halted"),
+        (
+            all(&|own, partition| own.truncate_to.is_none() || (partition.recovering && state.is_copy())),
+            "only a copy in recovery is truncated",
+        ),
+        (
+            all(&|own, partition| {
+                own.promotion.is_none_or(|at| !state.is_copy() && at.leader_epoch <= partition.leader_epoch.0)
+            }),
+            "a promotion is in the past",
+        ),
+    ];
+    rules.into_iter().find(|(holds, _)| !holds).map(|(_, rule)| rule)
 }
 
 fn partition_violation(

@@ -13,8 +13,10 @@ pub use super::{
     config_change::{ConfigChange, ConfigOperation},
     isr_change::{AlterPartitions, IsrChange, IsrMember},
     lost_topics::AdoptPartitions,
+    mirror::command::AlterMirror,
     reassignment::{ReassignPartitions, TargetAssignment},
     security::{AclList, AlterQuotas, AlterToken, AlterUsers, DelegationToken, RemoveExpiredTokens},
+    security_protocol::SecurityProtocol,
 };
 
 /// Format version that this build writes, and the highest that it reads.
@@ -122,6 +124,9 @@ pub enum Command {
     /// Adds a topic, or partitions of one, whose logs have survived a loss of metadata.
     #[prost(message, tag = "48")]
     AdoptPartitions(AdoptPartitions),
+    /// Changes a mirror, its topics, or the ACLs and quotas that it copies.
+    #[prost(message, tag = "49")]
+    AlterMirror(AlterMirror),
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -134,7 +139,7 @@ struct Entry {
     #[prost(
         oneof = "Command",
         tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, \
-                42, 43, 44, 45, 46, 47, 48"
+                42, 43, 44, 45, 46, 47, 48, 49"
     )]
     command: Option<Command>,
 }
@@ -233,6 +238,7 @@ impl Command {
             Self::FinalizeSwitch(_) => "FinalizeSwitch",
             Self::Adoption(_) => "Adoption",
             Self::AdoptPartitions(_) => "AdoptPartitions",
+            Self::AlterMirror(_) => "AlterMirror",
         }
     }
 }
@@ -414,20 +420,6 @@ pub struct ListenerEndpoint {
     pub port: u32,
     #[prost(enumeration = "SecurityProtocol", tag = "4")]
     pub protocol: i32,
-}
-
-/// Security protocols with Kafka's ids.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
-#[repr(i32)]
-pub enum SecurityProtocol {
-    /// No encryption, no authentication.
-    Plaintext = 0,
-    /// TLS.
-    Ssl = 1,
-    /// SASL without TLS.
-    SaslPlaintext = 2,
-    /// SASL over TLS.
-    SaslSsl = 3,
 }
 
 /// See [`Command::UnregisterBroker`].

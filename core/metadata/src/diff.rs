@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
+use quorate_consensus::ids::TopicId;
 
 use super::image::{BrokerRegistration, Image, Partition, Topic};
 
@@ -33,6 +34,13 @@ pub fn partitions<'a>(
     let unshared = after.partitions.unshared(&before.partitions);
     let both = unshared.map(|(index, after)| (index, before.partitions.get(index), after));
     both.filter(|(_, before, after)| *before != Some(*after))
+}
+
+/// Returns the topics whose state in a mirror differs, in order of their ids.
+pub fn mirrored_topics<'a>(before: &'a Image, after: &'a Image) -> impl Iterator<Item = TopicId> {
+    before.mirrors.topics.diff(&after.mirrors.topics).map(|item| match item {
+        DiffItem::Add(id, _) | DiffItem::Update { new: (id, _), .. } | DiffItem::Remove(id, _) => *id,
+    })
 }
 
 /// Returns the brokers that differ, in order of their ids: before and after, `None` if the broker is not registered.

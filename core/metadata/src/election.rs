@@ -199,6 +199,20 @@ pub(super) fn lead_with_rest(before: &Partition, leader: NodeId) -> Result<Chang
     Ok(Change { after, unclean: true })
 }
 
+/// Elects the leader again, uncleanly, so that the other replicas give up committed records that it removes.
+pub(super) fn lead_uncleanly(before: &Partition) -> Result<Change, Exhausted> {
+    let mut after = Partition {
+        isr: Nodes::from_slice(&[before.leader]),
+        consistent: Nodes::from_slice(&[before.leader]),
+        elr: Nodes::new(),
+        last_known_elr: Nodes::new(),
+        recovering: true,
+        ..before.clone()
+    };
+    renew(before, &mut after)?;
+    Ok(Change { after, unclean: true })
+}
+
 /// Makes `after`, which follows from `before`, a new leadership, though the leader may be the same.
 pub(super) fn renew(before: &Partition, after: &mut Partition) -> Result<(), Exhausted> {
     after.leader_epoch = LeaderEpoch(before.leader_epoch.0.checked_add(1).ok_or(Exhausted)?);

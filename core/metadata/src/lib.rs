@@ -52,6 +52,8 @@ mod longest_log_test;
 #[cfg(test)]
 mod lost_topics_test;
 #[cfg(test)]
+mod mirror_test;
+#[cfg(test)]
 mod random_test;
 #[cfg(test)]
 mod reassignment_test;

@@ -6,9 +6,19 @@ use quorate_consensus::ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, P
 use super::{
     Command, CommandOutput, Image, Rejection, check,
     command::*,
+    mirror::{
+        Halt, HaltReason, MirrorSpec, MirrorState,
+        action::{Remove, Resume},
+        command::MirrorChange,
+        events::MirrorEvent,
+    },
     settings, snapshot,
     snapshot::{Chunks, Reader},
-    testing::{TestMetadata, creation, reassignment, registration, topic_id, uuid},
+    testing::{
+        TestMetadata, creation,
+        mirror::{MIRROR, original},
+        reassignment, registration, topic_id, uuid,
+    },
 };
 
 const NODES: i32 = 4;
@@ -106,7 +116,7 @@ fn step(metadata: &mut TestMetadata, expected: &mut ExpectedRecords, draw: Rando
     let name = TOPICS[usize::from(b) % TOPICS.len()];
     let present = metadata.image.broker_epoch(NodeId(node)).0;
     let broker_epoch = if c % 8 == 7 { present - 1 } else { present };
-    match kind % 21 {
+    match kind % 27 {
         0..=1 => drop(metadata.run(Command::FenceBroker(FenceBroker { node, broker_epoch }))),
         2..=4 => drop(metadata.run(Command::UnfenceBroker(UnfenceBroker { node, broker_epoch }))),
         5..=6 => register(metadata, expected, node, b, c),
@@ -168,8 +178,39 @@ fn step(metadata: &mut TestMetadata, expected: &mut ExpectedRecords, draw: Rando
             drop(metadata.run(Command::ReassignPartitions(command)));
         }
         19 => unregister(metadata, expected, node),
-        _ => metadata.next_epoch(node),
+        20 => metadata.next_epoch(node),
+        _ => mirror(metadata, name, a, c),
     }
+}
+
+/// Changes the mirror, or a topic in it.
+fn mirror(metadata: &mut TestMetadata, name: &str, a: u8, c: u8) {
+    let id = topic_id(name);
+    let is_known = metadata.alter_mirror(MirrorChange::put(MirrorSpec::new(MIRROR), 1)).is_ok();
+    let Some(topic) = metadata.image.topic(name).filter(|_| is_known) else { return };
+    let first = i32::try_from(topic.partitions.len()).unwrap();
+    let change = match a % 8 {
+        0 | 1 => MirrorChange::follow(id, original(&[c.into()])),
+        2 | 3 => {
+            metadata.report_mirror(name, MirrorEvent::Halted(Halt::new(HaltReason::Diverged, "", Some(1))));
+            MirrorChange::Resume(Resume::new([(id.0.into(), 0, c.is_multiple_of(2).then_some(1))]))
+        }
+        4 if c < 64 => MirrorChange::Remove(Remove::new(Vec::new(), false)),
+        4 => MirrorChange::update(
+            (id, first),
+            vec![Assignment { replicas: vec![1] }],
+            original(&[]),
+            Vec::new(),
+        ),
+        _ => {
+            return drop(metadata.set_mirror_state(
+                name,
+                MirrorState::try_from(i32::from(c % 6)).unwrap(),
+                1,
+            ));
+        }
+    };
+    drop(metadata.alter_mirror(change));
 }
 
 /// Withdraws a replica whose log is damaged, and which is about to truncate it. If no other replica has all records,

@@ -1,6 +1,18 @@
 //! The names and the layers of the security protocols.
 
-use crate::command::SecurityProtocol;
+/// Security protocols with Kafka's ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
+#[repr(i32)]
+pub enum SecurityProtocol {
+    /// No encryption, no authentication.
+    Plaintext = 0,
+    /// TLS.
+    Ssl = 1,
+    /// SASL without TLS.
+    SaslPlaintext = 2,
+    /// SASL over TLS.
+    SaslSsl = 3,
+}
 
 impl SecurityProtocol {
     /// The name in `listener.security.protocol.map`.

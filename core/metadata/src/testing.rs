@@ -1,6 +1,7 @@
 //! Builds images for tests.
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "only tests call this")]
 
+pub mod mirror;
 pub mod script;
 pub mod switch;
 

@@ -8,6 +8,7 @@
 mod brokers;
 mod cluster;
 mod draft;
+mod mirrors;
 mod outcome;
 mod partitions;
 mod reassignments;
@@ -106,8 +107,15 @@ fn run(draft: &mut Image, command: Command) -> Result<CommandOutput, Rejection> 
         Command::CreatePartitions(command) => topics::create_partitions(draft, &command),
         Command::AdoptPartitions(command) => topics::adopt(draft, &command),
         Command::ReassignPartitions(command) => reassignments::alter(draft, &command),
-        Command::CreateAcls(command) => security::create_acls(security::of(draft)?, command),
-        Command::DeleteAcls(command) => security::delete_acls(security::of(draft)?, command),
+        Command::AlterMirror(command) => mirrors::alter(draft, command),
+        Command::CreateAcls(command) => {
+            mirrors::release_acls(draft, &command);
+            security::create_acls(security::of(draft)?, command)
+        }
+        Command::DeleteAcls(command) => {
+            mirrors::release_acls(draft, &command);
+            security::delete_acls(security::of(draft)?, command)
+        }
         Command::AlterUsers(command) => security::alter_users(security::of(draft)?, command),
         Command::CreateFirstUsers(command) => security::create_first_users(security::of(draft)?, command),
         Command::CreateToken(command) => security::create_token(security::of(draft)?, command),

@@ -9,6 +9,7 @@ use crate::{
     command::CommandError,
     election::Exhausted,
     image::Partition,
+    mirror::MirrorError,
     reassignment::ReassignmentError,
     security::{Acl, DelegationToken, InvalidCredential, ScramMechanism},
     switch::SwitchError,
@@ -138,6 +139,8 @@ pub enum Rejection {
     LogEnded,
     #[error(transparent)]
     Switch(#[from] SwitchError),
+    #[error(transparent)]
+    Mirror(#[from] MirrorError),
 }
 
 /// Errors of ISR changes, in Kafka's order of checks.

@@ -139,7 +139,7 @@ fn remove_tokens(draft: &mut SecurityMetadata, is_removed: impl Fn(&DelegationTo
     }
 }
 
-fn decode(list: AclList) -> Result<Vec<Acl>, Rejection> {
+pub(super) fn decode(list: AclList) -> Result<Vec<Acl>, Rejection> {
     list.acls.into_iter().map(|record| record.acl().ok_or(Rejection::Malformed("invalid ACL"))).collect()
 }
 

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use quorate_consensus::ids::{LeaderEpoch, NodeId, PartitionEpoch, PartitionId, TopicId};
 
-use super::outcome::{CommandOutput, Rejection};
+use super::{
+    mirrors,
+    outcome::{CommandOutput, Rejection},
+};
 use crate::{
     after_loss,
     command::{AdoptPartitions, Assignment, ConfigEntry, CreatePartitions, CreateTopic, DeleteTopic, uuid},
@@ -58,6 +61,7 @@ pub(super) fn adopt(draft: &mut Image, command: &AdoptPartitions) -> Result<Comm
             draft.reassignments.insert(PartitionId { topic: id, index }, reassignment);
         }
         topic.partitions.push(partition);
+        mirrors::halt_adopted(draft, PartitionId { topic: id, index });
     }
     draft.names.insert(topic.name.clone(), id);
     draft.topics.insert(id, Arc::new(topic));
@@ -107,7 +111,17 @@ fn to_extend(draft: &Image, id: TopicId, first: i32) -> Result<Topic, Rejection>
 }
 
 pub(super) fn delete(draft: &mut Image, command: DeleteTopic) -> Result<CommandOutput, Rejection> {
-    let topic = draft.topics.remove(&TopicId(uuid(command.topic))).ok_or(Rejection::UnknownTopic)?;
+    let id = TopicId(uuid(command.topic));
+    mirrors::before_deletion(draft, id)?;
+    remove(draft, id)
+}
+
+/// Deletes a topic, also a copy.
+pub(super) fn remove(draft: &mut Image, id: TopicId) -> Result<CommandOutput, Rejection> {
+    let topic = draft.topics.remove(&id).ok_or(Rejection::UnknownTopic)?;
+    if draft.mirrors.topics.contains_key(&id) {
+        Arc::make_mut(&mut draft.mirrors).topics.remove(&id);
+    }
     draft.names.remove(&topic.name);
     for index in (0..).take(topic.partitions.len()) {
         draft.reassignments.remove(&PartitionId { topic: topic.id, index });
@@ -121,6 +135,14 @@ pub(super) fn create_partitions(
     command: &CreatePartitions,
 ) -> Result<CommandOutput, Rejection> {
     version::require(draft, MetadataVersion::CreatePartitions)?;
+    if let Some(topic) = draft.topics.get(&TopicId(uuid(command.topic))) {
+        draft.mirrors.check_new_partitions(topic)?;
+    }
+    append(draft, command)
+}
+
+/// Adds partitions to a topic, also to a copy.
+pub(super) fn append(draft: &mut Image, command: &CreatePartitions) -> Result<CommandOutput, Rejection> {
     let id = TopicId(uuid(command.topic));
     let mut topic = to_extend(draft, id, command.first)?;
     for (index, assignment) in (command.first..).zip(&command.partitions) {

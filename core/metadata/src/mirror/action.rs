@@ -2,7 +2,7 @@
 
 use prost::{Message, Oneof};
 
-use super::{Fence, MirrorSpec, MirrorState};
+use super::{Fence, MirrorSpec, MirrorState, ReturnRecord};
 use crate::command::{Id, NoOp};
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -10,7 +10,7 @@ use crate::command::{Id, NoOp};
 pub struct MirrorRequest {
     #[prost(string, tag = "1")]
     pub mirror: String,
-    #[prost(oneof = "MirrorAction", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "MirrorAction", tags = "2, 3, 4, 5, 6, 7, 8, 9, 16")]
     pub action: Option<MirrorAction>,
 }
 
@@ -38,6 +38,8 @@ pub enum MirrorAction {
     Resume(Resume),
     #[prost(message, tag = "9")]
     Remove(Remove),
+    #[prost(message, tag = "16")]
+    SetReturns(SetReturns),
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -92,6 +94,23 @@ pub struct TopicFence {
     /// `None` removes the record.
     #[prost(message, optional, tag = "2")]
     pub fence: Option<Fence>,
+}
+
+/// Replaces the records of all topics or none. A record of an earlier run is rejected.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct SetReturns {
+    #[prost(message, repeated, tag = "1")]
+    pub topics: Vec<TopicReturn>,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct TopicReturn {
+    #[prost(message, optional, tag = "1")]
+    pub topic: Option<Id>,
+    #[prost(message, required, tag = "2")]
+    pub record: ReturnRecord,
 }
 
 /// Removes the halts of partitions. One whose cause remains halts again.
@@ -160,6 +179,14 @@ impl SetFences {
     #[must_use]
     pub fn new(topics: impl IntoIterator<Item = (Id, Option<Fence>)>) -> Self {
         let topics = topics.into_iter().map(|(topic, fence)| TopicFence { topic: Some(topic), fence });
+        Self { topics: topics.collect() }
+    }
+}
+
+impl SetReturns {
+    #[must_use]
+    pub fn new(topics: impl IntoIterator<Item = (Id, ReturnRecord)>) -> Self {
+        let topics = topics.into_iter().map(|(topic, record)| TopicReturn { topic: Some(topic), record });
         Self { topics: topics.collect() }
     }
 }

@@ -1,10 +1,13 @@
 //! The events that the leaders of mirrored partitions send to the controller with ReportMirror. Field numbers are persisted.
 
 use prost::{Message, Oneof};
-use quorate_consensus::ids::{LeaderEpoch, PartitionId};
+use quorate_consensus::ids::{LeaderEpoch, PartitionId, TopicId};
 
-use super::{Halt, OffsetRange};
-use crate::command::Id;
+use super::{Halt, MirrorState, OffsetRange};
+use crate::{
+    command::{Id, uuid},
+    image::Image,
+};
 
 /// The events of one request, and of one entry.
 pub const EVENTS_MAX: usize = 1000;
@@ -54,5 +57,18 @@ impl PartitionEvent {
     pub fn new(partition: PartitionId, leader_epoch: LeaderEpoch, event: MirrorEvent) -> Self {
         let PartitionId { topic, index } = partition;
         Self { topic: Some(topic.0.into()), index, leader_epoch: leader_epoch.0, event: Some(event) }
+    }
+
+    #[must_use]
+    pub fn partition(&self) -> PartitionId {
+        PartitionId { topic: TopicId(uuid(self.topic)), index: self.index }
+    }
+
+    /// Returns whether the partition is mirroring in the event's leader epoch.
+    #[must_use]
+    pub fn is_current(&self, image: &Image) -> bool {
+        let id = self.partition();
+        image.mirrors.state(id.topic) == Some(MirrorState::Mirroring)
+            && image.partition(id).is_some_and(|partition| partition.leader_epoch.0 == self.leader_epoch)
     }
 }

@@ -7,6 +7,9 @@
 //! A mirror has the name of its source, which is a file on each node. The metadata has no address and no login.
 
 pub mod action;
+pub mod command;
+mod describe;
+mod error;
 pub mod events;
 pub mod report;
 mod spec;
@@ -14,18 +17,27 @@ mod topic;
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
+pub use error::MirrorError;
+use imbl::{OrdMap, OrdSet};
 use prost::{Enumeration, Message};
 use quorate_consensus::ids::{PartitionId, TopicId};
 pub use spec::{MirrorSpec, check_name, matches_any};
 pub use topic::{
     Fence, Halt, HaltReason, MirrorState, MirroredPartition, MirroredTopic, OffsetRange, Promotion,
+    ReturnRecord, Truncation,
+};
+
+use crate::{
+    image::{Image, Topic},
+    security::{Acl, QuotaEntity, Quotas},
 };
 
 /// The distance of a mirrored partition's leader epoch from the source's, so that no epoch has writers in both clusters.
 pub const EPOCH_DISTANCE: i32 = 1 << 16;
 /// A batch that is closer to the leader epoch is not appended until an entry has restored [`EPOCH_DISTANCE`].
 pub const EPOCH_DISTANCE_MIN: i32 = 1 << 15;
+/// A source must not exhaust the leader epochs of a partition: no broker of it could be fenced any more.
+const SOURCE_EPOCH_MAX: i32 = 1 << 30;
 
 /// The mirrors of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,6 +47,9 @@ pub struct MirrorMetadata {
     pub mirrors: OrdMap<Arc<str>, Arc<Mirror>>,
     /// Topics that belong to a mirror, or were promoted in one that is deleted.
     pub topics: OrdMap<TopicId, Arc<MirroredTopic>>,
+    /// Brokers assign no producer id below this one, which the creation of a mirror raises: producers that move here keep the
+    /// ids of their source.
+    pub producer_id_min: i64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,6 +60,12 @@ pub struct Mirror {
     pub source_cluster: String,
     /// The result of the controller's last comparison with the source, sorted.
     pub notices: Vec<Notice>,
+    /// The number of times that a fence was recorded or removed.
+    pub fence_changes: u64,
+    /// The ACLs that the mirror has created, and may delete.
+    pub acls: OrdSet<Acl>,
+    /// The quotas that the mirror has set. It may change those that still have these values.
+    pub quotas: OrdMap<QuotaEntity, Quotas>,
 }
 
 /// A difference from the source that the controller cannot remove. Its text is the same as long as its cause is.
@@ -77,7 +98,38 @@ pub enum NoticeKind {
     SourceWritten = 4,
 }
 
+/// Returns the leader epoch of a copy whose source has the epoch `source`.
+///
+/// # Errors
+/// [`MirrorError::SourceEpoch`].
+pub fn epoch_above(source: i32) -> Result<i32, MirrorError> {
+    if source > SOURCE_EPOCH_MAX {
+        Err(MirrorError::SourceEpoch(source))
+    } else {
+        Ok(source.max(0) + EPOCH_DISTANCE)
+    }
+}
+
 impl Notice {
+    /// With these limits, the notices of a mirror fit into one entry.
+    const PER_KIND_MAX: usize = 200;
+    const TOPIC_BYTES_MAX: usize = 255;
+    const TEXT_BYTES_MAX: usize = 600;
+
+    /// Sorts notices, and cuts their texts and their number to the limits.
+    #[must_use]
+    pub fn limited(mut notices: Vec<Self>) -> Vec<Self> {
+        notices.retain(|notice| NoticeKind::try_from(notice.kind).is_ok());
+        for Self { topic, text, .. } in &mut notices {
+            topic.truncate(topic.floor_char_boundary(Self::TOPIC_BYTES_MAX));
+            text.truncate(text.floor_char_boundary(Self::TEXT_BYTES_MAX));
+        }
+        notices.sort_unstable();
+        notices.dedup();
+        let kinds = notices.chunk_by(|left, right| left.kind == right.kind);
+        kinds.flat_map(|of_kind| of_kind.iter().take(Self::PER_KIND_MAX)).cloned().collect()
+    }
+
     #[must_use]
     pub fn new(kind: NoticeKind, topic: &str, text: impl Into<String>) -> Self {
         Self { kind: kind.into(), topic: topic.to_owned(), text: text.into() }
@@ -99,5 +151,47 @@ impl MirrorMetadata {
 
     pub fn topics_of<'a>(&'a self, mirror: &'a str) -> impl Iterator<Item = (TopicId, &'a MirroredTopic)> {
         self.topics.iter().filter(move |(_, topic)| topic.mirror == mirror).map(|(id, topic)| (*id, &**topic))
+    }
+
+    /// Returns whether a mirror copies a topic of this name if its source has one.
+    #[must_use]
+    pub fn selects_topic(&self, name: &str) -> bool {
+        self.mirrors.values().any(|mirror| mirror.spec.selects_topic(name))
+    }
+
+    /// Checks that a client may delete the topic.
+    ///
+    /// # Errors
+    /// [`MirrorError::IsCopy`].
+    pub fn check_deletion(&self, topic: &Topic) -> Result<(), MirrorError> {
+        match self.topics.get(&topic.id).filter(|mirrored| mirrored.state().is_copy()) {
+            Some(copy) => Err(MirrorError::IsCopy { topic: topic.name.clone(), mirror: copy.mirror.clone() }),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that a client may add partitions to the topic.
+    ///
+    /// # Errors
+    /// [`MirrorError::IsCopy`], [`MirrorError::IsReturned`].
+    pub fn check_new_partitions(&self, topic: &Topic) -> Result<(), MirrorError> {
+        match self.topics.get(&topic.id).filter(|mirrored| mirrored.state() == MirrorState::Returned) {
+            Some(own) => {
+                Err(MirrorError::IsReturned { topic: topic.name.clone(), mirror: own.mirror.clone() })
+            }
+            None => self.check_deletion(topic),
+        }
+    }
+
+    pub(crate) fn has_copied(&self, acl: &Acl) -> bool {
+        self.mirrors.values().any(|mirror| mirror.acls.contains(acl))
+    }
+}
+
+impl Image {
+    /// Returns whether the ACL exists, and no mirror has created it.
+    #[must_use]
+    pub fn is_local_acl(&self, acl: &Acl) -> bool {
+        self.security.acls.contains(acl) && !self.mirrors.has_copied(acl)
     }
 }

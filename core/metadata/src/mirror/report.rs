@@ -112,6 +112,19 @@ pub struct GroupsReport {
     /// The groups of which offsets were not imported, because they have members or commits here.
     #[prost(string, repeated, tag = "4")]
     pub moved: Vec<String>,
+    /// The partitions of `__consumer_offsets` that had groups to import and another coordinator. A coordinator that moves
+    /// between the imports of two brokers is in this list of both.
+    #[prost(int32, repeated, tag = "15")]
+    pub other_coordinators: Vec<i32>,
+}
+
+impl GroupsReport {
+    /// Returns whether some groups were left to another broker by each of the reporting ones.
+    #[must_use]
+    pub fn miss_groups(reports: &[&Self]) -> bool {
+        let is_missed = |index| reports.iter().all(|report| report.other_coordinators.contains(index));
+        reports.first().is_none_or(|first| first.other_coordinators.iter().any(is_missed))
+    }
 }
 
 /// The result of CheckMirror.

@@ -5,6 +5,11 @@ use prost::Message;
 use crate::internal_topics::is_internal;
 
 const NAME_BYTES_MAX: usize = 64;
+/// The patterns of one list. They may name each topic of a large cluster.
+const PATTERNS_MAX: usize = 10_000;
+const PATTERN_BYTES_MAX: usize = 255;
+/// A spec is a part of one entry.
+const SPEC_BYTES_MAX: usize = 512 << 10;
 
 /// In a pattern, `*` matches any characters.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -40,6 +45,31 @@ impl MirrorSpec {
     #[must_use]
     pub fn new(name: &str) -> Self {
         Self { name: name.to_owned(), topics: vec!["*".into()], groups: vec!["*".into()], ..Self::default() }
+    }
+
+    /// Checks the name, the numbers and the limits.
+    ///
+    /// # Errors
+    /// The violated rule.
+    pub fn check(&self) -> Result<(), String> {
+        check_name(&self.name)?;
+        let lists = [&self.topics, &self.excluded_topics, &self.groups];
+        if lists.iter().any(|list| list.len() > PATTERNS_MAX) || self.encoded_len() > SPEC_BYTES_MAX {
+            return Err(format!(
+                "a mirror has at most {PATTERNS_MAX} patterns in a list, and {SPEC_BYTES_MAX} bytes in all: combine names with '*'"
+            ));
+        }
+        if lists.into_iter().flatten().any(|pattern| pattern.is_empty() || pattern.len() > PATTERN_BYTES_MAX)
+        {
+            return Err(format!("a pattern has 1 to {PATTERN_BYTES_MAX} bytes"));
+        }
+        if !(0..=i16::MAX.into()).contains(&self.replication_factor) {
+            return Err(format!("the replication factor is at most {}, or 0 for the default", i16::MAX));
+        }
+        if self.from_ms < 0 {
+            return Err("the time of the first record is before 1970".to_owned());
+        }
+        Ok(())
     }
 
     /// Returns whether a topic of the source is added. Those of coordinators never are.

@@ -29,6 +29,35 @@ pub struct MirroredTopic {
     /// By index, without those that have the default.
     #[prost(btree_map = "int32, message", tag = "7")]
     pub partitions: BTreeMap<i32, MirroredPartition>,
+    /// Removed when the topic follows the source again.
+    #[prost(message, optional, tag = "8")]
+    pub return_record: Option<ReturnRecord>,
+    /// The logs may have had records at `since_ms`, because the topic existed before.
+    #[prost(bool, tag = "14")]
+    pub had_records: bool,
+    /// The controller's time of the last promotion. The retention of imported offsets begins then.
+    #[prost(int64, tag = "15")]
+    pub promoted_ms: i64,
+    /// The index of the entry with which the topic began to follow the source. Earlier commits of groups are outdated.
+    #[prost(uint64, tag = "16")]
+    pub since_index: u64,
+}
+
+impl MirroredTopic {
+    /// Returns whether the topic takes partitions and configs from the source's topic with this id.
+    #[must_use]
+    pub fn follows(&self, source_id: Option<Id>) -> bool {
+        matches!(self.state(), MirrorState::Mirroring | MirrorState::Stopped)
+            && self.source_id.zip(source_id).is_none_or(|(recorded, found)| recorded == found)
+            && !self.may_be_promoted()
+    }
+
+    /// Returns whether a partition is halted by [`HaltReason::MetadataLost`].
+    #[must_use]
+    pub fn may_be_promoted(&self) -> bool {
+        let mut halts = self.partitions.values().filter_map(|partition| partition.halt.as_ref());
+        halts.any(|halt| halt.reason() == HaltReason::MetadataLost)
+    }
 }
 
 /// Each change of the state raises the leader epochs of the topic.
@@ -55,6 +84,12 @@ impl MirrorState {
     #[must_use]
     pub fn is_copy(self) -> bool {
         matches!(self, Self::Mirroring | Self::Stopped | Self::FailingOver)
+    }
+
+    /// Returns whether the offsets of the source's groups are imported.
+    #[must_use]
+    pub fn takes_imports(self) -> bool {
+        matches!(self, Self::Mirroring | Self::Stopped)
     }
 
     #[must_use]
@@ -87,6 +122,21 @@ pub struct Fence {
     pub allows_all: bool,
 }
 
+/// The state of `quorate mirror return` that outlasts an interruption of the command.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct ReturnRecord {
+    /// Each run of the command raises it. A run that finds a higher one stops.
+    #[prost(int64, tag = "1")]
+    pub run: i64,
+    /// The source's overrides of the configs that the command has changed; empty for a key that had none.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub saved_configs: BTreeMap<String, String>,
+    /// The source has all records and offsets, and its applications may have continued.
+    #[prost(bool, tag = "3")]
+    pub is_complete: bool,
+}
+
 #[derive(Clone, PartialEq, Eq, Message)]
 #[non_exhaustive]
 pub struct MirroredPartition {
@@ -103,6 +153,19 @@ pub struct MirroredPartition {
     /// The last records that the source has deleted before they were copied.
     #[prost(message, optional, tag = "4")]
     pub skipped: Option<OffsetRange>,
+    /// The last truncation by a resync. Coordinators lower the offsets that were committed before it.
+    #[prost(message, optional, tag = "15")]
+    pub truncation: Option<Truncation>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Truncation {
+    #[prost(int64, tag = "1")]
+    pub end: i64,
+    /// The index of its entry.
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -156,6 +219,8 @@ pub enum HaltReason {
     Oversized = 6,
     /// The source may have removed tombstones or markers before they were copied.
     MissedTombstones = 7,
+    /// This cluster has lost metadata, in which the topic may have been promoted. A resync resumes it without a truncation.
+    MetadataLost = 8,
 }
 
 impl Halt {
@@ -167,6 +232,12 @@ impl Halt {
         let mut text: String = text.into();
         text.truncate(text.floor_char_boundary(Self::TEXT_BYTES_MAX));
         Self { reason: reason.into(), text, common_end }
+    }
+
+    pub(crate) fn after_loss() -> Self {
+        let text = "metadata of this cluster was lost, in which the topic may have been promoted: if it was, run \
+                    'quorate mirror failover' to make it writable again, otherwise 'quorate mirror resync'";
+        Self::new(HaltReason::MetadataLost, text, None)
     }
 }
 

@@ -110,6 +110,11 @@ impl Acls {
         self.sorted.is_empty()
     }
 
+    #[must_use]
+    pub fn contains(&self, acl: &Acl) -> bool {
+        self.sorted.contains(acl)
+    }
+
     /// Adds an ACL, and returns it if it is new.
     pub fn insert(&mut self, acl: Acl) -> Option<Arc<Acl>> {
         if self.sorted.contains(&acl) {

@@ -45,6 +45,12 @@ impl Quotas {
         }
     }
 
+    /// Returns whether `key` has a value that is not the one of `copied`, the quotas that a mirror has set.
+    #[must_use]
+    pub fn overrides(&self, copied: &Self, key: QuotaKey) -> bool {
+        self.get(key).is_some_and(|value| copied.get(key) != Some(value))
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (QuotaKey, f64)> {
         QuotaKey::VALUES.into_iter().filter_map(|key| Some((key, self.get(key)?)))
     }

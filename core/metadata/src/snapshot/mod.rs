@@ -8,6 +8,7 @@
 //! that reader and writer buffer at most one record. The encoding is cut into chunks of at most
 //! [`SNAPSHOT_CHUNK_BYTES`], without regard to the boundaries of records.
 
+mod mirrors;
 mod reader;
 mod record;
 mod security;

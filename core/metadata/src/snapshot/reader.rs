@@ -145,6 +145,11 @@ impl Reader {
                 let added = record.add_to(Arc::make_mut(&mut image.security));
                 added.ok_or_else(|| damaged("an ACL, a user, a token or a quota is invalid"))?;
             }
+            Body::Mirror(record) => {
+                record
+                    .add_to(Arc::make_mut(&mut image.mirrors))
+                    .ok_or_else(|| damaged("an invalid mirror"))?;
+            }
             Body::Generation(record) => image.generation = Some(Arc::new(Generation::decode(&record)?)),
             Body::Switch(record) => image.switch = Some(Arc::new(Switch::decode(&record)?)),
             Body::Trailer(trailer) => {

@@ -3,7 +3,7 @@
 use prost::{Message, Oneof};
 use quorate_consensus::ids::{BrokerEpoch, DirectoryId, LeaderEpoch, NodeId, PartitionEpoch};
 
-use super::security::SecurityRecord;
+use super::{mirrors::MirrorRecord, security::SecurityRecord};
 use crate::{
     command::{ConfigEntry, FeatureRange, Id, ListenerEndpoint, uuid},
     image::{BrokerRegistration, Endpoint, Nodes, Partition, ProcessRoles},
@@ -12,7 +12,7 @@ use crate::{
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Record {
-    #[prost(oneof = "Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub(super) body: Option<Body>,
 }
 
@@ -49,6 +49,9 @@ pub(super) enum Body {
     /// The encoded state of the latest switch.
     #[prost(bytes = "vec", tag = "11")]
     Switch(Vec<u8>),
+    /// Follows the security records.
+    #[prost(message, tag = "12")]
+    Mirror(MirrorRecord),
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -9,6 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{
     CONFIGS_PER_RECORD, MAGIC, PARTITIONS_PER_RECORD, SNAPSHOT_CHUNK_BYTES,
+    mirrors::{self, MirrorRecords},
     record::{
         Body, BootstrapRecord, BrokerRecord, ConfigsOf, ConfigsRecord, ControllerRecord, Header,
         IsolatedControllerRecord, PartitionsRecord, ReassignmentRecord, Record, TopicRecord, Trailer,
@@ -26,6 +27,7 @@ pub struct Chunks {
     image: Arc<Image>,
     next: Stage,
     security: SecurityRecords,
+    mirrors: MirrorRecords,
     pending: BytesMut,
     records: u64,
     hash: Sha256,
@@ -40,6 +42,7 @@ enum Stage {
     Partitions(Arc<Topic>, usize),
     Reassignment(Bound<PartitionId>),
     Security,
+    Mirrors,
     Trailer,
     End,
 }
@@ -48,10 +51,12 @@ impl Chunks {
     #[must_use]
     pub fn of(image: Arc<Image>) -> Self {
         let security = security::records(&image.security);
+        let mirrors = mirrors::records(&image.mirrors);
         let mut chunks = Self {
             image,
             next: Stage::Header,
             security,
+            mirrors,
             pending: BytesMut::new(),
             records: 0,
             hash: Sha256::new(),
@@ -116,6 +121,7 @@ impl Chunks {
             }
             Stage::Reassignment(after) => self.push_reassignment(&image, *after),
             Stage::Security => self.push_security(),
+            Stage::Mirrors => self.push_mirror(),
             Stage::Trailer => {
                 let sha256 = self.hash.clone().finalize().to_vec();
                 self.push(Body::Trailer(Trailer { records: self.records, sha256 }));
@@ -153,9 +159,15 @@ impl Chunks {
     }
 
     fn push_security(&mut self) -> Stage {
-        let Some(record) = self.security.next() else { return Stage::Trailer };
+        let Some(record) = self.security.next() else { return Stage::Mirrors };
         self.push(Body::Security(record));
         Stage::Security
+    }
+
+    fn push_mirror(&mut self) -> Stage {
+        let Some(record) = self.mirrors.next() else { return Stage::Trailer };
+        self.push(Body::Mirror(record));
+        Stage::Mirrors
     }
 
     fn push_configs(&mut self, of: ConfigsOf, configs: &Configs) {

@@ -1,0 +1,166 @@
+//! The ACLs and quotas that a mirror copies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_metadata::{
+    Image,
+    mirror::{Mirror, Notice, NoticeKind, command::MirrorChange},
+    security::{
+        Acl, AclList, AlterQuotas, CLUSTER_NAME, Host, NAME_BYTES_MAX, Operation, PatternType,
+        PermissionType, QuotaEntity, QuotaKey, Quotas, ResourceType, WILDCARD, WILDCARD_PRINCIPAL,
+    },
+};
+use quorate_protocol::bodies::create_acls_request::AclCreation;
+
+use crate::acls::acl;
+
+/// The ACLs or quota entities of one entry. Each has at most 3 KiB.
+const ITEMS_PER_ENTRY: usize = 250;
+/// No login results in this principal.
+const NO_PRINCIPAL: &str = "Unsupported:acl";
+
+/// Returns whether a mirror copies ACLs and quotas now. That ends when all its topics are promoted.
+#[must_use]
+pub fn copies_access(image: &Image, mirror: &Mirror) -> bool {
+    let mut topics = image.mirrors.topics_of(&mirror.spec.name);
+    mirror.spec.copies_access
+        && (!mirror.spec.topics.is_empty() || topics.any(|(_, topic)| topic.state().is_copy()))
+}
+
+/// Returns the changes that follow from `listed`, all ACLs of the source. `image` is from before the listing. A change may be
+/// applied only after the earlier ones, so that no ALLOW is ever without its DENY.
+#[must_use]
+pub fn plan_acls(image: &Image, mirror: &Mirror, listed: &[AclCreation]) -> (Vec<MirrorChange>, Vec<Notice>) {
+    let scope = Scope::of(image, mirror);
+    let (mut wanted, mut notices) = (BTreeSet::new(), Vec::new());
+    for entry in listed {
+        let (copied, error) = match acl(entry) {
+            Ok(acl) => (Some(acl), None),
+            Err(error) => (substitute(entry), Some(error.message)),
+        };
+        let Some(copied) = copied.filter(|acl| scope.includes(acl) && !scope.is_fence(acl)) else { continue };
+        let text = error.map(|error| format!("an ACL of the source is replaced by '{copied}': {error}"));
+        notices.extend(text.map(|text| Notice::new(NoticeKind::Access, "", text)));
+        wanted.insert(copied);
+    }
+    let is_missing = |acl: &&Acl| !mirror.acls.contains(*acl) && !image.is_local_acl(acl);
+    let mut created: Vec<&Acl> = wanted.iter().filter(is_missing).collect();
+    created.sort_by_key(|acl| acl.permission != PermissionType::Deny);
+    let mut deleted: Vec<&Acl> =
+        mirror.acls.iter().filter(|acl| !wanted.contains(*acl) && scope.includes(acl)).collect();
+    deleted.sort_by_key(|acl| acl.permission == PermissionType::Deny);
+    let list = |acls: &[&Acl]| acls.iter().copied().collect::<AclList>();
+    let change = |created, deleted| MirrorChange::access(mirror.fence_changes, created, deleted, Vec::new());
+    let creations = created.chunks(ITEMS_PER_ENTRY).map(|acls| change(list(acls), AclList::default()));
+    let deletions = deleted.chunks(ITEMS_PER_ENTRY).map(|acls| change(AclList::default(), list(acls)));
+    (creations.chain(deletions).collect(), notices)
+}
+
+/// Returns a DENY for an ACL that cannot be stored. It denies at least as much, and like any ACL it closes its resource under
+/// `allow.everyone.if.no.acl.found`. `None` for a type of resource that does not exist here.
+fn substitute(entry: &AclCreation) -> Option<Acl> {
+    let resource_type = ResourceType::from_code(entry.resource_type)?;
+    let (name, pattern_type) =
+        match (entry.resource_name.as_str(), PatternType::from_code(entry.resource_pattern_type)) {
+            _ if resource_type == ResourceType::Cluster => (CLUSTER_NAME, PatternType::Literal),
+            ("", _) | (_, None) => (WILDCARD, PatternType::Literal),
+            (name, _) if name.len() > NAME_BYTES_MAX => {
+                (name.get(..name.floor_char_boundary(NAME_BYTES_MAX))?, PatternType::Prefixed)
+            }
+            (name, Some(pattern_type)) => (name, pattern_type),
+        };
+    let operation = Operation::from_code(entry.operation);
+    let principal = match entry.principal.as_str() {
+        _ if entry.permission_type == PermissionType::Allow.code() || operation.is_none() => NO_PRINCIPAL,
+        principal if !principal.contains(':') => NO_PRINCIPAL,
+        principal if principal.len() > NAME_BYTES_MAX => WILDCARD_PRINCIPAL,
+        principal => principal,
+    };
+    let host = Host::parse(&entry.host).ok().filter(|host| host.as_str().len() <= NAME_BYTES_MAX);
+    Some(Acl {
+        resource_type,
+        name: name.to_owned(),
+        pattern_type,
+        principal: principal.to_owned(),
+        host: host.unwrap_or_else(Host::any),
+        operation: operation.unwrap_or(Operation::All),
+        permission: PermissionType::Deny,
+    })
+}
+
+/// The resources whose ACLs a mirror copies.
+struct Scope<'a> {
+    image: &'a Image,
+    mirror: &'a Mirror,
+    /// The names of the topics that are not promoted.
+    copies: BTreeSet<&'a str>,
+}
+
+impl<'a> Scope<'a> {
+    fn of(image: &'a Image, mirror: &'a Mirror) -> Self {
+        let topics = image.mirrors.topics_of(&mirror.spec.name);
+        let copies = topics.filter(|(_, topic)| topic.state().is_copy() && !topic.may_be_promoted());
+        Self {
+            image,
+            mirror,
+            copies: copies.filter_map(|(id, _)| Some(&*image.topics.get(&id)?.name)).collect(),
+        }
+    }
+
+    /// An ACL of topics must concern a copy, or a name that may become one.
+    fn includes(&self, acl: &Acl) -> bool {
+        let (spec, name) = (&self.mirror.spec, acl.name.as_str());
+        match acl.prefix() {
+            _ if acl.resource_type != ResourceType::Topic => true,
+            None => {
+                self.copies.contains(name) || (self.image.topic(name).is_none() && spec.selects_topic(name))
+            }
+            Some(prefix) => {
+                let may_match = |pattern: &String| match pattern.split_once('*') {
+                    Some((start, _)) => start.starts_with(prefix) || prefix.starts_with(start),
+                    None => pattern.starts_with(prefix) && self.image.topic(pattern).is_none(),
+                };
+                self.copies.range(prefix..).next().is_some_and(|copy| copy.starts_with(prefix))
+                    || spec.topics.iter().any(may_match)
+            }
+        }
+    }
+
+    fn is_fence(&self, acl: &Acl) -> bool {
+        let is_for_all = acl.principal == WILDCARD_PRINCIPAL && acl.host.as_str() == WILDCARD;
+        let is_of_topic =
+            acl.resource_type == ResourceType::Topic && acl.pattern_type == PatternType::Literal;
+        let topic = self.image.topic(&acl.name).filter(|_| is_for_all && is_of_topic);
+        let fence = topic.and_then(|topic| self.image.mirrors.topics.get(&topic.id)?.fence);
+        fence.is_some_and(|fence| match (acl.permission, acl.operation) {
+            (PermissionType::Deny, Operation::Write) => fence.denies_write,
+            (PermissionType::Allow, Operation::All) => fence.allows_all,
+            _ => false,
+        })
+    }
+}
+
+/// Returns the changes that follow from `listed`, all quotas of the source.
+#[must_use]
+pub fn plan_quotas(
+    image: &Image,
+    mirror: &Mirror,
+    listed: &BTreeMap<QuotaEntity, Quotas>,
+) -> Vec<MirrorChange> {
+    let entities: BTreeSet<&QuotaEntity> = listed.keys().chain(mirror.quotas.keys()).collect();
+    let altered = entities.into_iter().filter_map(|entity| {
+        let all = [listed.get(entity), mirror.quotas.get(entity), image.security.quotas.get(entity)];
+        let [source, copied, present] = all.map(|quotas| quotas.copied().unwrap_or_default());
+        let differs = |key: &QuotaKey| {
+            !present.overrides(&copied, *key)
+                && [present, copied].iter().any(|own| own.get(*key) != source.get(*key))
+        };
+        let changes: Vec<_> =
+            QuotaKey::VALUES.into_iter().filter(differs).map(|key| (key, source.get(key))).collect();
+        (!changes.is_empty()).then(|| AlterQuotas::new(entity, changes))
+    });
+    let change = |quotas: &[AlterQuotas]| {
+        MirrorChange::access(mirror.fence_changes, AclList::default(), AclList::default(), quotas.to_vec())
+    };
+    altered.collect::<Vec<_>>().chunks(ITEMS_PER_ENTRY).map(change).collect()
+}

@@ -1,0 +1,12 @@
+//! Compares a mirror with the state that was read from its source, and plans the changes that make them equal.
+
+mod access;
+mod configs;
+mod topics;
+
+#[cfg(test)]
+mod plans_test;
+
+pub use access::{copies_access, plan_acls, plan_quotas};
+pub use configs::copied_configs;
+pub use topics::{SourceTopic, TopicPlan, conflict, plan_copy, plan_update};

@@ -1,0 +1,213 @@
+use std::collections::BTreeMap;
+
+use quorate_consensus::{ids::NodeId, runtime::Rng};
+use quorate_metadata::{
+    configs::Configs,
+    mirror::{Fence, MirrorSpec, MirrorState, action::SetFences, command::MirrorChange},
+    security::{
+        EntityName, Operation, PatternType, PermissionType, QuotaEntity, QuotaKey, Quotas, ResourceType,
+    },
+    testing::{TestMetadata, mirror::MIRROR, topic_id},
+};
+use quorate_protocol::{
+    bodies::{create_acls_request::AclCreation, text},
+    errors::ErrorCode,
+};
+
+use super::*;
+use crate::{PartitionsRequest, TopicPlanner, plan_deletion, plan_partitions};
+
+fn configs(pairs: &[(&str, &str)]) -> Configs {
+    pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+}
+
+fn plan<T>(metadata: &TestMetadata, node: i32, plan: impl FnOnce(&TopicPlanner<'_>) -> T) -> T {
+    plan(&TopicPlanner {
+        image: &metadata.image,
+        node: NodeId(node),
+        file: &Configs::new(),
+        rng: &Rng::seeded(1),
+    })
+}
+
+/// A mirror of the topics `a*`, with the copy `a` and the promoted topic `ap`. The topic `al` is local.
+fn mirrored() -> TestMetadata {
+    let mut metadata = TestMetadata::with_brokers(2, &[]);
+    let mut spec = MirrorSpec::new(MIRROR);
+    (spec.topics, spec.copies_access, spec.replication_factor) = (vec!["a*".into()], true, 2);
+    metadata.alter_mirror(MirrorChange::put(spec, 1)).unwrap();
+    metadata.create("al", &[&[1]], &[]);
+    for name in ["a", "ap"] {
+        metadata.create_copy(name, &[&[1]], &[]);
+    }
+    for state in [MirrorState::Stopped, MirrorState::Promoted] {
+        metadata.set_mirror_state("ap", state, 0).unwrap();
+    }
+    metadata
+}
+
+#[test]
+fn configs_that_differ_are_copied_and_those_of_old_releases_are_translated() {
+    let source = configs(&[
+        ("cleanup.policy", "compact"),
+        ("flush.messages", "9223372036854775807"),
+        ("message.downconversion.enable", "true"),
+        ("message.format.version", "2.8-IV1"),
+        ("message.timestamp.before.max.ms", "7"),
+        ("message.timestamp.after.max.ms", "9223372036854775807"),
+        ("message.timestamp.difference.max.ms", "5"),
+        ("min.insync.replicas", "2"),
+        ("preallocate", "true"),
+        ("remote.storage.enable", "true"),
+        ("retention.ms", "604800000"),
+        ("segment.ms", "604800000"),
+        ("vendor.key", "1"),
+    ]);
+    let changed = |node| {
+        let present = configs(&[("retention.ms", "1")]);
+        let (changes, rejected) =
+            plan(&mirrored(), node, |planner| copied_configs(planner, &present, &source));
+        assert!(rejected.iter().map(|(key, _)| key).eq(["preallocate", "vendor.key"]));
+        changes.iter().map(|change| format!("{}={}", change.name, change.value)).collect::<Vec<_>>().join(" ")
+    };
+    let limits = "message.timestamp.after.max.ms=5 message.timestamp.before.max.ms=7";
+    assert_eq!(changed(1), format!("cleanup.policy=compact retention.ms= {limits}"));
+    let without_defaults =
+        format!("cleanup.policy=compact retention.ms=604800000 segment.ms=604800000 {limits}");
+    assert_eq!(changed(9), without_defaults, "node 9 is no broker");
+}
+
+#[test]
+fn a_copy_gets_partitions_and_configs_until_nothing_differs() {
+    let mut metadata = mirrored();
+    let spec = metadata.image.mirrors.mirrors[MIRROR].spec.clone();
+    let source =
+        SourceTopic::new("a.b", None, vec![3], configs(&[("retention.ms", "5"), ("vendor.key", "1")]));
+    let (change, notices) = plan(&metadata, 1, |planner| plan_copy(planner, &spec, &source, None)).unwrap();
+    metadata.alter_mirror(change.unwrap()).unwrap();
+    assert_eq!((&*metadata.topic("a.b").configs, notices.len()), (&configs(&[("retention.ms", "5")]), 1));
+    let source = SourceTopic::new("a.b", None, vec![3, 4], configs(&[("retention.ms", "604800000")]));
+    let update = |metadata: &TestMetadata| {
+        plan(metadata, 1, |planner| plan_update(planner, metadata.topic("a.b"), &source))
+    };
+    metadata.alter_mirror(update(&metadata).unwrap().0.unwrap()).unwrap();
+    let topic = metadata.topic("a.b");
+    assert!(
+        topic
+            .partitions
+            .iter()
+            .map(|one| (one.leader_epoch.0, one.replicas.len()))
+            .eq([(65_539, 2), (65_540, 2)])
+    );
+    assert!(topic.configs.is_empty() && update(&metadata) == Ok((None, Vec::new())));
+    let conflicts =
+        ["a", "an", "al", "a_b", "a/b"].map(|name| conflict(&metadata.image, MIRROR, name).is_some());
+    assert_eq!(conflicts, [false, false, true, true, true]);
+    assert!(conflict(&metadata.image, "other", "a").unwrap().contains("in mirror source"));
+}
+
+#[test]
+fn clients_neither_delete_nor_extend_a_copy() {
+    let codes = |name: &str| {
+        let request = PartitionsRequest { topic: name.to_owned(), count: 2, assignments: None };
+        plan(&mirrored(), 1, |planner| {
+            let errors = [
+                plan_partitions(planner, &request).err(),
+                plan_deletion(planner, None, topic_id(name)).err(),
+            ];
+            errors.map(|error| error.map(|error| error.code))
+        })
+    };
+    assert_eq!([codes("a"), codes("ap")], [[Some(ErrorCode::POLICY_VIOLATION); 2], [None; 2]]);
+}
+
+/// A name that ends with `-` is a prefix.
+fn acl(permission: PermissionType, operation: Operation, name: &str) -> AclCreation {
+    let pattern = if name.ends_with('-') { PatternType::Prefixed } else { PatternType::Literal };
+    AclCreation::default()
+        .with_resource_type(ResourceType::Topic.code())
+        .with_resource_name(text(name))
+        .with_resource_pattern_type(pattern.code())
+        .with_principal(text("User:*"))
+        .with_host(text("*"))
+        .with_operation(operation.code())
+        .with_permission_type(permission.code())
+}
+
+/// Copies a listing, and returns the numbers of DENY and ALLOW after each entry.
+fn copy(metadata: &mut TestMetadata, listed: &[AclCreation]) -> Vec<[usize; 2]> {
+    let (changes, _) = plan_acls(&metadata.image, &metadata.image.mirrors.mirrors[MIRROR], listed);
+    let counts = changes.into_iter().map(|change| {
+        metadata.alter_mirror(change).unwrap();
+        PermissionType::VALUES
+            .map(|kind| metadata.image.security.acls.iter().filter(|acl| acl.permission == kind).count())
+    });
+    counts.collect()
+}
+
+fn stored(metadata: &TestMetadata) -> Vec<String> {
+    metadata.image.security.acls.iter().map(|acl| format!("{} {}", acl.name, acl.principal)).collect()
+}
+
+#[test]
+fn denials_are_created_first_and_deleted_last() {
+    let mut metadata = mirrored();
+    let both = |number| PermissionType::VALUES.map(|kind| acl(kind, Operation::Read, &format!("a{number}")));
+    let listed: Vec<_> = (0..250).flat_map(both).collect();
+    assert_eq!(copy(&mut metadata, &listed), [[250, 0], [250, 250]]);
+    assert!(copy(&mut metadata, &listed).is_empty());
+    assert_eq!(copy(&mut metadata, &[]), [[250, 0], [0, 0]]);
+}
+
+#[test]
+fn fences_and_the_acls_of_other_topics_are_left_alone() {
+    let mut metadata = mirrored();
+    let fence = SetFences::new([(topic_id("a").0.into(), Some(Fence::new(true, true)))]);
+    metadata.alter_mirror(MirrorChange::SetFences(fence)).unwrap();
+    let mut listed = vec![
+        acl(PermissionType::Deny, Operation::Write, "a"),
+        acl(PermissionType::Allow, Operation::All, "a"),
+    ];
+    listed.extend(
+        ["*", "a", "a-", "al", "an", "ap", "b", "b-"]
+            .map(|name| acl(PermissionType::Allow, Operation::Read, name)),
+    );
+    copy(&mut metadata, &listed);
+    assert_eq!(stored(&metadata), ["* User:*", "a User:*", "a- User:*", "an User:*"]);
+    for state in [MirrorState::Stopped, MirrorState::Promoted] {
+        metadata.set_mirror_state("a", state, 0).unwrap();
+    }
+    copy(&mut metadata, &[]);
+    assert_eq!(stored(&metadata), ["a User:*"]);
+}
+
+#[test]
+fn an_acl_that_cannot_be_stored_is_replaced_by_a_denial() {
+    let mut metadata = mirrored();
+    let listed = [(PermissionType::Deny, "a"), (PermissionType::Allow, "an")];
+    let listed = listed.map(|(kind, name)| acl(kind, Operation::Read, name).with_host(text("10.0.0.0/99")));
+    assert_eq!(plan_acls(&metadata.image, &metadata.image.mirrors.mirrors[MIRROR], &listed).1.len(), 2);
+    assert_eq!(copy(&mut metadata, &listed), [[2, 0]]);
+    assert_eq!(stored(&metadata), ["a User:*", "an Unsupported:acl"]);
+}
+
+#[test]
+fn quotas_follow_the_source() {
+    let mut metadata = mirrored();
+    let entity = QuotaEntity { user: Some(EntityName::Default), ..QuotaEntity::default() };
+    for (value, entries) in [(Some(1.0), 1), (Some(1.0), 0), (Some(2.0), 1), (None, 1), (None, 0)] {
+        let mut quotas = Quotas::default();
+        quotas.set(QuotaKey::ProducerByteRate, value);
+        let listed = BTreeMap::from_iter(value.map(|_| (entity.clone(), quotas)));
+        let changes = plan_quotas(&metadata.image, &metadata.image.mirrors.mirrors[MIRROR], &listed);
+        assert_eq!(
+            changes
+                .into_iter()
+                .map(|change| metadata.alter_mirror(change).unwrap())
+                .collect::<Vec<_>>()
+                .len(),
+            entries
+        );
+        assert!(metadata.image.security.quotas.iter().eq(&listed));
+    }
+}

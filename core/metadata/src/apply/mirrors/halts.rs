@@ -1,0 +1,100 @@
+//! The events of mirrored partitions, and the end of their halts.
+
+use quorate_consensus::ids::{PartitionId, TopicId};
+
+use super::{Outcome, edit_partition, member, renew, states};
+use crate::{
+    apply::{Rejection, draft::store},
+    command::uuid,
+    election,
+    image::{Image, Topic},
+    mirror::{
+        Halt, HaltReason, MirrorError, MirrorState, Truncation,
+        action::Resume,
+        epoch_above,
+        events::{EVENTS_MAX, MirrorEvent, PartitionEvents},
+    },
+};
+
+pub(super) fn report(draft: &mut Image, change: PartitionEvents) -> Outcome {
+    if change.events.len() > EVENTS_MAX {
+        return Err(Rejection::Limit { max: EVENTS_MAX, unit: "events of mirrored partitions" });
+    }
+    // An event that raises the leader epoch does not outdate the others of its entry.
+    let current: Vec<_> = change.events.into_iter().filter(|event| event.is_current(draft)).collect();
+    for event in current {
+        let id = event.partition();
+        match event.event {
+            Some(MirrorEvent::Halted(found)) => halt(draft, id, found),
+            Some(MirrorEvent::SourceEpoch(source)) => match epoch_above(source) {
+                Ok(epoch) if draft.partition(id).is_some_and(|now| now.leader_epoch.0 >= epoch) => {}
+                Ok(epoch) => renew(draft, id, epoch)?,
+                Err(error) => halt(draft, id, Halt::new(HaltReason::Damaged, error.to_string(), None)),
+            },
+            Some(MirrorEvent::Skipped(range)) => {
+                edit_partition(draft, id, |state| state.skipped = Some(range))
+            }
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+/// Keeps an earlier halt.
+fn halt(draft: &mut Image, id: PartitionId, mut halt: Halt) {
+    halt.text.truncate(halt.text.floor_char_boundary(Halt::TEXT_BYTES_MAX));
+    edit_partition(draft, id, |partition| {
+        partition.halt.get_or_insert(halt);
+    });
+}
+
+/// Halts a partition of a copy that was adopted after a loss of metadata.
+pub(in crate::apply) fn halt_adopted(draft: &mut Image, id: PartitionId) {
+    if draft.mirrors.state(id.topic).is_some_and(MirrorState::is_copy) {
+        halt(draft, id, Halt::after_loss());
+    }
+}
+
+pub(super) fn resume(draft: &mut Image, name: &str, change: &Resume) -> Outcome {
+    for resumed in &change.partitions {
+        let id = PartitionId { topic: TopicId(uuid(resumed.topic)), index: resumed.index };
+        let (topic, mirrored) = member(draft, name, resumed.topic)?;
+        let Some(halt) = mirrored.partitions.get(&id.index).and_then(|state| state.halt.as_ref()) else {
+            continue;
+        };
+        let common_end = halt.common_end;
+        states::check_resync(&topic, &mirrored)?;
+        // With a second reference, each partition would copy the states of all.
+        drop(mirrored);
+        match resumed.truncate_to {
+            Some(offset) if common_end != Some(offset) || offset < 0 => {
+                let topic = topic.name.clone();
+                return Err(MirrorError::OtherCommonEnd { topic, index: id.index, offset }.into());
+            }
+            Some(end) => truncate(draft, &topic, id, end)?,
+            None => renew(draft, id, 0)?,
+        }
+        edit_partition(draft, id, |partition| partition.halt = None);
+    }
+    Ok(())
+}
+
+fn truncate(draft: &mut Image, topic: &Topic, id: PartitionId, end: i64) -> Outcome {
+    let truncation = Truncation { end, index: draft.index.0 };
+    let Some(before) = topic.partition(id.index).filter(|partition| partition.has_leader()) else {
+        return Err(MirrorError::NoLeader { topic: topic.name.clone(), index: id.index }.into());
+    };
+    store(draft, id, election::lead_uncleanly(before)?);
+    edit_partition(draft, id, |partition| {
+        partition.truncate_to = Some(truncation.end);
+        partition.truncation = Some(truncation);
+    });
+    Ok(())
+}
+
+/// Clears the truncation of a partition whose leader has recovered.
+pub(in crate::apply) fn end_truncation(draft: &mut Image, id: PartitionId) {
+    if draft.mirrors.partition(id).is_some_and(|partition| partition.truncate_to.is_some()) {
+        edit_partition(draft, id, |partition| partition.truncate_to = None);
+    }
+}

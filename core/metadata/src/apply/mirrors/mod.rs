@@ -1,0 +1,218 @@
+//! The command for mirrors, and the effects of other commands on them.
+
+mod access;
+mod copies;
+mod halts;
+mod states;
+
+use std::sync::Arc;
+
+use quorate_consensus::ids::{PartitionId, TopicId};
+
+pub(super) use self::{
+    access::release_acls,
+    halts::{end_truncation, halt_adopted},
+};
+use super::{
+    draft::store,
+    outcome::{CommandOutput, Rejection},
+    topics,
+};
+use crate::{
+    command::{Id, uuid},
+    election::{self, Change},
+    image::{Image, Partition, Topic},
+    mirror::{
+        Mirror, MirrorError, MirrorState, MirroredPartition, MirroredTopic, Notice,
+        action::Remove,
+        command::{AlterMirror, MirrorChange, Put},
+    },
+    version::{self, MetadataVersion},
+};
+
+/// Each has tasks and connections on every broker.
+const MIRRORS_MAX: usize = 32;
+/// Kafka's ids have 22 characters.
+const CLUSTER_ID_BYTES_MAX: usize = 256;
+const PRODUCER_ID_GAP: i64 = 1 << 40;
+
+type Outcome = Result<(), Rejection>;
+
+pub(super) fn alter(draft: &mut Image, command: AlterMirror) -> Result<CommandOutput, Rejection> {
+    version::require(draft, MetadataVersion::Mirrors)?;
+    let AlterMirror { mirror: name, source_cluster, change, now_ms } = command;
+    let known = draft.mirrors.mirrors.get(name.as_str()).cloned();
+    if let Some(known) = &known
+        && !source_cluster.is_empty()
+        && source_cluster != known.source_cluster
+    {
+        let expected = known.source_cluster.clone();
+        return Err(MirrorError::OtherCluster { mirror: name, expected, found: source_cluster }.into());
+    }
+    match (change.ok_or(Rejection::Malformed("unknown change of a mirror"))?, known) {
+        (MirrorChange::Put(change), _) => put(draft, &name, source_cluster, change),
+        (MirrorChange::Events(change), _) => halts::report(draft, change),
+        (MirrorChange::Remove(_), None) => Ok(()),
+        (_, None) => Err(MirrorError::UnknownMirror(name).into()),
+        (MirrorChange::CreateCopy(change), Some(known)) => copies::create(draft, &known.spec, change, now_ms),
+        (MirrorChange::UpdateCopy(change), _) => copies::update(draft, &name, change),
+        (MirrorChange::Follow(change), _) => copies::follow(draft, &name, &change, now_ms),
+        (MirrorChange::SetState(change), _) => states::set(draft, &name, &change, now_ms),
+        (MirrorChange::SetFences(change), _) => states::set_fences(draft, &name, &change),
+        (MirrorChange::SetReturns(change), _) => states::set_returns(draft, &name, change),
+        (MirrorChange::Resume(change), _) => halts::resume(draft, &name, &change),
+        (MirrorChange::Remove(change), _) => remove(draft, &name, &change),
+        (MirrorChange::SetNotices(change), _) => {
+            edit_mirror(draft, &name, |mirror| mirror.notices = Notice::limited(change.notices));
+            Ok(())
+        }
+        (MirrorChange::CopyAccess(change), Some(known)) => access::copy(draft, &known, change),
+    }?;
+    Ok(CommandOutput::Done)
+}
+
+fn put(draft: &mut Image, name: &str, source_cluster: String, change: Put) -> Outcome {
+    let Put { spec, producer_id_gaps } = change;
+    spec.check().map_err(MirrorError::InvalidSpec)?;
+    if spec.name != name || source_cluster.len() > CLUSTER_ID_BYTES_MAX {
+        return Err(Rejection::Malformed(
+            "a spec has the name of its mirror, and a source a short cluster id",
+        ));
+    }
+    if draft.mirrors.mirrors.contains_key(name) {
+        edit_mirror(draft, name, |mirror| mirror.spec = spec);
+        return Ok(());
+    }
+    if source_cluster.is_empty() {
+        return Err(MirrorError::UnknownMirror(spec.name).into());
+    }
+    if draft.mirrors.mirrors.len() >= MIRRORS_MAX {
+        return Err(Rejection::Limit { max: MIRRORS_MAX, unit: "mirrors in a cluster" });
+    }
+    let gap = PRODUCER_ID_GAP.checked_mul(producer_id_gaps.into());
+    draft.next_producer_id =
+        gap.and_then(|gap| gap.checked_add(draft.next_producer_id)).ok_or(Rejection::Exhausted)?;
+    let mirrors = Arc::make_mut(&mut draft.mirrors);
+    mirrors.producer_id_min = draft.next_producer_id;
+    mirrors.mirrors.insert(name.into(), Arc::new(Mirror { spec, source_cluster, ..Mirror::default() }));
+    Ok(())
+}
+
+fn remove(draft: &mut Image, name: &str, change: &Remove) -> Outcome {
+    let ids: Vec<TopicId> = match change.topics.is_empty() {
+        true => draft.mirrors.topics_of(name).map(|(id, _)| id).collect(),
+        false => change.topics.iter().map(|id| TopicId((*id).into())).collect(),
+    };
+    let mut names = Vec::new();
+    for id in ids {
+        let Ok((topic, mirrored)) = member(draft, name, Some(id.0.into())) else { continue };
+        names.push(topic.name.clone());
+        if !mirrored.state().is_copy() {
+            release(draft, &topic, &mirrored)?;
+        } else if change.deletes_copies {
+            topics::remove(draft, id)?;
+        } else {
+            return Err(MirrorError::IsCopy { topic: topic.name.clone(), mirror: name.to_owned() }.into());
+        }
+    }
+    if change.topics.is_empty() {
+        Arc::make_mut(&mut draft.mirrors).mirrors.remove(name);
+        return Ok(());
+    }
+    exclude(draft, name, &names)
+}
+
+/// Makes a topic an ordinary one. The parts that its replicas need remain.
+fn release(draft: &mut Image, topic: &Topic, mirrored: &MirroredTopic) -> Outcome {
+    if mirrored.state() != MirrorState::Promoted {
+        renew_all(draft, topic)?;
+    }
+    let released = MirroredTopic {
+        state: MirrorState::Promoted.into(),
+        promoted_ms: mirrored.promoted_ms,
+        replaced: mirrored.replaced.clone(),
+        partitions: mirrored.partitions.clone(),
+        ..MirroredTopic::default()
+    };
+    let topics = &mut Arc::make_mut(&mut draft.mirrors).topics;
+    if released.replaced.is_empty() && released.partitions.is_empty() {
+        topics.remove(&topic.id);
+    } else {
+        topics.insert(topic.id, Arc::new(released));
+    }
+    Ok(())
+}
+
+/// Keeps a mirror from copying these topics again. An error changes nothing.
+fn exclude(draft: &mut Image, name: &str, topics: &[Arc<str>]) -> Outcome {
+    let Some(before) = draft.mirrors.mirrors.get(name).map(|mirror| &mirror.spec) else { return Ok(()) };
+    let mut spec = before.clone();
+    let selected = topics.iter().filter(|topic| before.selects_topic(topic));
+    spec.excluded_topics.extend(selected.map(ToString::to_string));
+    spec.check().map_err(MirrorError::InvalidSpec)?;
+    edit_mirror(draft, name, |mirror| mirror.spec = spec);
+    Ok(())
+}
+
+/// Prepares the deletion of a topic by a client.
+pub(super) fn before_deletion(draft: &mut Image, id: TopicId) -> Outcome {
+    let Some((topic, mirrored)) = draft.topics.get(&id).zip(draft.mirrors.topics.get(&id)) else {
+        return Ok(());
+    };
+    draft.mirrors.check_deletion(topic)?;
+    let (name, mirror) = (topic.name.clone(), mirrored.mirror.clone());
+    // A full list of patterns does not prevent the deletion.
+    exclude(draft, &mirror, &[name]).or(Ok(()))
+}
+
+fn find_topic(draft: &Image, id: Option<Id>) -> Result<Arc<Topic>, Rejection> {
+    draft.topics.get(&TopicId(uuid(id))).cloned().ok_or(Rejection::UnknownTopic)
+}
+
+/// Returns a topic of the mirror `name`.
+fn member(draft: &Image, name: &str, id: Option<Id>) -> Result<(Arc<Topic>, Arc<MirroredTopic>), Rejection> {
+    let topic = find_topic(draft, id)?;
+    match draft.mirrors.topics.get(&topic.id).filter(|mirrored| mirrored.mirror == name) {
+        Some(mirrored) => Ok((topic, mirrored.clone())),
+        None => Err(MirrorError::NotInMirror { topic: topic.name.clone(), mirror: name.to_owned() }.into()),
+    }
+}
+
+fn edit_mirror(draft: &mut Image, name: &str, edit: impl FnOnce(&mut Mirror)) {
+    if let Some(mirror) = Arc::make_mut(&mut draft.mirrors).mirrors.get_mut(name) {
+        edit(Arc::make_mut(mirror));
+    }
+}
+
+/// Returns the state of a topic for a change; the default if it has none.
+fn topic_mut(draft: &mut Image, id: TopicId) -> &mut MirroredTopic {
+    Arc::make_mut(Arc::make_mut(&mut draft.mirrors).topics.entry(id).or_default())
+}
+
+fn edit_partition(draft: &mut Image, id: PartitionId, edit: impl FnOnce(&mut MirroredPartition)) {
+    let partitions = &mut topic_mut(draft, id.topic).partitions;
+    let mut partition = partitions.remove(&id.index).unwrap_or_default();
+    edit(&mut partition);
+    if partition != MirroredPartition::default() {
+        partitions.insert(id.index, partition);
+    }
+}
+
+/// Begins a leader epoch of at least `epoch_min`, with the same leader or without one.
+fn renew(draft: &mut Image, id: PartitionId, epoch_min: i32) -> Outcome {
+    let before = draft.partition(id).ok_or(Rejection::UnknownTopic)?;
+    let mut after = Partition::clone(before);
+    election::renew(before, &mut after)?;
+    after.leader_epoch.0 = after.leader_epoch.0.max(epoch_min);
+    store(draft, id, Change { after, unclean: false });
+    Ok(())
+}
+
+fn renew_all(draft: &mut Image, topic: &Topic) -> Outcome {
+    partition_ids(topic).try_for_each(|id| renew(draft, id, 0))
+}
+
+fn partition_ids(topic: &Topic) -> impl Iterator<Item = PartitionId> + use<> {
+    let id = topic.id;
+    (0..).take(topic.partitions.len()).map(move |index| PartitionId { topic: id, index })
+}
