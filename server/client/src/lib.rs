@@ -1,4 +1,5 @@
-//! A client of a running cluster. It links no broker, and uses only Kafka's APIs except in [`backup`], [`status`] and [`switch`].
+//! A client of a running cluster. It links no broker, and uses only Kafka's APIs except in [`backup`], [`mirror`], [`status`] and
+//! [`switch`].
 //!
 //! A [`ClusterClient`] holds the connections, describes topics, and sends any typed request of `quorate-protocol`. The
 //! functions in [`topics`], [`offsets`], [`groups`], [`transactions`], [`brokers`], [`disks`], [`reassign`], [`quorum`],
@@ -37,6 +38,7 @@ pub mod config;
 pub mod dial;
 pub mod disks;
 pub mod groups;
+pub mod mirror;
 pub mod names;
 pub mod offsets;
 pub mod quorum;

@@ -5,7 +5,7 @@ mod input;
 mod requests;
 mod why;
 
-pub(crate) use self::command::add_pattern_command;
+pub(crate) use self::{command::add_pattern_command, requests::of_topics};
 pub use self::{
     command::{add_command, resource_flag},
     input::{check_effective, parse_host, parse_resource},

@@ -3,7 +3,7 @@
 use quorate_metadata::security::{Acl, Host, Operation, PatternType, PermissionType, ResourceType};
 use quorate_protocol::{
     bodies::{
-        CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
+        CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeAclsResponse,
         create_acls_request::AclCreation,
         delete_acls_request::DeleteAclsFilter,
         describe_acls_response::{AclDescription, DescribeAclsResource},
@@ -44,6 +44,18 @@ pub async fn of_resource(
 ) -> Result<Vec<Acl>, AttemptError> {
     let request = unfiltered().with_resource_type_filter(kind.code()).with_pattern_type_filter(MATCH);
     describe(cluster, &request.with_resource_name_filter(Some(text(name)))).await
+}
+
+/// Returns the ACLs of all topics, as the broker `node` has them, or any.
+pub(crate) async fn of_topics(
+    cluster: &mut ClusterClient,
+    node: Option<i32>,
+) -> Result<Vec<Acl>, AttemptError> {
+    let request = unfiltered().with_resource_type_filter(ResourceType::Topic.code());
+    match node {
+        Some(node) => acls_of(&cluster.send_to(node, &request).await?),
+        None => describe(cluster, &request).await,
+    }
 }
 
 /// Adds ACLs. One that exists is no error.
@@ -103,7 +115,10 @@ async fn describe(
     cluster: &mut ClusterClient,
     request: &DescribeAclsRequest,
 ) -> Result<Vec<Acl>, AttemptError> {
-    let response = cluster.send(request).await?;
+    acls_of(&cluster.send(request).await?)
+}
+
+fn acls_of(response: &DescribeAclsResponse) -> Result<Vec<Acl>, AttemptError> {
     AttemptError::check(ErrorCode(response.error_code), SUBJECT, response.error_message.as_deref())?;
     let resources = response.resources.iter();
     let acls = resources.flat_map(|resource| resource.acls.iter().map(|entry| decode(resource, entry)));

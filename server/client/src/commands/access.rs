@@ -10,8 +10,8 @@ use quorate_metadata::{
 };
 
 use super::args::{
-    AclCommand, BrokerCommand, ClientCommand, ClusterArgs, GroupCommand, QuorumCommand, QuotaCommand,
-    TopicCommand, TransactionCommand, TransactionTarget, UserCommand,
+    AclCommand, BrokerCommand, ClientCommand, ClusterArgs, GroupCommand, MirrorCommand, QuorumCommand,
+    QuotaCommand, TopicCommand, TransactionCommand, TransactionTarget, UserCommand,
 };
 use crate::{
     acls::{add_command, add_pattern_command},
@@ -66,7 +66,9 @@ impl<'a> Access<'a> {
             C::Broker(BrokerCommand::Drain { args, .. }) => Self::of_reassignment(&args.cluster),
             C::Rebalance(args) => Self::of_reassignment(&args.reassign.cluster),
             C::Broker(BrokerCommand::Unregister { cluster, .. })
-            | C::User(UserCommand::Delete { cluster, .. }) => Self::to(cluster).on_all("Alter", Cluster),
+            | C::User(UserCommand::Delete { cluster, .. } | UserCommand::Import { cluster, .. }) => {
+                Self::to(cluster).on_all("Alter", Cluster)
+            }
             C::User(UserCommand::Create { args, .. } | UserCommand::Password(args)) => {
                 Self::to(&args.cluster).on_all("Alter", Cluster)
             }
@@ -83,6 +85,9 @@ impl<'a> Access<'a> {
             C::Quota(QuotaCommand::Set { cluster, .. } | QuotaCommand::Delete { cluster, .. }) => {
                 Self::to(cluster).on_all("AlterConfigs", Cluster)
             }
+            C::Migrate(args) => Self::of_mirror(&args.mirror.cluster),
+            C::Mirror(MirrorCommand::Status(args)) => Self::to(&args.cluster).on_all("Describe", Cluster),
+            C::Mirror(command) => Self::of_mirror(command.cluster()),
             C::Doctor(args) => Self::to(&args.cluster())
                 .on_all("Describe,DescribeConfigs", Cluster)
                 .on_all("Describe,DescribeConfigs", Topic)
@@ -160,6 +165,13 @@ impl<'a> Access<'a> {
                 .on_all("Describe", TransactionalId)
                 .on_all(if is_abort { "Alter" } else { "Describe" }, Cluster),
         }
+    }
+
+    fn of_mirror(cluster: &ClusterArgs) -> Self {
+        Self::to(cluster)
+            .on_all("Alter", Cluster)
+            .on_all("Read,DescribeConfigs", Topic)
+            .on_all("Describe", Group)
     }
 
     fn of_reassignment(cluster: &ClusterArgs) -> Self {

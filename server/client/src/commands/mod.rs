@@ -9,6 +9,7 @@ mod consensus;
 mod consume;
 mod doctor;
 mod group;
+mod mirror;
 mod produce;
 mod quota;
 mod reassign;
@@ -42,6 +43,8 @@ pub fn run(command: &ClientCommand) -> Result<(), String> {
         ClientCommand::User(command) => user::run(command, cluster).await,
         ClientCommand::Acl(command) => acl::run(command, cluster).await,
         ClientCommand::Quota(command) => quota::run(command, cluster).await,
+        ClientCommand::Migrate(args) => Box::pin(mirror::migrate(args, cluster)).await,
+        ClientCommand::Mirror(command) => Box::pin(mirror::run(command, cluster)).await,
         ClientCommand::Doctor(_) => doctor::run(cluster).await,
     })
 }

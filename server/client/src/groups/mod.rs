@@ -5,6 +5,7 @@ mod describe;
 mod lag;
 pub(crate) mod member;
 mod offsets;
+mod positions;
 mod report;
 pub mod reset;
 
@@ -22,6 +23,7 @@ pub(crate) use self::{
     coordinator::{call_coordinator, coordinator},
     lag::partitions,
     offsets::fetch_offsets,
+    positions::{Position, positions},
 };
 pub use self::{
     describe::{Group, Member, describe_group},
@@ -55,7 +57,13 @@ pub async fn list(cluster: &mut ClusterClient) -> Result<GroupList, AttemptError
             ErrorCode::NONE => {}
             error => return Err(AttemptError::new(error, &format!("the groups of broker {node}"), None)),
         }
-        groups.extend(response.groups.into_iter().map(|group| (group.group_id.to_string(), group)));
+        for mut group in response.groups {
+            // Kafka before 3.8 has no other type, and names none.
+            if group.group_type.is_empty() {
+                group.group_type = text("classic");
+            }
+            groups.insert(group.group_id.to_string(), group);
+        }
     }
     let is_complete =
         offsets.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.leader >= 0);

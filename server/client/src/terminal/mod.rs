@@ -10,3 +10,4 @@ pub mod plural;
 pub mod shell;
 pub mod signals;
 pub(crate) mod table;
+pub mod units;

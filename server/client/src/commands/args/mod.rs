@@ -4,6 +4,7 @@ mod acl;
 mod cluster;
 mod consensus;
 mod group;
+mod mirror;
 mod quota;
 mod reassign;
 mod topic;
@@ -14,7 +15,6 @@ use clap::{Args, Subcommand};
 use quorate_protocol::endpoint::Endpoint;
 
 use self::cluster::ConfigArgs;
-pub(crate) use self::transaction::TransactionTarget;
 pub use self::{
     acl::{AclArgs, AclCommand, AclResources, WhyArgs},
     cluster::ClusterArgs,
@@ -22,6 +22,10 @@ pub use self::{
     group::{
         GroupCommand, GroupDeleteArgs, GroupDescribeArgs, GroupListArgs, ResetOffsetsArgs, ResetScope,
         ResetTarget, TopicPartitions,
+    },
+    mirror::{
+        MigrateArgs, MirrorArgs, MirrorCommand, MirrorStatusArgs, PromotionArgs, SelectionArgs, SpecArgs,
+        TopicsArgs,
     },
     quota::{EntityArgs, QuotaCommand},
     reassign::{BrokerCommand, ReassignArgs, RebalanceArgs},
@@ -31,6 +35,7 @@ pub use self::{
     transaction::{TransactionArgs, TransactionCommand},
     user::{PasswordArgs, UserCommand},
 };
+pub(crate) use self::{mirror::Start, transaction::TransactionTarget};
 use crate::offsets::Isolation;
 
 #[derive(Debug, Subcommand)]
@@ -62,6 +67,13 @@ pub enum ClientCommand {
     /// Set, delete and list the quotas of clients.
     #[command(subcommand)]
     Quota(QuotaCommand),
+    /// Move topics and groups here from another cluster, with the same offsets: check, copy, verify and promote.
+    ///
+    /// It continues when it is repeated. The source is not changed before a confirmation.
+    Migrate(MigrateArgs),
+    /// Copy the topics and groups of another cluster with the same offsets, take over from it, and move back.
+    #[command(subcommand)]
+    Mirror(MirrorCommand),
     /// Test a cluster as a client uses it, and print the first problem with its remedy.
     Doctor(DoctorArgs),
 }

@@ -1,0 +1,119 @@
+//! `quorate mirror status --json`. Scripts depend on the names of the fields, and of the states, reasons and kinds.
+
+use quorate_metadata::mirror::{HaltReason, NoticeKind};
+use serde_json::{Value, json};
+
+use crate::{
+    mirror::status::{MirrorStatus, Overview, PartitionStatus, TopicStatus},
+    terminal::escape::is_control,
+};
+
+/// Returns one line without control characters.
+pub(super) fn text(overview: &Overview) -> String {
+    let mirrors = Vec::from_iter(overview.mirrors.iter().map(mirror));
+    let text = json!({ "mirrors": mirrors, "unused_sources": overview.unused_sources }).to_string();
+    text.chars().map(|c| if is_control(c) { format!("\\u{:04x}", u32::from(c)) } else { c.into() }).collect()
+}
+
+fn mirror(mirror: &MirrorStatus) -> Value {
+    let (spec, groups) = (&mirror.spec, &mirror.groups);
+    let errors = mirror.errors.iter().chain(&mirror.absent_brokers);
+    let errors = errors.map(|(broker, text)| json!({ "broker": broker, "text": text }));
+    let notices = mirror.notices.iter().map(|notice| {
+        let topic = Some(&notice.topic).filter(|topic| !topic.is_empty());
+        json!({ "kind": notice_kind(notice.kind()), "topic": topic, "text": notice.text })
+    });
+    json!({
+        "name": spec.name,
+        "source_cluster": mirror.source_cluster,
+        "bootstrap_servers": mirror.bootstrap_servers,
+        "options": {
+            "topics": spec.topics,
+            "exclude_topics": spec.excluded_topics,
+            "groups": spec.groups,
+            "access": spec.copies_access,
+            "throttle": spec.throttle,
+            "from_ms": spec.from_ms,
+            "replication_factor": spec.replication_factor,
+        },
+        "lag": mirror.is_lag_known().then(|| mirror.lag()),
+        "bytes_per_second": mirror.byte_rate,
+        "seconds_remaining": mirror.time_remaining().map(|time| time.as_secs()),
+        "halted_partitions": mirror.topics.iter().map(|topic| topic.halts().count()).sum::<usize>(),
+        "groups": { "count": groups.count, "age_ms": groups.age_ms, "moved": groups.moved, "error": groups.error },
+        "errors": Vec::from_iter(errors),
+        "notices": Vec::from_iter(notices),
+        "topics": Vec::from_iter(mirror.topics.iter().map(topic)),
+    })
+}
+
+fn topic(topic: &TopicStatus) -> Value {
+    json!({
+        "name": topic.name,
+        "state": topic.state.name().replace(' ', "_"),
+        "source_fenced": topic.has_fence_acls(),
+        "lag": topic.is_lag_known().then(|| topic.lag()),
+        "partitions": Vec::from_iter(topic.partitions.iter().map(|one| partition(one, topic.state.is_copy()))),
+    })
+}
+
+fn partition(partition: &PartitionStatus, is_copy: bool) -> Value {
+    let (led, mirrored) = (partition.progress.as_ref(), &partition.mirrored);
+    let halt = mirrored.halt.as_ref();
+    json!({
+        "index": partition.index,
+        "leader": partition.leader,
+        "start": led.map(|led| led.log_start),
+        "end": led.map(|led| led.high_watermark),
+        "source_end": led.and_then(|led| led.source_end).filter(|_| is_copy),
+        "lag": if is_copy { partition.lag() } else { Some(0) },
+        "error": led.and_then(|led| led.error.as_ref()),
+        "halt": halt.map(|halt| json!({ "reason": reason(halt.reason()), "text": halt.text, "common_end": halt.common_end })),
+        "skipped": mirrored.skipped.map(|range| json!({ "start": range.start, "end": range.end })),
+        "promoted_at": mirrored.promotion.map(|promotion| promotion.end),
+    })
+}
+
+fn reason(reason: HaltReason) -> &'static str {
+    match reason {
+        HaltReason::Diverged => "diverged",
+        HaltReason::OtherCluster => "other_cluster",
+        HaltReason::TopicRecreated => "topic_recreated",
+        HaltReason::TopicDeleted => "topic_deleted",
+        HaltReason::OldFormat => "old_format",
+        HaltReason::Damaged => "damaged",
+        HaltReason::Oversized => "oversized",
+        HaltReason::MissedTombstones => "missed_tombstones",
+        HaltReason::MetadataLost => "metadata_lost",
+        _ => "other",
+    }
+}
+
+fn notice_kind(kind: NoticeKind) -> &'static str {
+    match kind {
+        NoticeKind::SourceError => "source_error",
+        NoticeKind::Conflict => "conflict",
+        NoticeKind::Config => "config",
+        NoticeKind::Access => "access",
+        NoticeKind::SourceWritten => "source_written",
+        _ => "other",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::terminal::escape::escaped;
+
+    #[test]
+    fn text_of_a_source_survives_the_escaping_of_the_output() {
+        let source_cluster = "a\n\u{1b}\u{9b}\u{202e}\"ä".to_owned();
+        let mirrors =
+            vec![MirrorStatus { source_cluster: source_cluster.clone(), ..MirrorStatus::default() }];
+        let printed = escaped(text(&Overview { mirrors, ..Overview::default() }));
+        assert_eq!(
+            serde_json::from_str::<Value>(&printed).unwrap()["mirrors"][0]["source_cluster"],
+            source_cluster
+        );
+    }
+}

@@ -1,0 +1,106 @@
+//! `quorate mirror` and `quorate migrate`.
+
+mod json;
+mod operator;
+mod status;
+pub(super) mod way_back;
+
+use std::time::Duration;
+
+use self::operator::Terminal;
+use super::args::{MigrateArgs, MirrorArgs, MirrorCommand, PromotionArgs, SelectionArgs, SpecArgs, Start};
+use crate::{
+    cluster::ClusterClient,
+    config::ClientConfig,
+    mirror::{Session, check, create, create::Changes, delete, failover, migrate, promote, resync, verify},
+    terminal::shell::quoted,
+};
+
+/// The least time for which a failover or a resync waits for leaders. A longer `--timeout` replaces it.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) async fn run(command: &MirrorCommand, mut cluster: ClusterClient) -> Result<(), String> {
+    use MirrorCommand as C;
+    let (mirror, yes) = match command {
+        C::Status(args) => return Box::pin(status::run(args, &mut cluster)).await,
+        C::Check { mirror, .. } | C::Create { mirror, .. } | C::Verify { mirror, .. } => (mirror, false),
+        C::Promote { args, .. } | C::Failover(args) | C::Resync(args) | C::Delete { args, .. } => {
+            (&args.mirror, args.yes)
+        }
+        C::Return(args) => (&args.mirror, args.yes),
+    };
+    let (now_ms, limit) = (cluster.runtime.clock.wall_ms(), cluster.timeout.max(LEADER_TIMEOUT));
+    let mut terminal = Terminal::new(cluster.runtime.clock.clone(), yes);
+    let session = &mut session(mirror, &mut cluster, &mut terminal)?;
+    match command {
+        C::Status(_) => Ok(()),
+        C::Check { selection, .. } => Box::pin(check::run(session, &selected(selection, now_ms))).await,
+        C::Create { spec, .. } => {
+            Box::pin(create::run(session, &changes(spec, now_ms))).await?;
+            outputln!("{} shows the progress", session.command("status", ""));
+            Ok(())
+        }
+        C::Verify { topics, .. } => Box::pin(verify::run(session, topics)).await,
+        C::Promote { args, abort: true, .. } => Box::pin(promote::abort(session, &args.topics)).await,
+        C::Promote { args, promotion, .. } => {
+            Box::pin(promote::run(session, &options(promotion, &args.topics))).await
+        }
+        C::Failover(args) => Box::pin(failover::run(session, &args.topics, limit)).await,
+        C::Resync(args) => Box::pin(resync::run(session, &args.topics, limit)).await,
+        C::Return(args) => Box::pin(way_back::run(args, session)).await,
+        C::Delete { args, delete_topics } => {
+            Box::pin(delete::run(session, &args.topics, *delete_topics)).await
+        }
+    }
+}
+
+pub(super) async fn migrate(args: &MigrateArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    let changes = changes(&args.spec, cluster.runtime.clock.wall_ms());
+    let mut terminal = Terminal::new(cluster.runtime.clock.clone(), args.yes);
+    let session = &mut session(&args.mirror, &mut cluster, &mut terminal)?;
+    migrate::run(session, &changes, &options(&args.promotion, &[])).await
+}
+
+fn session<'a>(
+    args: &MirrorArgs,
+    cluster: &'a mut ClusterClient,
+    terminal: &'a mut Terminal,
+) -> Result<Session<'a>, String> {
+    let mut session = Session::new(cluster, &args.source, terminal);
+    session.flags = args.cluster.flags();
+    if let Some(path) = &args.source_config {
+        session.source_access.config = ClientConfig::read(path)?;
+        session.flags += &format!(" --source-config {}", quoted(path.display()));
+    }
+    Ok(session)
+}
+
+fn selected(args: &SelectionArgs, now_ms: i64) -> Changes {
+    // An empty argument stands for an empty list.
+    let list =
+        |patterns: &Vec<String>| patterns.iter().filter(|pattern| !pattern.is_empty()).cloned().collect();
+    Changes {
+        topics: args.topics.clone(),
+        excluded_topics: args.exclude_topics.as_ref().map(list),
+        groups: args.groups.as_ref().map(list),
+        copies_access: args.access,
+        from_ms: args.from.map(|start| if let Start::At(time) = start { time } else { now_ms }),
+        ..Changes::default()
+    }
+}
+
+fn changes(args: &SpecArgs, now_ms: i64) -> Changes {
+    Changes {
+        throttle: args.throttle,
+        replication_factor: args.replication_factor,
+        ..selected(&args.selection, now_ms)
+    }
+}
+
+fn options(args: &PromotionArgs, topics: &[String]) -> promote::Options {
+    promote::Options {
+        topics: topics.to_vec(),
+        wait_timeout: args.wait_timeout,
+        keeps_topics_open: !args.no_allow_all,
+    }
+}

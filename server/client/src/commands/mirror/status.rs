@@ -1,0 +1,183 @@
+//! `quorate mirror status`.
+
+use std::time::Duration;
+
+use quorate_metadata::mirror::MirrorState;
+
+use super::{json, operator::Terminal};
+use crate::{
+    cluster::ClusterClient,
+    commands::args::MirrorStatusArgs,
+    mirror::{
+        Session, catch_up,
+        status::{self, MirrorStatus, Overview, PartitionStatus, TopicStatus},
+        wording::{self, counted, some_of, topics_named},
+    },
+    terminal::{
+        table::table,
+        units::{byte_rate, duration},
+    },
+};
+
+pub(super) async fn run(args: &MirrorStatusArgs, cluster: &mut ClusterClient) -> Result<(), String> {
+    let mut terminal = Terminal::new(cluster.runtime.clock.clone(), false);
+    terminal.uses_stderr = args.json;
+    let mut session = Session::new(cluster, "", &mut terminal);
+    session.flags = args.cluster.flags();
+    let mut overview = Overview::default();
+    if let Some(name) = &args.source {
+        name.clone_into(&mut session.name);
+        overview.mirrors.push(session.status().await?);
+    } else {
+        overview = session.cluster.retry(async |cluster| status::overview(cluster, None).await).await?;
+    }
+    let mut outcome = Ok(());
+    for mirror in overview.mirrors.iter_mut().filter(|_| args.wait) {
+        mirror.spec.name.clone_into(&mut session.name);
+        outcome = outcome.and(catch_up::wait(&mut session, &[], args.wait_timeout).await.map(drop));
+        *mirror = session.status().await?;
+    }
+    drop(session);
+    drop(terminal);
+    if args.json {
+        outputln!("{}", json::text(&overview));
+    } else {
+        print(&overview, args);
+    }
+    if args.wait && overview.mirrors.is_empty() {
+        return Err("there is no mirror to wait for".to_owned());
+    }
+    outcome
+}
+
+fn print(overview: &Overview, args: &MirrorStatusArgs) {
+    let flags = args.cluster.flags();
+    for (index, mirror) in overview.mirrors.iter().enumerate() {
+        if index > 0 {
+            outputln!("");
+        }
+        outputln!(
+            "mirror '{}': cluster {} at {}",
+            mirror.spec.name,
+            mirror.source_cluster,
+            mirror.bootstrap_servers.join(",")
+        );
+        if !mirror.topics.is_empty() {
+            output!("{}", if args.partitions { partition_table(mirror) } else { topic_table(mirror) });
+        }
+        summary(mirror).iter().for_each(|line| outputln!("{line}"));
+        let command =
+            |verb: &str, arguments: &str| wording::command(verb, &mirror.spec.name, &flags, arguments);
+        problems(mirror, &command).iter().for_each(|line| outputln!("warning: {line}"));
+    }
+    for name in &overview.unused_sources {
+        outputln!(
+            "source '{name}' has no mirror: {} examines it",
+            wording::command("check", name, &flags, "")
+        );
+    }
+    if overview.mirrors.is_empty() && overview.unused_sources.is_empty() {
+        outputln!(
+            "no mirrors and no sources: a source is a file NAME.properties in quorate.mirror.sources.dir on each node"
+        );
+    }
+}
+
+fn topic_table(mirror: &MirrorStatus) -> String {
+    let rows = mirror.topics.iter().map(|topic| {
+        let state = match topic.halts().count() {
+            0 => state(topic),
+            halted if halted == topic.partitions.len() => "halted".to_owned(),
+            halted => format!("{}, {halted} halted", state(topic)),
+        };
+        let lag = if topic.state.is_copy() { wording::topic_lag(topic) } else { "-".to_owned() };
+        [topic.name.clone(), topic.partitions.len().to_string(), state, lag]
+    });
+    table(["TOPIC", "PARTITIONS", "STATE", "LAG"], &Vec::from_iter(rows))
+}
+
+fn partition_table(mirror: &MirrorStatus) -> String {
+    let row = |topic: &TopicStatus, partition: &PartitionStatus| {
+        let cell = |value: Option<i64>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
+        let (led, is_copy) = (partition.progress.as_ref(), topic.state.is_copy());
+        [
+            topic.name.clone(),
+            partition.index.to_string(),
+            if partition.mirrored.halt.is_some() { "halted".to_owned() } else { state(topic) },
+            cell(partition.leader.map(i64::from)),
+            cell(led.map(|led| led.log_start)),
+            cell(led.map(|led| led.high_watermark)),
+            cell(led.and_then(|led| led.source_end).filter(|_| is_copy)),
+            cell(partition.lag().filter(|_| is_copy)),
+            cell(partition.mirrored.promotion.map(|promotion| promotion.end)),
+        ]
+    };
+    let rows = mirror
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(move |partition| row(topic, partition)));
+    let header =
+        ["TOPIC", "PARTITION", "STATE", "LEADER", "START", "END", "SOURCE END", "LAG", "PROMOTED AT"];
+    table(header, &Vec::from_iter(rows))
+}
+
+fn state(topic: &TopicStatus) -> String {
+    format!("{}{}", topic.state.name(), if topic.has_fence_acls() { ", source fenced" } else { "" })
+}
+
+fn summary(mirror: &MirrorStatus) -> Vec<String> {
+    if mirror.copies().next().is_none() {
+        return Vec::from_iter(mirror.topics.is_empty().then(|| "no topics".to_owned()));
+    }
+    let is_healthy =
+        catch_up::problem(mirror).is_none() && mirror.topics.iter().all(|topic| topic.halts().count() == 0);
+    let is_caught_up = is_healthy && mirror.lag() == 0 && mirror.is_lag_known();
+    let mut lag = if is_caught_up { "caught up".to_owned() } else { wording::lag(mirror) };
+    if !is_healthy {
+        lag = format!("last known: {lag}");
+    }
+    if mirror.spec.throttle > 0 {
+        lag += &format!("; each broker is throttled to {}", byte_rate(mirror.spec.throttle as f64));
+    }
+    let groups = &mirror.groups;
+    let mut lines = vec![lag];
+    lines.extend(groups.age_ms.map(|age| {
+        format!("{}, imported {} ago", counted(groups.count, "group"), duration(Duration::from_millis(age)))
+    }));
+    if !groups.moved.is_empty() {
+        lines.push(format!(
+            "groups that have moved here, and keep their own offsets: {}",
+            some_of(&groups.moved)
+        ));
+    }
+    lines
+}
+
+fn problems(mirror: &MirrorStatus, command: &dyn Fn(&str, &str) -> String) -> Vec<String> {
+    let mut lines = wording::halts(&mirror.topics, command);
+    let named = |is_meant: fn(&TopicStatus) -> bool| {
+        let names =
+            Vec::from_iter(mirror.topics.iter().filter(|topic| is_meant(topic)).map(|topic| &topic.name));
+        (!names.is_empty()).then(|| topics_named(names))
+    };
+    let unfinished = [
+        (named(TopicStatus::is_being_promoted), "promotion", "promote", ", and --abort undoes it"),
+        (named(|topic| topic.state == MirrorState::FailingOver), "failover", "failover", ""),
+        (named(TopicStatus::is_being_returned), "return", "return", ", and --abort undoes it"),
+    ];
+    for (topics, noun, verb, abort) in unfinished {
+        lines.extend(topics.map(|topics| {
+            format!("the {noun} of {topics} is unfinished: {} continues it{abort}", command(verb, ""))
+        }));
+    }
+    let brokers = mirror.errors.iter().chain(&mirror.absent_brokers);
+    lines.extend(brokers.map(|(node, error)| format!("broker {node}: {error}")));
+    if lines.is_empty() {
+        lines.extend(catch_up::problem(mirror));
+    }
+    let groups_error = mirror.groups.error.as_ref().filter(|_| mirror.copies().next().is_some());
+    lines.extend(groups_error.map(|error| format!("the offsets of groups: {error}")));
+    lines.extend(wording::skipped(&mirror.topics));
+    lines.extend(wording::grouped(mirror.notices.iter().map(|notice| (&notice.topic, &notice.text))));
+    lines
+}

@@ -1,0 +1,113 @@
+//! The committed offsets of many groups and the topics of their members, with a few requests to each coordinator.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_metadata::internal_topics::CONSUMER_OFFSETS;
+use quorate_protocol::{bodies::text, errors::ErrorCode};
+
+use super::{describe::describe_at, list, offsets::fetch_at};
+use crate::{
+    cluster::{AttemptError, ClusterClient, Coordinator, REQUEST_TIMEOUT},
+    offsets::{Isolation, TopicPartition},
+};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Position {
+    pub(crate) has_members: bool,
+    /// The topics that are assigned to members.
+    pub(crate) assigned: BTreeSet<String>,
+    /// The group is stable, and its assignments can be read: the members consume no other topics than `assigned`.
+    pub(crate) is_settled: bool,
+    pub(crate) offsets: BTreeMap<TopicPartition, i64>,
+    /// An open transaction may replace an offset.
+    pub(crate) is_unstable: bool,
+}
+
+/// Returns the groups that `selects` accepts. Fails unless all of them have a coordinator.
+pub(crate) async fn positions(
+    cluster: &mut ClusterClient,
+    selects: &dyn Fn(&str) -> bool,
+) -> Result<BTreeMap<String, Position>, AttemptError> {
+    let listed = list(cluster).await?;
+    if !listed.is_complete {
+        return Err(AttemptError::Retriable(format!("a partition of {CONSUMER_OFFSETS} has no leader")));
+    }
+    let mut positions = BTreeMap::new();
+    for (name, group) in listed.groups.into_iter().filter(|(name, _)| selects(name)) {
+        let has_members = !["Empty", "Dead"].contains(&group.group_state.as_str());
+        positions.insert(name, Position { has_members, ..Position::default() });
+    }
+    let Some(node) = cluster.brokers().await?.pop().filter(|_| !positions.is_empty()) else {
+        return Ok(positions);
+    };
+    let client = cluster.broker(node).await?;
+    let found = client.find_coordinators(0, positions.keys().map(text).collect(), REQUEST_TIMEOUT).await;
+    let mut coordinated = BTreeMap::<i32, Vec<String>>::new();
+    for found in cluster.check_result(&client, found)? {
+        AttemptError::check(ErrorCode(found.error_code), &format!("group '{}'", found.key), None)?;
+        coordinated.entry(found.node_id.0).or_default().push(found.key.to_string());
+    }
+    for (node, names) in coordinated {
+        let coordinator = Coordinator { node, client: cluster.broker(node).await? };
+        add_assignments(cluster, &coordinator, &names, &mut positions).await?;
+        add_offsets(cluster, &coordinator, names, &mut positions).await?;
+    }
+    Ok(positions)
+}
+
+async fn add_assignments(
+    cluster: &mut ClusterClient,
+    coordinator: &Coordinator,
+    names: &[String],
+    positions: &mut BTreeMap<String, Position>,
+) -> Result<(), AttemptError> {
+    let is_active = |name: &&String| positions.get(*name).is_some_and(|position| position.has_members);
+    let active = Vec::from_iter(names.iter().filter(is_active).cloned());
+    if active.is_empty() {
+        return Ok(());
+    }
+    for (name, description) in describe_at(cluster, coordinator, &active).await? {
+        // A group of another protocol has no description, and stays unsettled.
+        let (Some(position), Ok(group)) = (positions.get_mut(&name), description.group) else { continue };
+        position.is_settled =
+            group.state == "Stable" && group.members.iter().all(|member| member.assignment.is_some());
+        let assigned = group.members.into_iter().filter_map(|member| member.assignment).flatten();
+        position.assigned =
+            assigned.filter(|(_, indexes)| !indexes.is_empty()).map(|(topic, _)| topic).collect();
+    }
+    Ok(())
+}
+
+async fn add_offsets(
+    cluster: &mut ClusterClient,
+    coordinator: &Coordinator,
+    mut names: Vec<String>,
+    positions: &mut BTreeMap<String, Position>,
+) -> Result<(), AttemptError> {
+    for isolation in [Isolation::ReadCommitted, Isolation::ReadUncommitted] {
+        if names.is_empty() {
+            break;
+        }
+        for (name, fetched) in
+            fetch_at(cluster, &coordinator.client, &std::mem::take(&mut names), isolation).await?
+        {
+            let Some(position) = positions.get_mut(&name) else { continue };
+            let topics = match fetched {
+                Ok(topics) => topics,
+                Err(ErrorCode::UNSTABLE_OFFSET_COMMIT) => {
+                    position.is_unstable = true;
+                    names.push(name);
+                    continue;
+                }
+                Err(ErrorCode::GROUP_ID_NOT_FOUND) => continue,
+                Err(error) => return Err(AttemptError::new(error, &format!("group '{name}'"), None)),
+            };
+            for (topic, offsets) in topics {
+                position
+                    .offsets
+                    .extend(offsets.into_iter().map(|(index, offset)| ((topic.clone(), index), offset)));
+            }
+        }
+    }
+    Ok(())
+}

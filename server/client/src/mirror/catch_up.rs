@@ -1,0 +1,127 @@
+//! Waits until the copies have the records of the source.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use quorate_metadata::mirror::MirrorState;
+
+use super::{
+    selection,
+    session::Session,
+    status::{MirrorStatus, TopicStatus},
+    wording::{self, some_of, topics_named},
+};
+use crate::offsets::TopicPartition;
+
+/// A source that is written to is always ahead. A mirror has caught up if it needs at most this time for the records that it
+/// lacks.
+const ROUND_MAX: Duration = Duration::from_secs(3);
+
+/// The ends that the source has had since the beginning of a round.
+#[derive(Default)]
+struct Round {
+    targets: BTreeMap<TopicPartition, i64>,
+}
+
+/// Waits until the matching topics have all records that the source had at the call, and are close behind it. Returns the
+/// last status. Fails if a partition is halted.
+pub async fn wait(
+    session: &mut Session<'_>,
+    patterns: &[String],
+    limit: Option<Duration>,
+) -> Result<MirrorStatus, String> {
+    let wait = session.wait(limit);
+    let (mut round, mut begun) = (Round::default(), session.now());
+    loop {
+        let elapsed = session.now().since(begun);
+        let status = session.status().await?;
+        let mut selected = status.clone();
+        selected.topics = selection::in_states(&status, patterns, |state| state == MirrorState::Mirroring);
+        session.check_halts(&selected.topics)?;
+        let behind = round.behind(&selected.topics, elapsed);
+        if behind.is_empty() {
+            if elapsed <= ROUND_MAX || selected.lag() == 0 {
+                return Ok(status);
+            }
+            (round, begun) = (Round::default(), session.now());
+        }
+        let awaited = format!("the copy of {}", some_of(&behind));
+        if let Some(problem) = problem(&selected) {
+            session.pause(wait, &format!("{awaited}: {problem}")).await?;
+        } else if selected.lag() > 0 {
+            let lagging = selected.topics.iter().filter(|topic| topic.lag() > 0).map(|topic| &topic.name);
+            let text = format!("{}: copying {}", wording::lag(&selected), topics_named(lagging));
+            session.operator.progress(&text, Some(fraction(&selected)));
+            session.sleep(wait, &format!("{awaited} ({})", wording::lag(&selected))).await?;
+        } else {
+            session.pause(wait, &format!("the source's ends of {}", some_of(&behind))).await?;
+        }
+    }
+}
+
+/// Returns the first reason why a partition is not copied now.
+pub fn problem(status: &MirrorStatus) -> Option<String> {
+    let of_broker = status.errors.iter().chain(&status.absent_brokers).next();
+    of_broker.map(|(node, error)| format!("broker {node}: {error}")).or_else(|| {
+        status.copies().find_map(|topic| {
+            topic.partitions.iter().find_map(|partition| {
+                let error = partition.progress.as_ref()?.error.as_ref()?;
+                Some(format!("{}-{}: {error}", topic.name, partition.index))
+            })
+        })
+    })
+}
+
+fn fraction(status: &MirrorStatus) -> f64 {
+    let partitions = status.topics.iter().flat_map(|topic| &topic.partitions);
+    let progress = partitions.filter_map(|partition| partition.progress.as_ref());
+    let copied: f64 =
+        progress.map(|led| led.high_watermark.saturating_sub(led.log_start).max(0) as f64).sum();
+    copied / (copied + status.lag() as f64).max(1.0)
+}
+
+impl Round {
+    /// Returns the partitions that have not reached an end that the source has reported in the last `elapsed`.
+    fn behind(&mut self, topics: &[TopicStatus], elapsed: Duration) -> Vec<String> {
+        let mut behind = Vec::new();
+        for (topic, partition) in
+            topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)))
+        {
+            let key = (topic.name.clone(), partition.index);
+            let progress = partition.progress.as_ref().filter(|progress| progress.is_verified);
+            let is_recent = |age: u64| Duration::from_millis(age) < elapsed;
+            let recent = progress.filter(|progress| progress.source_age_ms.is_some_and(is_recent));
+            if let Some(end) = recent.and_then(|progress| progress.source_end) {
+                // A source that has lost records reports a lower end.
+                let target = self.targets.entry(key.clone()).or_insert(end);
+                *target = end.min(*target);
+            }
+            if progress.zip(self.targets.get(&key)).is_none_or(|(led, target)| led.high_watermark < *target) {
+                behind.push(format!("{}-{}", key.0, key.1));
+            }
+        }
+        behind
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mirror::testing::{progress, topic};
+
+    #[test]
+    fn a_round_ends_at_the_first_end_that_the_source_has_reported_since_its_beginning() {
+        let (mut round, mut topics) = (Round::default(), [topic("a", MirrorState::Mirroring)]);
+        for (end, source_end, age_ms, is_behind) in
+            [(10, 10, 5000, true), (10, 20, 0, true), (20, 30, 0, false)]
+        {
+            let mut led = progress(0, end, source_end);
+            led.source_age_ms = Some(age_ms);
+            topics[0].partitions[0].progress = Some(led);
+            assert_eq!(
+                round.behind(&topics, Duration::from_secs(1)).len(),
+                usize::from(is_behind),
+                "{source_end}"
+            );
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Examines a source before it is mirrored. It changes nothing.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use quorate_metadata::{
+    mirror::report::{CheckReport, Finding, Severity},
+    security::Operation,
+};
+
+use super::{
+    create::Changes,
+    requests, selection,
+    session::Session,
+    source,
+    wording::{counted, grouped, short_table},
+};
+use crate::{
+    acls,
+    cluster::{ClusterClient, REQUEST_TIMEOUT, is_allowed},
+    terminal::{table::table, units::size},
+};
+
+/// The operator's access is optional here, so an unreachable source must not delay the result.
+const ACCESS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Shows the topics and the findings of the mirror that `changes` would result in. Fails if a finding is an error.
+pub async fn run(session: &mut Session<'_>, changes: &Changes) -> Result<(), String> {
+    examine(session, changes, false).await?;
+    session.operator.show("no errors");
+    Ok(())
+}
+
+/// As [`run`]. With `is_brief`, a long list of topics is cut.
+pub(super) async fn examine(
+    session: &mut Session<'_>,
+    changes: &Changes,
+    is_brief: bool,
+) -> Result<(), String> {
+    let existing = session.find().await?;
+    let spec = changes.apply(&session.name, existing.as_ref())?;
+    let checked = session.cluster.retry(async |cluster| requests::check_source(cluster, &spec).await);
+    let reports = Box::pin(checked).await?;
+    let mut findings = findings(&reports);
+    findings
+        .retain(|finding| finding.topic.is_empty() || selection::matches(&changes.topics, &finding.topic));
+    if let Some(report) = reports.first().filter(|report| !report.source_cluster.is_empty()) {
+        show_source(session, report, &changes.topics, is_brief);
+        match Box::pin(check_fence(session, report)).await {
+            Ok(()) => session.operator.show("a promotion can fence the source's producers"),
+            Err(problem) => findings.push(Finding::new(Severity::Warning, "", problem)),
+        }
+    }
+    let (errors, warnings): (Vec<_>, Vec<_>) =
+        findings.iter().partition(|finding| finding.severity() == Severity::Error);
+    let lines =
+        |findings: &[&Finding]| grouped(findings.iter().map(|finding| (&finding.topic, &finding.text)));
+    lines(&warnings).iter().for_each(|line| session.operator.warn(line));
+    lines(&errors).iter().for_each(|line| session.operator.show(&format!("error: {line}")));
+    if errors.is_empty() {
+        return Ok(());
+    }
+    let exclusion =
+        if errors.iter().all(|error| error.topic.is_empty()) { "" } else { ", or add --exclude-topics" };
+    Err(format!(
+        "the check has found {}: correct the above{exclusion}, and repeat the command",
+        counted(errors.len(), "error")
+    ))
+}
+
+/// Returns each finding once. One that the first node lacks names its node.
+fn findings(reports: &[CheckReport]) -> Vec<Finding> {
+    let (mut seen, mut findings) = (BTreeSet::new(), Vec::new());
+    let Some(first) = reports.first() else { return findings };
+    for report in reports {
+        for finding in report.findings.iter().filter(|finding| seen.insert(*finding)) {
+            let node =
+                if report.node == first.node { String::new() } else { format!("node {}: ", report.node) };
+            findings.push(Finding::new(finding.severity(), &finding.topic, node + &finding.text));
+        }
+        let ids = [&first.source_cluster, &report.source_cluster];
+        if let [one, other] = ids
+            && one != other
+            && !ids.contains(&&String::new())
+        {
+            let text = format!(
+                "node {} reaches cluster '{one}', and node {} cluster '{other}': give all nodes the same file",
+                first.node, report.node
+            );
+            findings.push(Finding::new(Severity::Error, "", text));
+        }
+    }
+    findings
+}
+
+fn show_source(session: &mut Session<'_>, report: &CheckReport, patterns: &[String], is_brief: bool) {
+    session.operator.show(&format!(
+        "source '{}': {} at {}, {}, cluster {}",
+        session.name,
+        report.source_version,
+        report.bootstrap_servers.join(","),
+        counted(report.source_brokers, "broker"),
+        report.source_cluster
+    ));
+    let topics =
+        Vec::from_iter(report.topics.iter().filter(|topic| selection::matches(patterns, &topic.name)));
+    let rows = topics.iter().map(|topic| {
+        [
+            topic.name.clone(),
+            topic.partition_count.to_string(),
+            topic.bytes.map_or_else(|| "-".to_owned(), size),
+        ]
+    });
+    let (header, rows) = (["TOPIC", "PARTITIONS", "SIZE"], Vec::from_iter(rows));
+    if !rows.is_empty() {
+        session.show_lines(&if is_brief { short_table(header, &rows) } else { table(header, &rows) });
+    }
+    let partitions: i64 = topics.iter().map(|topic| i64::from(topic.partition_count)).sum();
+    let bytes: Option<u128> = topics.iter().map(|topic| topic.bytes.map(u128::from)).sum();
+    session.operator.show(&format!(
+        "found {} with {}{}, and {}",
+        counted(topics.len(), "topic"),
+        counted(partitions, "partition"),
+        bytes.map(|bytes| format!(" ({})", size(bytes))).unwrap_or_default(),
+        counted(report.groups, "group")
+    ));
+}
+
+/// Returns the reason why a promotion with the operator's access could not create the fence.
+async fn check_fence(session: &mut Session<'_>, report: &CheckReport) -> Result<(), String> {
+    let brief = ClusterClient::new("", ACCESS_TIMEOUT, session.cluster.runtime.clone());
+    let opened =
+        source::open(&brief, &session.source_access, &report.bootstrap_servers, &report.source_cluster).await;
+    let mut source = opened
+        .map_err(|problem| format!("a promotion needs --source-config with your own login: {problem}"))?;
+    let checked = source.retry(async |source| {
+        if !acls::has_authorizer(source).await? {
+            return Ok(Some("the source has no authorizer, so a promotion cannot fence it: stop its producers first"));
+        }
+        let node = source.brokers().await?.pop().unwrap_or_default();
+        let client = source.broker(node).await?;
+        let allowed = is_allowed(&client, Operation::Alter, REQUEST_TIMEOUT).await;
+        let remedy = "a promotion cannot fence the source: add --source-config with a login that has Alter on its cluster";
+        Ok((!source.check_result(&client, allowed)?).then_some(remedy))
+    });
+    checked.await.map_err(source::failed)?.map_or(Ok(()), |problem| Err(problem.to_owned()))
+}

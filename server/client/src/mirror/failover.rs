@@ -1,0 +1,81 @@
+//! Makes copies ordinary topics without the source. The records that they lack stay there.
+
+use std::time::Duration;
+
+use quorate_metadata::mirror::MirrorState;
+
+use super::{
+    fence, promote, selection,
+    session::Session,
+    status::TopicStatus,
+    stop,
+    wording::{counted, extent, short_table, some_of, topic_lag, topics_named},
+};
+use crate::{acls, terminal::units::duration};
+
+/// Promotes the matching copies, after their open transactions are aborted. `limit` applies to the wait for their leaders.
+pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration) -> Result<(), String> {
+    let status = session.status().await?;
+    let selected = selection::select(&status, patterns)?;
+    let topics = selection::in_states(&status, patterns, MirrorState::is_copy);
+    if topics.is_empty() {
+        session.operator.show(&format!(
+            "nothing to fail over: the mirror has no copies, and {} promoted",
+            extent(&selected)
+        ));
+        return promote::finish(session, patterns).await;
+    }
+    show_lag(session, &topics);
+    let names = topics_named(selection::names(&topics));
+    session.operator.show(&format!(
+        "This makes {names} writable without the source, and aborts their open transactions."
+    ));
+    session.operator.warn("records and offsets that were not copied are missing here, and a transaction may be torn across partitions");
+    session.operator.confirm()?;
+    let old_fences = fence::offer_local_removal(session, &topics, &fence::Plan::default()).await?;
+    if !old_fences.is_empty() {
+        Box::pin(acls::remove(session.cluster, &old_fences)).await?;
+    }
+    session.set_state(MirrorState::FailingOver, &topics).await?;
+    let wait = session.wait(Some(limit));
+    let remedy =
+        format!("; repeat {}, with --topics for those that have leaders", session.command("failover", ""));
+    let settled = loop {
+        let (_, settled) = stop::settle(session, &topics, wait).await.map_err(|problem| problem + &remedy)?;
+        if stop::promote(session, &settled).await? {
+            break settled;
+        }
+        session.pause(wait, "new leaders").await.map_err(|problem| problem + &remedy)?;
+    };
+    show_aborted(session, &settled);
+    session
+        .operator
+        .show(&format!("failed over {}; keep the applications from writing to the source", extent(&settled)));
+    promote::finish(session, patterns).await
+}
+
+fn show_lag(session: &mut Session<'_>, topics: &[TopicStatus]) {
+    let mut topics = Vec::from_iter(topics);
+    topics.sort_by_key(|topic| std::cmp::Reverse(topic.lag()));
+    let rows = topics.into_iter().map(|topic| {
+        let ages = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref()?.source_age_ms);
+        let age = ages
+            .max()
+            .map_or_else(|| "-".to_owned(), |age| format!("{} ago", duration(Duration::from_millis(age))));
+        [topic.name.clone(), topic_lag(topic), age]
+    });
+    session.show_lines(&short_table(["TOPIC", "LAST KNOWN LAG", "SOURCE SEEN"], &Vec::from_iter(rows)));
+}
+
+fn show_aborted(session: &mut Session<'_>, topics: &[TopicStatus]) {
+    let rows = topics.iter().flat_map(|topic| {
+        let led = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref());
+        led.filter(|led| !led.aborted_producers.is_empty())
+            .map(|led| [format!("{}-{}", topic.name, led.index), some_of(&led.aborted_producers)])
+    });
+    let rows = Vec::from_iter(rows);
+    if !rows.is_empty() {
+        session.operator.show(&format!("aborted transactions in {}:", counted(rows.len(), "partition")));
+        session.show_lines(&short_table(["PARTITION", "PRODUCER IDS"], &rows));
+    }
+}

@@ -1,0 +1,317 @@
+//! The fence of a promotion: ACLs in the source that stop its producers.
+//!
+//! A config cannot serve as a fence. With `max.message.bytes=0`, Kafka drops the markers of acknowledged commits.
+
+use std::collections::BTreeSet;
+
+use quorate_metadata::{
+    command::Id,
+    configs::{keys, resource_type::BROKER},
+    mirror::{
+        Fence,
+        action::{MirrorAction, SetFences},
+    },
+    security::{Acl, Host, Operation, PatternType, PermissionType, ResourceType, WILDCARD_PRINCIPAL},
+};
+use quorate_protocol::bodies::{
+    DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource, text,
+};
+
+use super::{session::Session, source, status::TopicStatus, wording::topics_named};
+use crate::{
+    acls,
+    cluster::{AttemptError, ClusterClient},
+};
+
+const ALLOW_EVERYONE: &str = keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.key.name;
+const SUPER_USERS: &str = keys::SUPER_USERS.key.name;
+/// Kafka's controller limits the records of one request to 10,000.
+pub(super) const ACLS_PER_REQUEST: usize = 2000;
+
+/// The access of ordinary users to a topic without ACLs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum DefaultAccess {
+    Closed,
+    Open,
+    /// The config is set, and Kafka hides its value. The topics are open, unless the mirror reads them as a super user.
+    ProbablyOpen,
+}
+
+/// The changes that fence some topics.
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// The records that differ from those in the metadata.
+    records: Vec<(Id, Option<Fence>)>,
+    /// The topics that get ALLOW All, as a first ACL would lock out their readers.
+    opened: Vec<String>,
+    /// The topics that get DENY Write.
+    denied: Vec<String>,
+    /// The topics that the source's administrators have made read-only.
+    read_only: BTreeSet<String>,
+    is_guess: bool,
+    has_authorizer: bool,
+}
+
+/// Returns the changes that `topics` still need. Without `may_open`, no topic gets
+/// ALLOW All.
+pub async fn plan(
+    source: &mut ClusterClient,
+    topics: &[TopicStatus],
+    may_open: bool,
+) -> Result<Plan, String> {
+    let planned = source.retry(async |source| {
+        if !acls::has_authorizer(source).await? {
+            let unrecorded = topics.iter().filter(|topic| topic.fence != Some(Fence::default()));
+            let records = unrecorded.map(|topic| (topic.id, Some(Fence::default()))).collect();
+            return Ok(Plan { records, ..Plan::default() });
+        }
+        let acls = acls::of_topics(source, None).await?;
+        let is_needed = may_open && topics.iter().any(|topic| !is_covered(&acls, &topic.name));
+        let default = if is_needed { default_access(source).await? } else { DefaultAccess::Closed };
+        Ok(Plan::new(topics, &acls, default))
+    });
+    Box::pin(planned).await.map_err(source::failed)
+}
+
+/// Records the fence in the metadata, and then creates its ACLs.
+pub async fn create(
+    session: &mut Session<'_>,
+    source: &mut ClusterClient,
+    plan: &Plan,
+) -> Result<(), String> {
+    if !plan.records.is_empty() {
+        session.alter(MirrorAction::SetFences(SetFences::new(plan.records.iter().copied()))).await?;
+    }
+    let opening = Vec::from_iter(plan.opened.iter().map(|topic| allow_all(topic)));
+    let denying = Vec::from_iter(plan.denied.iter().map(|topic| deny_write(topic)));
+    for acls in opening.chunks(ACLS_PER_REQUEST).chain(denying.chunks(ACLS_PER_REQUEST)) {
+        Box::pin(acls::add(source, acls)).await.map_err(source::failed)?;
+    }
+    Ok(())
+}
+
+/// Returns the brokers of the source that do not list DENY Write for all `topics` yet.
+pub async fn unfenced_brokers(
+    source: &mut ClusterClient,
+    topics: &[TopicStatus],
+) -> Result<Vec<i32>, String> {
+    let listed = source.retry(async |source| {
+        let mut unfenced = Vec::new();
+        for node in source.brokers().await? {
+            let acls = BTreeSet::from_iter(acls::of_topics(source, Some(node)).await?);
+            if !topics.iter().all(|topic| acls.contains(&deny_write(&topic.name))) {
+                unfenced.push(node);
+            }
+        }
+        Ok(unfenced)
+    });
+    Box::pin(listed).await.map_err(source::failed)
+}
+
+/// Describes the ACLs that [`remove`] deletes, in a line for each kind.
+pub fn describe_removal(topics: &[TopicStatus]) -> Vec<String> {
+    let (denied, opened) = recorded(topics);
+    let line = |acl: &str, names: Vec<&str>| {
+        (!names.is_empty())
+            .then(|| format!("delete the ACL {acl} for {WILDCARD_PRINCIPAL} on {}", topics_named(names)))
+    };
+    line("DENY Write", denied).into_iter().chain(line("ALLOW All", opened)).collect()
+}
+
+/// Deletes the recorded ACLs of `topics` in the source, and then their records.
+pub async fn remove(
+    session: &mut Session<'_>,
+    source: &mut ClusterClient,
+    topics: &[TopicStatus],
+) -> Result<(), String> {
+    let (denied, opened) = recorded(topics);
+    let denying = Vec::from_iter(denied.into_iter().map(deny_write));
+    let opening = Vec::from_iter(opened.into_iter().map(allow_all));
+    for acls in denying.chunks(ACLS_PER_REQUEST).chain(opening.chunks(ACLS_PER_REQUEST)) {
+        Box::pin(acls::remove(source, acls)).await.map_err(source::failed)?;
+    }
+    forget(session, topics, |_| true).await
+}
+
+/// Deletes the records of those `topics` that `is_removed` accepts.
+pub(super) async fn forget(
+    session: &mut Session<'_>,
+    topics: &[TopicStatus],
+    is_removed: fn(&TopicStatus) -> bool,
+) -> Result<(), String> {
+    let fenced = topics.iter().filter(|topic| topic.fence.is_some() && is_removed(topic));
+    let fenced = Vec::from_iter(fenced.map(|topic| (topic.id, None)));
+    if fenced.is_empty() {
+        return Ok(());
+    }
+    session.alter(MirrorAction::SetFences(SetFences::new(fenced))).await
+}
+
+/// Offers to delete the fences that earlier promotions have left in this cluster, when it was a source. Topics that are
+/// read-only in the source of `plan` stay so.
+pub(super) async fn offer_local_removal(
+    session: &mut Session<'_>,
+    topics: &[TopicStatus],
+    plan: &Plan,
+) -> Result<Vec<Acl>, String> {
+    let listed = session.cluster.retry(async |cluster| {
+        if acls::has_authorizer(cluster).await? {
+            acls::of_topics(cluster, None).await
+        } else {
+            Ok(Vec::new())
+        }
+    });
+    let listed = BTreeSet::from_iter(Box::pin(listed).await?);
+    let denied = topics.iter().map(|topic| &topic.name).filter(|name| listed.contains(&deny_write(name)));
+    let denied = Vec::from_iter(denied.filter(|name| !plan.read_only.contains(*name)));
+    if denied.is_empty() {
+        return Ok(Vec::new());
+    }
+    let acl = format!("the ACL DENY Write for {WILDCARD_PRINCIPAL} on {}", topics_named(&denied));
+    session
+        .operator
+        .warn(&format!("this cluster has {acl}, probably an old fence, which locks out the producers"));
+    session.operator.show(&format!("This changes this cluster: delete {acl}"));
+    if session.operator.confirm().is_err() {
+        session.operator.warn("the ACL stays: 'quorate acl remove' deletes it");
+        return Ok(Vec::new());
+    }
+    Ok(denied.into_iter().map(|name| deny_write(name)).collect())
+}
+
+impl Plan {
+    /// Returns false if the source has no authorizer, so that nothing but the operator stops its producers.
+    pub fn is_enforced(&self) -> bool {
+        self.has_authorizer
+    }
+
+    /// Describes the changes of the source, in a line for each kind.
+    pub fn describe(&self) -> Vec<String> {
+        let line = |acl: &str, names: &[String], purpose: &str| {
+            let line = format!(
+                "create the ACL {acl} for {WILDCARD_PRINCIPAL} on {}, {purpose}",
+                topics_named(names)
+            );
+            (!names.is_empty()).then_some(line)
+        };
+        let opening =
+            line("ALLOW All", &self.opened, "so that readers keep the access that they have without ACLs");
+        opening
+            .into_iter()
+            .chain(line("DENY Write", &self.denied, "which stops all producers but super users"))
+            .collect()
+    }
+
+    /// Returns the assumption on which ALLOW All rests, if there is one.
+    pub fn caveat(&self) -> Option<String> {
+        (self.is_guess && !self.opened.is_empty()).then(|| {
+            format!("the source hides the value of {ALLOW_EVERYONE}: if it is false, add --no-allow-all")
+        })
+    }
+
+    fn new(topics: &[TopicStatus], acls: &[Acl], default: DefaultAccess) -> Self {
+        let mut plan = Self {
+            is_guess: default == DefaultAccess::ProbablyOpen,
+            has_authorizer: true,
+            ..Self::default()
+        };
+        let listed = BTreeSet::from_iter(acls);
+        for topic in topics {
+            let (name, before) = (&topic.name, topic.fence.unwrap_or_default());
+            let opens = default != DefaultAccess::Closed && !is_covered(acls, name);
+            let denies = !listed.contains(&deny_write(name));
+            let is_opened = opens || (before.allows_all && listed.contains(&allow_all(name)));
+            let fence = Fence::new(denies || before.denies_write, is_opened);
+            plan.opened.extend(opens.then(|| name.clone()));
+            plan.denied.extend(denies.then(|| name.clone()));
+            plan.read_only.extend((!fence.denies_write).then(|| name.clone()));
+            plan.records.extend((topic.fence != Some(fence)).then_some((topic.id, Some(fence))));
+        }
+        plan
+    }
+}
+
+/// Returns the topics with a recorded DENY Write, and those with a recorded ALLOW All.
+pub(super) fn recorded(topics: &[TopicStatus]) -> (Vec<&str>, Vec<&str>) {
+    let with = |has: fn(Fence) -> bool| {
+        topics.iter().filter(|topic| topic.fence.is_some_and(has)).map(|topic| topic.name.as_str()).collect()
+    };
+    (with(|fence| fence.denies_write), with(|fence| fence.allows_all))
+}
+
+fn is_covered(acls: &[Acl], topic: &str) -> bool {
+    acls.iter().any(|acl| acl.matches_name(topic))
+}
+
+async fn default_access(source: &mut ClusterClient) -> Result<DefaultAccess, AttemptError> {
+    let node = source.brokers().await?.first().copied().unwrap_or_default();
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(BROKER)
+        .with_resource_name(text(node.to_string()))
+        .with_configuration_keys(Some(vec![text(ALLOW_EVERYONE), text(SUPER_USERS)]));
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let result = source.send_to(node, &request).await?.results.pop();
+    // A super user has the permission, so this operator sees a topic without ACLs because it is open.
+    let Some(result) = result.filter(|result| result.error_code == 0) else {
+        return Ok(DefaultAccess::ProbablyOpen);
+    };
+    let value =
+        |key| result.configs.iter().find(|config| config.name.as_str() == key).map(|config| &config.value);
+    Ok(match value(ALLOW_EVERYONE) {
+        Some(Some(value)) if value.trim().eq_ignore_ascii_case("true") => DefaultAccess::Open,
+        Some(Some(_)) | None => DefaultAccess::Closed,
+        // Without super users, the mirror could not read a closed topic.
+        Some(None) if value(SUPER_USERS).is_none() => DefaultAccess::Open,
+        Some(None) => DefaultAccess::ProbablyOpen,
+    })
+}
+
+pub(super) fn deny_write(topic: &str) -> Acl {
+    Acl { operation: Operation::Write, permission: PermissionType::Deny, ..allow_all(topic) }
+}
+
+fn allow_all(topic: &str) -> Acl {
+    Acl {
+        resource_type: ResourceType::Topic,
+        name: topic.to_owned(),
+        pattern_type: PatternType::Literal,
+        principal: WILDCARD_PRINCIPAL.to_owned(),
+        host: Host::any(),
+        operation: Operation::All,
+        permission: PermissionType::Allow,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_metadata::mirror::MirrorState;
+
+    use super::*;
+    use crate::mirror::testing::topic;
+
+    #[test]
+    fn only_a_topic_that_is_open_now_gets_allow_all_and_only_own_acls_are_recorded() {
+        let prefixed =
+            Acl { pattern_type: PatternType::Prefixed, principal: "User:a".into(), ..allow_all("t") };
+        let (own, both) = (Fence::new(true, false), Fence::new(true, true));
+        for (before, acls, default, after, created) in [
+            (None, vec![], DefaultAccess::Open, both, (1, 1)),
+            (None, vec![], DefaultAccess::Closed, own, (0, 1)),
+            (None, vec![prefixed.clone()], DefaultAccess::Open, own, (0, 1)),
+            (None, vec![allow_all("t1")], DefaultAccess::Open, own, (0, 1)),
+            (None, vec![deny_write("t1")], DefaultAccess::Open, Fence::new(false, false), (0, 0)),
+            (Some(both), vec![allow_all("t1")], DefaultAccess::Open, both, (0, 1)),
+            (Some(both), vec![allow_all("t1"), deny_write("t1")], DefaultAccess::Open, both, (0, 0)),
+            (Some(both), vec![prefixed], DefaultAccess::Open, own, (0, 1)),
+        ] {
+            let topics = [TopicStatus { fence: before, ..topic("t1", MirrorState::Mirroring) }];
+            let plan = Plan::new(&topics, &acls, default);
+            let recorded = plan.records.first().map_or(before, |(_, fence)| *fence);
+            assert_eq!(
+                (recorded, (plan.opened.len(), plan.denied.len())),
+                (Some(after), created),
+                "{acls:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Checks, creates, copies, verifies and promotes, each as far as an earlier run has not.
+
+use quorate_metadata::{configs::keys::DEFAULT_REPLICATION_FACTOR, mirror::MirrorState};
+
+use super::{
+    catch_up, check,
+    create::{self, Changes},
+    promote::{self, Options},
+    resync, selection,
+    session::Session,
+    status::{MirrorStatus, TopicStatus},
+    verify,
+    wording::{counted, topics_named},
+};
+use crate::{brokers::describe_configs, cluster::AttemptError};
+
+/// Moves the topics of `changes` here. They replace those of `options`.
+pub async fn run(session: &mut Session<'_>, changes: &Changes, options: &Options) -> Result<(), String> {
+    let options = Options { topics: changes.topics.clone(), ..options.clone() };
+    let patterns = &options.topics;
+    if let Some(status) = session.find().await? {
+        let returned = selection::in_states(&status, patterns, |state| state == MirrorState::Returned);
+        if !returned.is_empty() {
+            Box::pin(follow_returned(session, &status, &returned, &options)).await?;
+        } else if has_only_promotion_left(&status, patterns) {
+            return Box::pin(promote::run(session, &options)).await;
+        }
+    }
+    Box::pin(await_brokers(session, changes)).await?;
+    Box::pin(check::examine(session, changes, true)).await?;
+    Box::pin(create::run(session, changes)).await?;
+    let status = Box::pin(catch_up::wait(session, patterns, None)).await?;
+    let copies = selection::in_states(&status, patterns, MirrorState::is_copy);
+    if !copies.is_empty() {
+        let verified = if patterns.is_empty() { Vec::new() } else { selection::names(&copies) };
+        Box::pin(verify::run(session, &verified)).await?;
+    }
+    Box::pin(promote::run(session, &options)).await
+}
+
+/// Returns true if the source's producers are fenced already, or if no topic is left to copy.
+fn has_only_promotion_left(status: &MirrorStatus, patterns: &[String]) -> bool {
+    let copies = selection::in_states(status, patterns, MirrorState::is_copy);
+    if !copies.is_empty() {
+        return copies.iter().all(TopicStatus::is_being_promoted);
+    }
+    let is_closed = create::is_closed(&status.spec);
+    let is_done = |pattern: &String| {
+        status.topic(pattern).is_some() || (is_closed && status.spec.topics.contains(pattern))
+    };
+    !status.topics.is_empty() && if patterns.is_empty() { is_closed } else { patterns.iter().all(is_done) }
+}
+
+async fn follow_returned(
+    session: &mut Session<'_>,
+    status: &MirrorStatus,
+    returned: &[TopicStatus],
+    options: &Options,
+) -> Result<(), String> {
+    let names = selection::names(returned);
+    session.operator.show(&format!(
+        "The source has had {} since the return, so a resync comes first.",
+        topics_named(&names)
+    ));
+    if options.topics.is_empty() {
+        create::reopen(session, status).await?;
+    }
+    resync::run(session, &names, options.wait_timeout).await
+}
+
+/// The brokers of a new cluster register one after the other. If too few do, the check reports that.
+async fn await_brokers(session: &mut Session<'_>, changes: &Changes) -> Result<(), String> {
+    let wait = session.wait(Some(session.cluster.timeout));
+    loop {
+        let counted_brokers = session.cluster.retry(async |cluster| {
+            let brokers = cluster.brokers().await?;
+            let node =
+                *brokers.first().ok_or_else(|| AttemptError::Retriable("no broker is running".to_owned()))?;
+            let client = cluster.broker(node).await?;
+            let configs = describe_configs(&client, node, [DEFAULT_REPLICATION_FACTOR.key.name]).await;
+            let default =
+                cluster.check_result(&client, configs)?.ok().and_then(|mut configs| configs.pop_first());
+            Ok((brokers.len(), default.and_then(|(_, value)| value.parse::<usize>().ok())))
+        });
+        let (running, default) = counted_brokers.await?;
+        let chosen = changes.replication_factor.and_then(|factor| usize::try_from(factor).ok());
+        let needed = chosen.or(default).unwrap_or(1);
+        if running >= needed
+            || session
+                .pause(wait, &format!("{}, of which {running} run", counted(needed, "broker")))
+                .await
+                .is_err()
+        {
+            return Ok(());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_metadata::mirror::MirrorState::{Mirroring, Promoted, Stopped};
+
+    use super::*;
+    use crate::mirror::testing::{mirror, topic};
+
+    #[test]
+    fn a_repeated_migration_skips_the_copy_only_if_it_is_fenced_or_complete() {
+        let mut status = mirror(vec![topic("a", Promoted), topic("b", Stopped), topic("c", Mirroring)]);
+        let skips =
+            |status: &MirrorStatus, pattern: &str| has_only_promotion_left(status, &[pattern.to_owned()]);
+        assert_eq!(
+            ["a", "b", "c", "d", "*"].map(|pattern| skips(&status, pattern)),
+            [true, true, false, false, false]
+        );
+        status.topics.truncate(1);
+        assert!(!has_only_promotion_left(&status, &[]));
+        status.spec.excluded_topics.push("*".into());
+        assert!(has_only_promotion_left(&status, &[]) && skips(&status, "*") && !skips(&status, "d*"));
+    }
+}

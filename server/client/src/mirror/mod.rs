@@ -1,0 +1,34 @@
+//! Mirrors: their status, and the procedures of `quorate mirror` and `quorate migrate`.
+//!
+//! A procedure takes a [`Session`], prints nothing, and keeps no state outside of the two clusters. So it continues when it is
+//! run again after an interruption. Its error is a sentence for the user, with the next command.
+
+pub mod catch_up;
+pub mod check;
+pub mod create;
+pub mod delete;
+pub mod failover;
+pub mod fence;
+pub mod migrate;
+mod operator;
+pub mod promote;
+pub mod reader;
+mod requests;
+pub mod resync;
+mod selection;
+mod session;
+pub mod source;
+pub mod status;
+mod stop;
+pub mod verify;
+pub mod way_back;
+pub mod wording;
+
+#[cfg(test)]
+mod testing;
+
+pub use self::{
+    operator::Operator,
+    requests::alter,
+    session::{Session, Wait},
+};

@@ -1,0 +1,259 @@
+//! The steps of a promotion from the fence on.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use quorate_consensus::runtime::Moment;
+use quorate_metadata::{mirror::MirrorState, security::Acl};
+
+use super::{
+    Options, confirm,
+    proof::{Observation, check_conflicts, observe},
+    summary::Summary,
+};
+use crate::{
+    acls,
+    cluster::ClusterClient,
+    groups::{self, Position},
+    mirror::{
+        catch_up, create, fence, selection,
+        session::{Session, Wait},
+        status::{MirrorStatus, TopicStatus},
+        stop, verify,
+        wording::some_of,
+    },
+    offsets::TopicPartition,
+    terminal::table::list,
+};
+
+/// A request that the source has authorized before the fence may still be appended.
+const STANDSTILL: Duration = Duration::from_secs(2);
+
+pub(super) struct CutOver<'a> {
+    options: &'a Options,
+    plan: fence::Plan,
+    /// ACLs of this cluster that the operator has chosen to delete.
+    old_fences: Vec<Acl>,
+    /// All brokers of the source have listed the fence.
+    is_fenced: bool,
+    standstill: Standstill,
+    /// Set before the entry that promotes the topics.
+    summary: Option<Summary>,
+}
+
+/// The ends of the source since the fence.
+#[derive(Default)]
+struct Standstill {
+    /// Each with the time when it was first seen, and whether it has had another value.
+    ends: BTreeMap<TopicPartition, (i64, Moment, bool)>,
+}
+
+/// The result of an attempt: the missing condition, as it follows "waiting for", or none after the promotion.
+type Awaited = Option<String>;
+
+impl<'a> CutOver<'a> {
+    pub(super) fn new(options: &'a Options, plan: fence::Plan, old_fences: Vec<Acl>) -> Self {
+        Self { options, plan, old_fences, is_fenced: false, standstill: Standstill::default(), summary: None }
+    }
+
+    pub(super) fn is_promoted(&self, status: &MirrorStatus) -> bool {
+        let is_promoted =
+            |topic: &TopicStatus| status.topic(&topic.name).is_some_and(|now| !now.state.is_copy());
+        self.summary.as_ref().is_some_and(|summary| summary.topics.iter().all(is_promoted))
+    }
+
+    pub(super) fn show(&self, session: &mut Session<'_>) {
+        self.summary.iter().for_each(|summary| summary.show(session, self.plan.is_enforced()));
+    }
+
+    pub(super) async fn run(
+        &mut self,
+        session: &mut Session<'_>,
+        source: &mut ClusterClient,
+    ) -> Result<(), String> {
+        fence::create(session, source, &self.plan).await?;
+        let wait = session.wait(Some(self.options.wait_timeout));
+        loop {
+            let (status, mut topics) = self.status(session).await?;
+            if topics.is_empty() {
+                return Err("another command has promoted or deleted the topics".to_owned());
+            }
+            if topics.iter().any(|topic| topic.state == MirrorState::Stopped) {
+                session.set_state(MirrorState::Mirroring, &topics).await?;
+            } else if topics.iter().any(|topic| topic.fence.is_none()) {
+                topics.retain(|topic| topic.fence.is_none());
+                session.operator.show("The source has new topics.");
+                self.plan = confirm(session, source, &topics, self.options).await?;
+                session.check_interrupt()?;
+                fence::create(session, source, &self.plan).await?;
+                self.is_fenced = false;
+            } else {
+                let Some(awaited) = Box::pin(self.attempt(session, source, (&status, &topics), wait)).await?
+                else {
+                    return Ok(());
+                };
+                session.pause(wait, &awaited).await?;
+            }
+        }
+    }
+
+    /// Returns the status with the selected copies. Fails if waiting is in vain.
+    async fn status(&self, session: &mut Session<'_>) -> Result<(MirrorStatus, Vec<TopicStatus>), String> {
+        let status = session.status().await?;
+        let topics = selection::in_states(&status, &self.options.topics, MirrorState::is_copy);
+        session.check_halts(&topics)?;
+        check_conflicts(session, &status, &self.options.topics)?;
+        Ok((status, topics))
+    }
+
+    async fn attempt(
+        &mut self,
+        session: &mut Session<'_>,
+        source: &mut ClusterClient,
+        (status, topics): (&MirrorStatus, &[TopicStatus]),
+        wait: Wait,
+    ) -> Result<Awaited, String> {
+        if !self.is_fenced && self.plan.is_enforced() {
+            let unfenced = fence::unfenced_brokers(source, topics).await?;
+            if !unfenced.is_empty() {
+                return Ok(Some(format!("the fence to reach broker {} of the source", list(&unfenced))));
+            }
+            session.operator.show("the source is fenced");
+            self.is_fenced = true;
+        }
+        let begun = session.now();
+        let observed = observe(source, &status.spec, topics).await?;
+        let mut awaited = observed.users(topics);
+        awaited.extend(self.standstill.update(&observed.ends, begun, session.now()));
+        if awaited.is_empty() || !observed.uncopied(status, &self.options.topics).is_empty() {
+            let failed = create::refresh(session).await.err();
+            awaited.extend(failed.map(|problem| format!("the controller to read the source: {problem}")));
+        }
+        if !awaited.is_empty() {
+            return Ok(Some(awaited.join("; and for ")));
+        }
+        let (status, current) = self.status(session).await?;
+        if selection::names(&current) != selection::names(topics) {
+            return Ok(Some("the fence of new topics".to_owned()));
+        }
+        if let Some(awaited) = self.incomplete(&observed, &status, &current) {
+            return Ok(Some(awaited));
+        }
+        Box::pin(verify::tails(session, source, &current)).await?;
+        let (imported, moved) = match Box::pin(import(session, &observed)).await? {
+            Ok(groups) => groups,
+            Err(awaited) => return Ok(Some(awaited)),
+        };
+        session.check_interrupt()?;
+        let summary = Summary { topics: current, source: observed, groups: imported, moved };
+        Box::pin(self.stop_and_promote(session, source, summary, wait)).await
+    }
+
+    /// Returns the condition that the copies do not meet yet.
+    fn incomplete(&self, observed: &Observation, status: &MirrorStatus, topics: &[TopicStatus]) -> Awaited {
+        let (uncopied, lagging) = (observed.uncopied(status, &self.options.topics), observed.lagging(topics));
+        if !uncopied.is_empty() {
+            return Some(format!("the mirror to add {}", some_of(uncopied)));
+        }
+        if !lagging.is_empty() {
+            let problem = catch_up::problem(status).map(|problem| format!(": {problem}"));
+            return Some(format!("the copy of {}{}", some_of(lagging), problem.unwrap_or_default()));
+        }
+        observed.users(topics).pop()
+    }
+
+    /// After a result other than the promotion, the topics are stopped.
+    async fn stop_and_promote(
+        &mut self,
+        session: &mut Session<'_>,
+        source: &mut ClusterClient,
+        mut summary: Summary,
+        wait: Wait,
+    ) -> Result<Awaited, String> {
+        session.set_state(MirrorState::Stopped, &summary.topics).await?;
+        let (status, stopped) = stop::settle(session, &summary.topics, wait).await?;
+        let last = observe(source, &status.spec, &stopped).await?;
+        if let Some(awaited) = self.incomplete(&last, &status, &stopped) {
+            return Ok(Some(awaited));
+        }
+        if last.ends != summary.source.ends || !last.has_offsets_of(&summary.source) {
+            return Ok(Some("the ends and the offsets of the source to stand still".to_owned()));
+        }
+        session.check_interrupt()?;
+        if !self.old_fences.is_empty() {
+            Box::pin(acls::remove(session.cluster, &self.old_fences)).await?;
+        }
+        summary.topics.clone_from(&stopped);
+        self.summary = Some(summary);
+        let is_promoted = stop::promote(session, &stopped).await?;
+        Ok((!is_promoted).then(|| "new leaders or partitions".to_owned()))
+    }
+}
+
+/// Imports the offsets, and compares them. Returns the groups of this cluster, and those of them that keep other offsets
+/// because they have moved; or the awaited condition.
+async fn import(
+    session: &mut Session<'_>,
+    observed: &Observation,
+) -> Result<Result<(BTreeMap<String, Position>, Vec<String>), String>, String> {
+    let status = session.import_offsets().await?;
+    let absent = status.absent_brokers.first().map(|(node, reason)| format!("broker {node}: {reason}"));
+    let moving = status.misses_groups.then(|| "a coordinator has moved".to_owned());
+    if let Some(problem) = status.groups.error.clone().or(absent).or(moving) {
+        return Ok(Err(format!("the import of the groups' offsets: {problem}")));
+    }
+    let is_observed = |group: &str| observed.groups.contains_key(group);
+    let ours =
+        Box::pin(session.cluster.retry(async |cluster| groups::positions(cluster, &is_observed).await))
+            .await?;
+    let (moved, missing): (Vec<_>, Vec<_>) =
+        observed.unimported(&ours).into_iter().cloned().partition(|name| {
+            status.groups.moved.contains(name) || ours.get(name).is_some_and(|group| group.has_members)
+        });
+    if missing.is_empty() {
+        return Ok(Ok((ours, moved)));
+    }
+    Ok(Err(format!(
+        "the offsets of these groups, which the login of the nodes must be able to describe: {}",
+        some_of(missing)
+    )))
+}
+
+impl Standstill {
+    /// Takes the ends that were read between `begun` and `now`.
+    fn update(&mut self, ends: &BTreeMap<TopicPartition, i64>, begun: Moment, now: Moment) -> Awaited {
+        let (mut is_still, mut moving) = (true, Vec::new());
+        for (partition, end) in ends {
+            let (known, since, has_moved) = self.ends.entry(partition.clone()).or_insert((*end, now, false));
+            if known != end {
+                (*known, *since, *has_moved) = (*end, now, true);
+            }
+            if begun.since(*since) < STANDSTILL {
+                is_still = false;
+                moving.extend(has_moved.then(|| format!("{}-{}", partition.0, partition.1)));
+            }
+        }
+        match some_of(moving) {
+            _ if is_still => None,
+            moving if moving.is_empty() => {
+                Some(format!("the ends of the source to stand still for {} s", STANDSTILL.as_secs()))
+            }
+            moving => Some(format!("the producers of these partitions to stop on the source: {moving}")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_end_stands_still_for_two_seconds_and_a_moving_one_is_named() {
+        let mut standstill = Standstill::default();
+        let awaited = [(0, 5), (1900, 6), (3800, 6), (3900, 6)].map(|(millis, end)| {
+            let now = Moment::default().plus(Duration::from_millis(millis));
+            let ends = [(("a".to_owned(), 0), 1), (("a".to_owned(), 1), end)];
+            standstill.update(&ends.into(), now, now).map(|awaited| awaited.ends_with(": a-1"))
+        });
+        assert_eq!(awaited, [Some(false), Some(true), Some(true), None]);
+    }
+}

@@ -1,0 +1,236 @@
+//! Makes copies ordinary topics, after a proof that they lack nothing of the source.
+//!
+//! ```text
+//! confirm ─► record and create the fence ─► wait and prove ─► Stopped ─► prove again ─► Promoted
+//!                                                 ▲──────────────────────────┘
+//! ```
+//! An error before the last step undoes all others. A run that finds the steps of an earlier one repeats the whole proof.
+
+mod cut_over;
+mod proof;
+mod summary;
+
+use std::time::Duration;
+
+use quorate_metadata::mirror::MirrorState;
+
+use self::cut_over::CutOver;
+use super::{
+    catch_up, create, fence, selection,
+    session::Session,
+    status::{MirrorStatus, TopicStatus},
+    wording::{extent, topics_named},
+};
+use crate::cluster::ClusterClient;
+
+/// Above the 60 s after which Kafka aborts the transaction of a fenced producer, and the 45 s of a consumer's session.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// Patterns of the topics; none selects all.
+    pub topics: Vec<String>,
+    /// Limits the time for which the source is fenced without a promotion, and the wait for the copy before it.
+    pub wait_timeout: Duration,
+    /// A topic that is open to all because it has no ACL gets ALLOW All with its fence.
+    pub keeps_topics_open: bool,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { topics: Vec::new(), wait_timeout: WAIT_TIMEOUT, keeps_topics_open: true }
+    }
+}
+
+/// Promotes the selected topics, or completes their promotion.
+pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), String> {
+    let status = session.status().await?;
+    let selected = selection::select(&status, &options.topics)?;
+    if !selected.iter().any(|topic| topic.state.is_copy()) {
+        return Box::pin(repeat(session, &status, &selected, &options.topics)).await;
+    }
+    if let Some(topic) = selected.iter().find(|topic| topic.state == MirrorState::FailingOver) {
+        return Err(format!(
+            "topic {} is failing over: repeat {}",
+            topic.name,
+            session.command("failover", "")
+        ));
+    }
+    let hint = match selected.iter().any(TopicStatus::is_being_promoted) {
+        true => format!(
+            "; an earlier promotion is unfinished, and {} undoes it",
+            session.command("promote", "--abort")
+        ),
+        false => String::new(),
+    };
+    session.check_halts(&selected).map_err(|problem| problem + &hint)?;
+    let mut source = session
+        .open_source(&status)
+        .await
+        .map_err(|problem| format!("{problem}; if it is lost, run {}", session.command("failover", "")))?;
+    let prepared = Box::pin(prepare(session, &mut source, options)).await;
+    let mut cut_over = prepared.map_err(|problem| problem + &hint)?;
+    match Box::pin(cut_over.run(session, &mut source)).await {
+        Ok(()) => {}
+        Err(problem) => match Box::pin(undo(session, Some(&mut source), &options.topics)).await {
+            // The response to the promotion was lost.
+            Ok(status) if cut_over.is_promoted(&status) => {}
+            Ok(_) => {
+                return Err(format!(
+                    "{problem}. Nothing was promoted: the source is not fenced, and the mirror continues"
+                ));
+            }
+            Err(other) => {
+                let command = session.command("promote", "");
+                return Err(format!(
+                    "{problem}. The source may still be fenced ({other}): repeat {command}, or add --abort"
+                ));
+            }
+        },
+    }
+    cut_over.show(session);
+    finish(session, &options.topics).await
+}
+
+/// Undoes an unfinished promotion of the matching topics.
+pub async fn abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(), String> {
+    let status = session.status().await?;
+    let mut topics = selection::select(&status, patterns)?;
+    if !topics.is_empty() && !topics.iter().any(|topic| topic.state.is_copy()) {
+        return Err(format!(
+            "the promotion is complete: {} moves the topics back",
+            session.command("return", "")
+        ));
+    }
+    topics.retain(TopicStatus::is_being_promoted);
+    if topics.is_empty() {
+        session.operator.show("no promotion is in progress");
+        return Ok(());
+    }
+    let mut source = None;
+    if topics.iter().any(TopicStatus::has_fence_acls) {
+        source = Some(session.open_source(&status).await?);
+        show_changes(session, &fence::describe_removal(&topics));
+        session.operator.confirm()?;
+    }
+    Box::pin(undo(session, source.as_mut(), patterns)).await?;
+    let topics = topics_named(selection::names(&topics));
+    session.operator.show(&format!(
+        "aborted the promotion of {topics}: the source is not fenced, and the mirror continues"
+    ));
+    Ok(())
+}
+
+/// Ends the selection of the promoted topics, and shows the address for the applications.
+pub(super) async fn finish(session: &mut Session<'_>, patterns: &[String]) -> Result<(), String> {
+    let status = session.status().await?;
+    create::close(session, &status, patterns).await?;
+    let rest = Vec::from_iter(status.copies().map(|topic| &topic.name));
+    if !rest.is_empty() {
+        session.operator.show(&format!("the mirror still copies {}", topics_named(rest)));
+    }
+    summary::show_address(session).await
+}
+
+/// Completes the last step of a promotion whose topics are all promoted.
+async fn repeat(
+    session: &mut Session<'_>,
+    status: &MirrorStatus,
+    topics: &[TopicStatus],
+    patterns: &[String],
+) -> Result<(), String> {
+    if topics.is_empty() {
+        proof::check_conflicts(session, status, patterns)?;
+        return Err(format!("mirror '{}' has no topics: see {}", session.name, session.command("check", "")));
+    }
+    if let Some(topic) = topics.iter().find(|topic| topic.state == MirrorState::Returned) {
+        let command = session.command("resync", "");
+        return Err(format!(
+            "topic {} was returned to the source: run 'quorate migrate' again, or {command}",
+            topic.name
+        ));
+    }
+    session.operator.show(&format!("already promoted: {}", extent(topics)));
+    summary::show_promoted(session, topics);
+    finish(session, patterns).await
+}
+
+/// Checks all that needs no fence, and lets the operator confirm the changes.
+async fn prepare<'a>(
+    session: &mut Session<'_>,
+    source: &mut ClusterClient,
+    options: &'a Options,
+) -> Result<CutOver<'a>, String> {
+    let listed = proof::list_topics(source).await?;
+    create::refresh(session).await?;
+    let mut status = session.status().await?;
+    proof::check_conflicts(session, &status, &options.topics)?;
+    if let Some(name) = proof::unmirrored(&listed, &status, &options.topics).first() {
+        let exclusion = create::exclusion_command(session, &status, name);
+        return Err(format!(
+            "the mirror lacks topic {name} of the source: let the login of the nodes read it, or run {exclusion}"
+        ));
+    }
+    let mut topics = selection::in_states(&status, &options.topics, MirrorState::is_copy);
+    // The producers would be stopped for the whole copy.
+    if !topics.iter().any(TopicStatus::is_being_promoted)
+        && topics.iter().any(|topic| topic.lag() > 0 || !topic.is_lag_known())
+    {
+        status = Box::pin(catch_up::wait(session, &options.topics, Some(options.wait_timeout))).await?;
+        topics = selection::in_states(&status, &options.topics, MirrorState::is_copy);
+    }
+    let plan = confirm(session, source, &topics, options).await?;
+    let old_fences = fence::offer_local_removal(session, &topics, &plan).await?;
+    session.operator.catch_interrupts();
+    Ok(CutOver::new(options, plan, old_fences))
+}
+
+/// Shows the changes that promote `topics`, and returns their fence after the operator's confirmation.
+async fn confirm(
+    session: &mut Session<'_>,
+    source: &mut ClusterClient,
+    topics: &[TopicStatus],
+    options: &Options,
+) -> Result<fence::Plan, String> {
+    let plan = fence::plan(source, topics, options.keeps_topics_open).await?;
+    show_changes(session, &plan.describe());
+    plan.caveat().iter().for_each(|caveat| session.operator.warn(caveat));
+    if !plan.is_enforced() {
+        session
+            .operator
+            .warn("the source has no authorizer, so it is not fenced: stop its producers yourself");
+    }
+    let names = topics_named(selection::names(topics));
+    session
+        .operator
+        .show(&format!("This promotes {names} once the applications on the source have stopped."));
+    session.operator.confirm()?;
+    Ok(plan)
+}
+
+pub(super) fn show_changes(session: &mut Session<'_>, changes: &[String]) {
+    if !changes.is_empty() {
+        session.operator.show("This changes the source:");
+    }
+    changes.iter().for_each(|change| session.operator.show(&format!("  {change}")));
+}
+
+/// Lets the matching copies follow the source again, and removes their fence. Returns the status before that.
+async fn undo(
+    session: &mut Session<'_>,
+    source: Option<&mut ClusterClient>,
+    patterns: &[String],
+) -> Result<MirrorStatus, String> {
+    let status = session.status().await?;
+    let topics = selection::in_states(&status, patterns, |state| {
+        matches!(state, MirrorState::Mirroring | MirrorState::Stopped)
+    });
+    // The controller rejects this for a promoted topic, whose fence must stay, and afterwards a delayed promotion.
+    session.set_state(MirrorState::Mirroring, &topics).await?;
+    match source {
+        Some(source) => fence::remove(session, source, &topics).await?,
+        None => fence::forget(session, &topics, |topic| !topic.has_fence_acls()).await?,
+    }
+    Ok(status)
+}

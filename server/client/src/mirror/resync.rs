@@ -1,0 +1,293 @@
+//! Lets halted partitions, and topics that are no copies, follow the source. Records that it lacks are kept as strays.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use quorate_metadata::{
+    command::Id,
+    mirror::{
+        HaltReason, MirrorState,
+        action::{MirrorAction, Resume, TopicIds},
+    },
+};
+
+use super::{
+    catch_up, create, fence, selection,
+    session::Session,
+    status::{MirrorStatus, PartitionStatus, TopicStatus},
+    wording::{counted, short_table, some_of, topics_named},
+};
+use crate::offsets::TopicPartition;
+
+/// The remedies that a run has applied. None is repeated, so that a cause that remains ends the run.
+#[derive(Default)]
+struct Applied {
+    /// The partitions that were resumed as they were, with their log ends.
+    resumed: BTreeMap<TopicPartition, i64>,
+    truncated: BTreeSet<(TopicPartition, i64)>,
+    recreated: BTreeSet<String>,
+}
+
+#[derive(Default)]
+struct Plan {
+    resumed: Vec<(Id, i32, Option<i64>)>,
+    recreated: Vec<Id>,
+    /// The partition or topic, the offsets that are removed from it, and the reason.
+    dropped: Vec<[String; 3]>,
+}
+
+/// Resyncs the matching topics. `limit` applies to each wait for their comparison with the source.
+pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration) -> Result<(), String> {
+    session.status().await?;
+    // The remedy of a halt may be the cause of this error.
+    if let Err(problem) = create::refresh(session).await {
+        session.operator.warn(&problem);
+    }
+    let mut followed = 0;
+    // The notices name only some of many conflicts.
+    while let count @ 1.. = Box::pin(follow(session, patterns, followed == 0)).await? {
+        followed += count;
+        create::refresh(session).await?;
+    }
+    let (mut applied, mut rounds) = (Applied::default(), 0);
+    let topics = loop {
+        let status = Box::pin(compared(session, patterns, &applied, limit)).await?;
+        let topics = selection::in_states(&status, patterns, MirrorState::is_copy);
+        let plan = applied.plan(&topics, status.spec.from_ms > 0);
+        if plan.resumed.is_empty() && plan.recreated.is_empty() {
+            break topics;
+        }
+        Box::pin(plan.apply(session)).await?;
+        rounds += 1;
+    };
+    session.check_halts(&topics)?;
+    if followed + rounds == 0 {
+        session.operator.show("nothing to resync: no partition is halted");
+    } else {
+        session
+            .operator
+            .show(&format!("resynced: the mirror copies {}", topics_named(selection::names(&topics))));
+    }
+    Ok(())
+}
+
+/// Makes copies of the topics that conflict, and with `includes_promoted` of the promoted ones that are meant. Returns their
+/// number.
+async fn follow(
+    session: &mut Session<'_>,
+    patterns: &[String],
+    includes_promoted: bool,
+) -> Result<usize, String> {
+    let status = session.status().await?;
+    let conflicts = selection::conflicts(&status, patterns).map(|notice| &notice.topic);
+    let conflicts = Vec::from_iter(conflicts.filter(|name| status.topic(name).is_none()).cloned());
+    let local =
+        Box::pin(session.cluster.retry(async |cluster| cluster.existing_topics(&conflicts).await)).await?;
+    let known = status
+        .topics
+        .iter()
+        .map(|topic| topic.name.as_str())
+        .chain(local.iter().map(|topic| topic.name.as_str()));
+    selection::check_patterns(&status, patterns, &Vec::from_iter(known))?;
+    let is_meant = !patterns.is_empty() || (local.is_empty() && status.copies().next().is_none());
+    let mut promoted = selection::in_states(&status, patterns, |state| !state.is_copy());
+    promoted.retain(|_| includes_promoted && is_meant);
+    if let Some(topic) =
+        promoted.iter().find(|topic| topic.is_being_returned() || topic.state == MirrorState::Returning)
+    {
+        let command = session.command("return", "");
+        return Err(format!(
+            "the return of topic {} is unfinished: repeat {command}, or add --abort",
+            topic.name
+        ));
+    }
+    let targets = local.iter().map(|topic| (&topic.name, Id::from(topic.id.0)));
+    let (names, ids): (Vec<_>, Vec<_>) =
+        targets.chain(promoted.iter().map(|topic| (&topic.name, topic.id))).unzip();
+    if ids.is_empty() {
+        return Ok(0);
+    }
+    session.operator.show(&format!(
+        "This makes {} of this cluster a read-only copy of the source.",
+        topics_named(&names)
+    ));
+    session.operator.show("Producers here are refused from then on. Records that the source lacks are shown before they are dropped.");
+    session.operator.confirm()?;
+    if patterns.is_empty() {
+        create::reopen(session, &status).await?;
+    }
+    session.alter(MirrorAction::Follow(TopicIds::new(ids))).await?;
+    fence::forget(session, &promoted, |topic| !topic.has_fence_acls()).await?;
+    if promoted.iter().any(TopicStatus::has_fence_acls) {
+        session.operator.warn(&format!(
+            "the source is still fenced: {} removes that",
+            session.command("promote", "--abort")
+        ));
+    }
+    Ok(names.len())
+}
+
+/// Waits until each matching partition that is mirroring either continues the source's log or is halted.
+async fn compared(
+    session: &mut Session<'_>,
+    patterns: &[String],
+    applied: &Applied,
+    limit: Duration,
+) -> Result<MirrorStatus, String> {
+    let wait = session.wait(Some(limit));
+    loop {
+        let status = session.status().await?;
+        let mut pending = Vec::new();
+        for topic in selection::in_states(&status, patterns, |state| state == MirrorState::Mirroring) {
+            let open =
+                topic.partitions.iter().filter(|partition| !applied.is_decided(&topic.name, partition));
+            pending.extend(open.map(|partition| format!("{}-{}", topic.name, partition.index)));
+        }
+        if pending.is_empty() {
+            return Ok(status);
+        }
+        let problem = catch_up::problem(&status).map(|problem| format!(": {problem}")).unwrap_or_default();
+        session
+            .pause(wait, &format!("the comparison of {} with the source{problem}", some_of(pending)))
+            .await?;
+    }
+}
+
+impl Applied {
+    fn is_decided(&self, topic: &str, partition: &PartitionStatus) -> bool {
+        let Some(led) = &partition.progress else { return false };
+        // The batch that has halted a partition follows the verified ones.
+        let has_passed =
+            |end: &i64| led.log_end > *end || led.source_end.is_some_and(|source| source <= led.log_end);
+        let is_copying =
+            led.is_verified && self.resumed.get(&(topic.to_owned(), partition.index)).is_none_or(has_passed);
+        partition.mirrored.halt.is_some() || (is_copying && partition.mirrored.truncate_to.is_none())
+    }
+
+    /// Returns the next remedies, and counts them as applied. With `has_start`, an empty partition begins at a time.
+    fn plan(&mut self, topics: &[TopicStatus], has_start: bool) -> Plan {
+        let mut plan = Plan::default();
+        for topic in topics {
+            let may_be_promoted = topic.halts().any(|(_, halt)| halt.reason() == HaltReason::MetadataLost);
+            let fatal = topic
+                .partitions
+                .iter()
+                .find(|partition| self.needs_new_copy(&topic.name, partition, has_start));
+            match fatal.and_then(|partition| partition.mirrored.halt.as_ref()).filter(|_| !may_be_promoted) {
+                Some(halt) if self.recreated.insert(topic.name.clone()) => {
+                    self.resumed.retain(|(name, _), _| *name != topic.name);
+                    let led = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref());
+                    let offsets: i128 =
+                        led.map(|led| i128::from(led.log_end) - i128::from(led.log_start)).sum();
+                    plan.dropped.push([
+                        format!("topic {}", topic.name),
+                        format!("all {}", counted(offsets, "offset")),
+                        halt.text.clone(),
+                    ]);
+                    plan.recreated.push(topic.id);
+                }
+                Some(_) => {}
+                None => topic
+                    .partitions
+                    .iter()
+                    .for_each(|partition| self.plan_partition(topic, partition, &mut plan)),
+            }
+        }
+        plan
+    }
+
+    fn needs_new_copy(&self, topic: &str, partition: &PartitionStatus, has_start: bool) -> bool {
+        partition.mirrored.halt.as_ref().is_some_and(|halt| match halt.reason() {
+            HaltReason::Diverged => halt.common_end.is_none(),
+            HaltReason::TopicRecreated | HaltReason::MissedTombstones => true,
+            HaltReason::OldFormat => {
+                let has_records = partition.progress.as_ref().is_some_and(|led| led.log_end > led.log_start);
+                has_start && has_records && self.resumed.contains_key(&(topic.to_owned(), partition.index))
+            }
+            _ => false,
+        })
+    }
+
+    fn plan_partition(&mut self, topic: &TopicStatus, partition: &PartitionStatus, plan: &mut Plan) {
+        let Some(halt) = &partition.mirrored.halt else { return };
+        let (key, end) =
+            ((topic.name.clone(), partition.index), partition.progress.as_ref().map_or(0, |led| led.log_end));
+        let common_end = halt.common_end.filter(|_| halt.reason() == HaltReason::Diverged);
+        let is_new = match common_end {
+            Some(common_end) => self.truncated.insert((key.clone(), common_end)),
+            None => self.resumed.insert(key.clone(), end).is_none(),
+        };
+        if !is_new {
+            return;
+        }
+        if let Some(start) = common_end {
+            self.resumed.remove(&key);
+            let offsets =
+                if end > start { format!("{start} to {}", end - 1) } else { format!("from {start} on") };
+            plan.dropped.push([format!("{}-{}", key.0, key.1), offsets, halt.text.clone()]);
+        }
+        plan.resumed.push((topic.id, partition.index, common_end));
+    }
+}
+
+impl Plan {
+    async fn apply(self, session: &mut Session<'_>) -> Result<(), String> {
+        if !self.dropped.is_empty() {
+            session
+                .operator
+                .show("This drops records from this cluster, and copies those of the source instead:");
+            session.show_lines(&short_table(["FROM", "OFFSETS", "REASON"], &self.dropped));
+            session
+                .operator
+                .show("The brokers keep them in directories that end with -stray, beside the partitions.");
+            session.operator.confirm()?;
+        }
+        if !self.recreated.is_empty() {
+            session.alter(MirrorAction::Recreate(TopicIds::new(self.recreated))).await?;
+        }
+        if !self.resumed.is_empty() {
+            session.alter(MirrorAction::Resume(Resume::new(self.resumed))).await?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_metadata::mirror::Halt;
+
+    use super::*;
+    use crate::mirror::testing::topic;
+
+    #[test]
+    fn each_halt_gets_its_remedy_once_and_only_a_loss_of_records_is_shown() {
+        use HaltReason::*;
+        for (reason, common_end, expected) in [
+            (Diverged, Some(4), "truncate"),
+            (Diverged, None, "recreate"),
+            (TopicRecreated, None, "recreate"),
+            (MissedTombstones, None, "recreate"),
+            (OldFormat, None, "resume recreate"),
+            (TopicDeleted, None, "resume"),
+            (OtherCluster, None, "resume"),
+            (Damaged, Some(4), "resume"),
+            (MetadataLost, None, "resume"),
+        ] {
+            let (mut topics, mut applied) = ([topic("a", MirrorState::Mirroring)], Applied::default());
+            topics[0].partitions[0].mirrored.halt = Some(Halt::new(reason, "", common_end));
+            let steps = [(); 3].map(|()| {
+                let plan = applied.plan(&topics, true);
+                match (plan.resumed.as_slice(), plan.recreated.len(), plan.dropped.as_slice()) {
+                    ([], 0, []) => "",
+                    ([(_, 0, None)], 0, []) => "resume",
+                    ([(_, 0, Some(4))], 0, [[_, offsets, _]]) if offsets == "4 to 9" => "truncate",
+                    ([], 1, [_]) => "recreate",
+                    _ => "other",
+                }
+            });
+            assert_eq!(steps.join(" ").trim(), expected, "{reason:?}");
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Selects topics of a mirror by the patterns of `--topics`. No pattern selects all.
+
+use quorate_metadata::mirror::{MirrorState, Notice, NoticeKind, matches_any};
+
+use super::status::{MirrorStatus, TopicStatus};
+
+pub(super) fn matches(patterns: &[String], name: &str) -> bool {
+    patterns.is_empty() || matches_any(patterns, name)
+}
+
+/// Returns the matching topics in any state. A pattern without a topic is an error, as it is probably misspelled.
+pub(super) fn select(status: &MirrorStatus, patterns: &[String]) -> Result<Vec<TopicStatus>, String> {
+    let names = Vec::from_iter(status.topics.iter().map(|topic| topic.name.as_str()));
+    check_patterns(status, patterns, &names)?;
+    Ok(in_states(status, patterns, |_| true))
+}
+
+/// Checks that each pattern matches one of `names`.
+pub(super) fn check_patterns(
+    status: &MirrorStatus,
+    patterns: &[String],
+    names: &[&str],
+) -> Result<(), String> {
+    let is_unused =
+        |pattern: &&String| !names.iter().any(|name| matches_any(std::slice::from_ref(pattern), name));
+    let Some(unused) = patterns.iter().find(is_unused) else { return Ok(()) };
+    let name = &status.spec.name;
+    Err(match conflicts(status, std::slice::from_ref(unused)).next() {
+        Some(notice) => format!("topic {} is not copied: {}", notice.topic, notice.text),
+        None => format!(
+            "mirror '{name}' has no topic '{unused}'; 'quorate mirror status {name}' lists its topics"
+        ),
+    })
+}
+
+pub(super) fn in_states(
+    status: &MirrorStatus,
+    patterns: &[String],
+    has_state: fn(MirrorState) -> bool,
+) -> Vec<TopicStatus> {
+    status
+        .topics
+        .iter()
+        .filter(|topic| has_state(topic.state) && matches(patterns, &topic.name))
+        .cloned()
+        .collect()
+}
+
+/// Returns the notices of the matching topics of the source that are not copied.
+pub(super) fn conflicts<'a>(
+    status: &'a MirrorStatus,
+    patterns: &'a [String],
+) -> impl Iterator<Item = &'a Notice> {
+    status.notices.iter().filter(|notice| {
+        notice.kind() == NoticeKind::Conflict
+            && status.spec.selects_topic(&notice.topic)
+            && matches(patterns, &notice.topic)
+    })
+}
+
+pub(super) fn names(topics: &[TopicStatus]) -> Vec<String> {
+    topics.iter().map(|topic| topic.name.clone()).collect()
+}

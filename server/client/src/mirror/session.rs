@@ -1,0 +1,168 @@
+//! The context of a procedure: the cluster, the mirror, the way to its source, and the operator.
+
+use std::time::Duration;
+
+use quorate_consensus::runtime::Moment;
+use quorate_metadata::mirror::{
+    MirrorState,
+    action::{MirrorAction, SetState, TopicEnds},
+    check_name,
+};
+
+use super::{
+    operator::Operator,
+    requests::{self, DescribeOptions},
+    source::{self, SourceAccess},
+    status::{MirrorStatus, Overview, TopicStatus},
+    wording::{self, ROWS_MAX, some_of},
+};
+use crate::{cluster::ClusterClient, terminal::units::duration};
+
+/// A wait polls after a tenth of its time so far, within these limits.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
+
+pub struct Session<'a> {
+    /// The cluster that has the mirror.
+    pub cluster: &'a mut ClusterClient,
+    pub operator: &'a mut dyn Operator,
+    /// The name of the mirror and of its source.
+    pub name: String,
+    pub source_access: SourceAccess,
+    /// The flags with which a suggested command reaches both clusters, each after a space.
+    pub flags: String,
+    /// The index of the last change. Reports of earlier images are ignored.
+    index: u64,
+}
+
+/// The beginning and the limit of a wait.
+#[derive(Clone, Copy)]
+pub struct Wait {
+    begun: Moment,
+    limit: Option<Duration>,
+}
+
+impl<'a> Session<'a> {
+    pub fn new(cluster: &'a mut ClusterClient, name: &str, operator: &'a mut dyn Operator) -> Self {
+        let (name, source_access) = (name.to_owned(), SourceAccess::default());
+        Self { cluster, operator, name, source_access, flags: String::new(), index: 0 }
+    }
+
+    /// Describes the mirror, with all changes of this session. It is an error if there is none.
+    pub async fn status(&mut self) -> Result<MirrorStatus, String> {
+        let overview = self.overview(false).await?;
+        self.expect_mirror(overview)
+    }
+
+    /// As [`Session::status`], after each broker has imported the offsets of the groups once more.
+    pub async fn import_offsets(&mut self) -> Result<MirrorStatus, String> {
+        let overview = self.overview(true).await?;
+        self.expect_mirror(overview)
+    }
+
+    /// Returns `None` if the source is defined, and has no mirror.
+    pub async fn find(&mut self) -> Result<Option<MirrorStatus>, String> {
+        let mut overview = self.overview(false).await?;
+        if overview.mirrors.is_empty() && !overview.unused_sources.contains(&self.name) {
+            return Err(self.unknown_source(&overview));
+        }
+        Ok(overview.mirrors.pop())
+    }
+
+    /// Changes the mirror, with retries.
+    pub async fn alter(&mut self, action: MirrorAction) -> Result<(), String> {
+        self.index = self.index.max(Box::pin(requests::alter(self.cluster, &self.name, action)).await?);
+        Ok(())
+    }
+
+    /// Changes the state of all `topics` or of none, except to [`MirrorState::Promoted`].
+    pub async fn set_state(&mut self, state: MirrorState, topics: &[TopicStatus]) -> Result<(), String> {
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let topics = topics.iter().map(|topic| TopicEnds::new(topic.id, [])).collect();
+        self.alter(MirrorAction::SetState(SetState::new(state, topics))).await
+    }
+
+    /// Connects to the source with the operator's login, and checks its cluster id.
+    pub async fn open_source(&self, status: &MirrorStatus) -> Result<ClusterClient, String> {
+        let (servers, id) = (&status.bootstrap_servers, &status.source_cluster);
+        Box::pin(source::open(self.cluster, &self.source_access, servers, id)).await
+    }
+
+    /// Returns a command line for this mirror, in quotes: `'quorate mirror VERB NAME FLAGS ARGUMENTS'`.
+    pub fn command(&self, verb: &str, arguments: &str) -> String {
+        wording::command(verb, &self.name, &self.flags, arguments)
+    }
+
+    /// Fails with the remedy if a partition of `topics` is halted.
+    pub fn check_halts(&mut self, topics: &[TopicStatus]) -> Result<(), String> {
+        let mut halts = wording::halts(topics, &|verb, arguments| self.command(verb, arguments)).into_iter();
+        let Some(first) = halts.next() else { return Ok(()) };
+        halts.take(ROWS_MAX).for_each(|halt| self.operator.warn(&halt));
+        Err(first)
+    }
+
+    /// Shows each line of a text whose parts are escaped, such as a table.
+    pub fn show_lines(&mut self, text: &str) {
+        text.lines().for_each(|line| self.operator.show(line));
+    }
+
+    pub fn now(&self) -> Moment {
+        self.cluster.runtime.clock.now()
+    }
+
+    /// Begins a wait, which ends with an error after `limit`.
+    pub fn wait(&self, limit: Option<Duration>) -> Wait {
+        Wait { begun: self.now(), limit }
+    }
+
+    /// Shows `waiting for {awaited}`, and sleeps until the next poll. Fails after the limit, or an interruption.
+    pub async fn pause(&mut self, wait: Wait, awaited: &str) -> Result<(), String> {
+        self.operator.progress(&format!("waiting for {awaited}"), None);
+        self.sleep(wait, awaited).await
+    }
+
+    /// As [`Session::pause`], and shows nothing.
+    pub async fn sleep(&mut self, wait: Wait, awaited: &str) -> Result<(), String> {
+        let elapsed = self.now().since(wait.begun);
+        if let Some(limit) = wait.limit.filter(|limit| elapsed >= *limit) {
+            return Err(format!("timed out after {} while waiting for {awaited}", duration(limit)));
+        }
+        self.cluster.runtime.clock.sleep((elapsed / 10).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
+        self.check_interrupt()
+    }
+
+    pub fn check_interrupt(&mut self) -> Result<(), String> {
+        if self.operator.is_interrupted() { Err("interrupted".to_owned()) } else { Ok(()) }
+    }
+
+    async fn overview(&mut self, imports_offsets: bool) -> Result<Overview, String> {
+        check_name(&self.name)?;
+        let options = DescribeOptions { mirror: &self.name, imports_offsets, index_min: self.index };
+        let described = self.cluster.retry(async |cluster| requests::describe(cluster, options).await);
+        Ok(Overview::merge(Box::pin(described).await?))
+    }
+
+    fn expect_mirror(&self, mut overview: Overview) -> Result<MirrorStatus, String> {
+        match overview.mirrors.pop() {
+            Some(status) => Ok(status),
+            None if overview.unused_sources.contains(&self.name) => {
+                Err(format!("source '{}' has no mirror: run {}", self.name, self.command("create", "")))
+            }
+            None => Err(self.unknown_source(&overview)),
+        }
+    }
+
+    fn unknown_source(&self, overview: &Overview) -> String {
+        let known = match overview.unused_sources.as_slice() {
+            [] => String::new(),
+            sources => format!(" (the nodes have {})", some_of(sources)),
+        };
+        format!(
+            "unknown source '{0}'{known}: put the file {0}.properties with its bootstrap.servers into \
+             quorate.mirror.sources.dir on each node; 'quorate dev --mirror HOST:PORT' defines one named 'source'",
+            self.name
+        )
+    }
+}

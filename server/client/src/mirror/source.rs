@@ -1,0 +1,63 @@
+//! Connects to the source of a mirror with the operator's login.
+
+use quorate_consensus::runtime::Runtime;
+
+use crate::{
+    cluster::{AttemptError, ClusterClient, topics_request},
+    config::ClientConfig,
+};
+
+/// The operator's way to a source. The default is PLAINTEXT to the addresses that the nodes use.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct SourceAccess {
+    /// Its `bootstrap.servers` replace those of the nodes.
+    pub config: ClientConfig,
+    /// For a source on another network than the cluster.
+    pub runtime: Option<Runtime>,
+}
+
+/// Returns a client of the source, with the timeout of `cluster`. `bootstrap_servers` are those that the nodes report.
+///
+/// # Errors
+/// The source does not respond, or has another id than `cluster_id`.
+pub async fn open(
+    cluster: &ClusterClient,
+    access: &SourceAccess,
+    bootstrap_servers: &[String],
+    cluster_id: &str,
+) -> Result<ClusterClient, String> {
+    let servers = access.config.bootstrap_servers().unwrap_or_else(|| bootstrap_servers.join(","));
+    if servers.is_empty() {
+        return Err(
+            "no node can read the address of the source: add --source-config with bootstrap.servers".into()
+        );
+    }
+    let runtime = access.runtime.clone().unwrap_or_else(|| cluster.runtime.clone());
+    let mut source =
+        ClusterClient::new(&servers, cluster.timeout, runtime).with_config(access.config.clone());
+    source.denial_remedy =
+        Some("add --source-config with the login of an administrator of the source".to_owned());
+    source.pool.is_administrator = true;
+    let identified = source.retry(async |source| {
+        // Later connections are checked against the id of the first response.
+        source.identify_cluster().await?;
+        let found = source.send(&topics_request(Some(Vec::new()))).await?.cluster_id.unwrap_or_default();
+        if found.as_str() == cluster_id {
+            return Ok(());
+        }
+        Err(AttemptError::Fatal(format!(
+            "{servers} is cluster '{found}', but the mirror follows '{cluster_id}': set bootstrap.servers in --source-config"
+        )))
+    });
+    identified.await.map_err(failed)?;
+    Ok(source)
+}
+
+/// Attributes the error of a request to the source, and replaces the flags that its remedy names.
+pub fn failed(problem: String) -> String {
+    let problem = problem
+        .replace("--command-config", "--source-config")
+        .replace("--bootstrap-server", "bootstrap.servers in --source-config");
+    format!("the source: {problem}")
+}

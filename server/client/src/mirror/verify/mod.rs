@@ -1,0 +1,207 @@
+//! Reads the copies and their source, and compares them.
+
+mod batches;
+mod keys;
+
+use std::collections::BTreeSet;
+
+use quorate_metadata::{
+    configs::{keys::topic::CLEANUP_POLICY, resource_type::TOPIC},
+    mirror::MirrorState,
+};
+use quorate_protocol::{
+    bodies::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource, text},
+    errors::ErrorCode,
+};
+
+use self::batches::{Comparison, Mismatch, Range, Sides};
+use super::{
+    reader::Bound,
+    selection,
+    session::Session,
+    source,
+    status::{MirrorStatus, TopicStatus},
+    wording::{ROWS_MAX, counted, extent, some_of},
+};
+use crate::{
+    cluster::{AttemptError, ClusterClient},
+    terminal::units::size,
+};
+
+/// Compares the matching copies up to their high watermarks. If there are none, compares the promoted topics up to their
+/// promotion. Fails if there is a difference.
+pub async fn run(session: &mut Session<'_>, patterns: &[String]) -> Result<(), String> {
+    let status = session.status().await?;
+    let mut topics = selection::select(&status, patterns)?;
+    if patterns.is_empty() && status.copies().next().is_some() {
+        topics.retain(|topic| topic.state.is_copy());
+    }
+    if topics.is_empty() {
+        return Err(format!(
+            "mirror '{}' has no topics: see {}",
+            session.name,
+            session.command("status", "")
+        ));
+    }
+    let mut source = session.open_source(&status).await?;
+    let mut sides = Sides::open(session, &mut source, &selection::names(&topics)).await?;
+    let mut differences = other_topics(&sides, &topics);
+    let ranges = Box::pin(ranges(session, &mut sides, &status, &topics)).await?;
+    let Comparison { mismatches, bytes, offsets } = Box::pin(sides.compare(session, ranges)).await?;
+    let (by_key, mut is_complete) = (compacted(session.cluster, &mismatches).await?, true);
+    let mut compacted_count = 0;
+    for Mismatch { partition, offset, text, .. } in mismatches {
+        let name = format!("{}-{}", partition.0, partition.1);
+        if !by_key.contains(&partition.0) {
+            differences.push(format!("{name} at offset {offset}: {text}"));
+        } else if status.topic(&partition.0).is_some_and(|topic| topic.state.is_copy()) {
+            compacted_count += 1;
+            let difference = Box::pin(keys::compare(session, &mut sides, &partition)).await?;
+            differences.extend(difference.map(|text| format!("{name}: {text}")));
+        } else {
+            session
+                .operator
+                .warn(&format!("{name} is promoted and compacted, and not compared from offset {offset} on"));
+            is_complete = false;
+        }
+    }
+    if !differences.is_empty() {
+        return Err(report_differences(session, &differences));
+    }
+    let mut line = format!(
+        "verified {}: {} ({}) are equal byte for byte",
+        extent(&topics),
+        counted(offsets, "offset"),
+        size(bytes)
+    );
+    if compacted_count > 0 {
+        line += &format!(
+            ", and the last value of each key in {}",
+            counted(compacted_count, "compacted partition")
+        );
+    }
+    session.operator.show(&(line + if is_complete { "" } else { "; see the warnings" }));
+    Ok(())
+}
+
+/// Compares the last batch of each partition.
+pub(super) async fn tails(
+    session: &mut Session<'_>,
+    source: &mut ClusterClient,
+    topics: &[TopicStatus],
+) -> Result<(), String> {
+    let mut ranges = Vec::new();
+    for topic in topics {
+        let led = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref());
+        ranges.extend(led.filter(|led| led.high_watermark > led.log_start).map(|led| Range {
+            partition: (topic.name.clone(), led.index),
+            start: led.high_watermark - 1,
+            end: led.high_watermark,
+        }));
+    }
+    let mut sides = Sides::open(session, source, &selection::names(topics)).await?;
+    let mismatches = Box::pin(sides.compare(session, ranges)).await?.mismatches;
+    let compacted = compacted(session.cluster, &mismatches).await?;
+    let mut real =
+        mismatches.iter().filter(|found| !(found.is_same_append && compacted.contains(&found.partition.0)));
+    real.next().map_or(Ok(()), |Mismatch { partition: (topic, index), offset, text, .. }| {
+        Err(format!(
+            "{topic}-{index} differs at offset {offset}: {text}; run {}",
+            session.command("verify", "")
+        ))
+    })
+}
+
+/// Describes the topics of the source that have another id or partition count.
+fn other_topics(sides: &Sides<'_>, topics: &[TopicStatus]) -> Vec<String> {
+    let differs = |topic: &TopicStatus| {
+        let (name, found) = (&topic.name, sides.theirs.topic(&topic.name)?);
+        let (ours, theirs) = (topic.partitions.len(), found.partitions.len());
+        if !topic.follows(found.id) {
+            return Some(format!("topic {name} was deleted and created again in the source"));
+        }
+        (ours != theirs && topic.state.is_copy()).then(|| {
+            format!("topic {name} has {} here, and {theirs} in the source", counted(ours, "partition"))
+        })
+    };
+    topics.iter().filter_map(differs).collect()
+}
+
+/// Returns the offsets that both sides must have.
+async fn ranges(
+    session: &mut Session<'_>,
+    sides: &mut Sides<'_>,
+    status: &MirrorStatus,
+    topics: &[TopicStatus],
+) -> Result<Vec<Range>, String> {
+    let ends = sides.ours.offsets(session.cluster, Bound::HighWatermark).await?;
+    let our_starts = sides.ours.offsets(session.cluster, Bound::LogStart).await?;
+    let their_starts = sides.theirs.offsets(sides.source, Bound::LogStart).await.map_err(source::failed)?;
+    let (mut ranges, mut shorter) = (Vec::new(), Vec::new());
+    for (topic, one) in topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one))) {
+        let partition = (topic.name.clone(), one.index);
+        let end = if topic.state.is_copy() {
+            ends.get(&partition).copied()
+        } else {
+            one.mirrored.promotion.map(|at| at.end)
+        };
+        let (Some(ours), Some(theirs), Some(end)) =
+            (our_starts.get(&partition), their_starts.get(&partition), end)
+        else {
+            continue;
+        };
+        if ours > theirs && topic.state == MirrorState::Mirroring && status.spec.from_ms == 0 {
+            shorter.push(format!("{}-{} ({ours}, not {theirs})", topic.name, one.index));
+        }
+        ranges.push(Range { partition, start: *ours.max(theirs), end });
+    }
+    if !shorter.is_empty() {
+        session
+            .operator
+            .warn(&format!("these copies start at a later offset than the source: {}", some_of(shorter)));
+    }
+    Ok(ranges)
+}
+
+/// Returns the compacted topics among those of `mismatches`. Their configs are copies of the source's.
+async fn compacted(cluster: &mut ClusterClient, mismatches: &[Mismatch]) -> Result<BTreeSet<String>, String> {
+    let names = BTreeSet::from_iter(mismatches.iter().map(|mismatch| &mismatch.partition.0));
+    if names.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let resources = names.into_iter().map(|name| {
+        DescribeConfigsResource::default()
+            .with_resource_type(TOPIC)
+            .with_resource_name(text(name))
+            .with_configuration_keys(Some(vec![text(CLEANUP_POLICY.name)]))
+    });
+    let request = DescribeConfigsRequest::default().with_resources(resources.collect());
+    let described = cluster.retry(async |cluster| {
+        let mut compacted = BTreeSet::new();
+        for result in cluster.send(&request).await?.results {
+            AttemptError::check(
+                ErrorCode(result.error_code),
+                &format!("topic '{}'", result.resource_name),
+                None,
+            )?;
+            let mut policies = result.configs.iter().filter_map(|config| config.value.as_ref());
+            compacted.extend(
+                policies.any(|policy| policy.contains("compact")).then(|| result.resource_name.to_string()),
+            );
+        }
+        Ok(compacted)
+    });
+    Box::pin(described).await
+}
+
+fn report_differences(session: &mut Session<'_>, differences: &[String]) -> String {
+    differences.iter().take(ROWS_MAX).for_each(|line| session.operator.show(&format!("difference: {line}")));
+    format!(
+        "the copy has {} from the source, and must not be promoted. If {} shows no halt with its remedy, copy the topic again: \
+         run {}, and then {}",
+        counted(differences.len(), "difference"),
+        session.command("status", ""),
+        session.command("delete", "--topics TOPIC --delete-topics"),
+        session.command("create", "--topics TOPIC")
+    )
+}
