@@ -218,6 +218,16 @@ impl Bench {
         broker.publish(Arc::new(image(broker.incarnation, self.topic, &moved, count)));
     }
 
+    /// Makes the topic one of the mirror "old", in the image and in the first replica.
+    pub(super) fn set_mirror_state(&self, state: crate::metadata::mirror::MirrorState) {
+        let mut image = Image::clone(&self.handlers.broker.image());
+        let mirrored = Arc::make_mut(Arc::make_mut(&mut image.mirrors).topics.entry(self.topic).or_default());
+        (mirrored.mirror, mirrored.state) = ("old".to_owned(), state.into());
+        let mirror = crate::partition::replica::PartitionMirror::of(&image, self.replica.partition);
+        self.replica.apply_with_mirror(&self.state, mirror, |_| None);
+        self.handlers.broker.publish(Arc::new(image));
+    }
+
     /// Syncs the appended records.
     pub(super) async fn sync(&self) {
         if let Some(job) = self.replica.begin_sync(SyncScope::Batches).unwrap() {

@@ -21,8 +21,9 @@ impl Log {
         end: Offset,
         records: &MemoryRecords<'_>,
     ) {
-        let base = self.active_start();
-        producers.apply_all(end, records, |aborted| self.aborted.append(&self.files, base, aborted));
+        let (base, promotion) = (self.active_start(), self.promotion_after(end));
+        producers
+            .apply_all(end, records, promotion, |aborted| self.aborted.append(&self.files, base, aborted));
         self.aborted.try_write(&self.files);
     }
 

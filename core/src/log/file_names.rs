@@ -74,6 +74,9 @@ pub(super) fn parse_file_name(name: &str) -> Option<(Offset, FileKind)> {
     Some((Offset(digits.parse().ok()?), kind))
 }
 
+/// Kafka's suffix of a directory that no partition of this node uses any more.
+pub(crate) const STRAY: &str = "-stray";
+
 /// The name of a partition's directory, such as `orders-7`.
 #[must_use]
 pub fn partition_dir_name(topic: &str, partition: i32) -> String {

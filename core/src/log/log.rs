@@ -18,6 +18,7 @@ use super::{
     intact::ResumePoints,
     kept::KeptSegments,
     leader_epoch_cache::LeaderEpochCache,
+    mirror::MirrorConfig,
     partition_dir::DirState,
     recent_batches::RecentBatches,
     scan::{BatchScanner, SCAN_BYTES, ScanError},
@@ -60,6 +61,7 @@ pub struct LogDirState {
 pub struct Log {
     pub(super) files: Files,
     pub(super) config: LogConfig,
+    pub(super) mirror: MirrorConfig,
     pub(super) clock: Clock,
     pub(super) shared: Arc<LogDirState>,
     /// The log is a copy that is deleted after any failure.

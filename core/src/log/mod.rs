@@ -47,6 +47,7 @@ mod leader_epoch_cache;
 mod log;
 #[cfg(test)]
 mod log_test;
+mod mirror;
 #[cfg(test)]
 mod model_test;
 mod offset_file;
@@ -66,6 +67,7 @@ mod search;
 mod segment;
 mod segments;
 mod state;
+mod stray;
 mod sync;
 #[cfg(test)]
 mod testing;
@@ -87,6 +89,7 @@ pub use config::{CompactionConfig, LogConfig};
 pub use deleted_files::DeletedFiles;
 pub use error::{Damage, DiskFailure, Unusable};
 pub use file_cache::FileCache;
+pub(crate) use file_names::STRAY;
 pub use file_names::{
     is_renamed_dir_name, parse_partition_dir_name, parse_renamed_dir_name, partition_dir_name,
     renamed_dir_name,
@@ -96,6 +99,7 @@ pub use health::DiskHealth;
 pub(crate) use health::{AppendClass, CallKind};
 pub use leader_epoch_cache::{EpochCheckpointError, EpochEntry, LeaderEpochCache};
 pub use log::{Log, LogContext, LogDirState};
+pub(crate) use mirror::MirrorConfig;
 pub(crate) use parallel_syncs::{PendingSync, sync_in_parallel};
 pub(crate) use partition_dir::read_leader_epoch;
 pub use partition_dir::{PARTITION_METADATA, read_topic_id};

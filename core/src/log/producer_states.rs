@@ -18,7 +18,7 @@ use thiserror::Error;
 
 use super::transactions::{AbortedTransaction, UnstableTransactions};
 use crate::{
-    ids::{Offset, ProducerId},
+    ids::{LeaderEpoch, Offset, ProducerId},
     runtime::Moment,
 };
 
@@ -250,17 +250,20 @@ impl ProducerStates {
     /// Applies batches that were copied from another log, which the log cleaner may have left with gaps. `end` is the log end
     /// offset before them.
     pub fn apply_copied(&mut self, end: Offset, records: &MemoryRecords<'_>) {
-        self.apply_all(end, records, drop);
+        self.apply_all(end, records, None, drop);
     }
 
-    /// As [`ProducerStates::apply_copied`], and passes the transactions that the batches abort to `index`.
+    /// As [`ProducerStates::apply_copied`], and passes the transactions that the batches abort to `index`. See
+    /// [`ProducerStates::reach`] for `promotion`.
     pub(super) fn apply_all(
         &mut self,
         mut end: Offset,
         records: &MemoryRecords<'_>,
+        mut promotion: Option<LeaderEpoch>,
         mut index: impl FnMut(AbortedTransaction),
     ) {
         for batch in records.batches() {
+            self.reach(batch.header(), &mut promotion);
             self.note_gap(end, batch.header());
             end = batch.header().next_offset();
             if !batch.header().attributes.is_control() {
@@ -269,6 +272,23 @@ impl ProducerStates {
                 index(aborted);
             }
         }
+    }
+
+    /// Precedes each batch. Drops the copied states at the first one in the leader epoch of a pending `promotion`, or a later one.
+    pub(super) fn reach(&mut self, next: &BatchHeader, promotion: &mut Option<LeaderEpoch>) {
+        if promotion.take_if(|epoch| *epoch <= next.leader_epoch).is_some() {
+            self.drop_copied();
+        }
+    }
+
+    /// Drops the states of another cluster's producers: a batch of this cluster with the same id would count as a duplicate. A
+    /// transaction that is still open stays so until its marker, without its sequence numbers.
+    pub(crate) fn drop_copied(&mut self) {
+        self.entries.retain(|_, producer| {
+            producer.batches.clear();
+            producer.transaction_start.is_some()
+        });
+        self.expired.clear();
     }
 
     /// Updates the state with a batch of data, not of control records.

@@ -28,6 +28,7 @@ use super::{
     kept::KeptSegments,
     leader_epoch_cache::LeaderEpochCache,
     log::{Log, LogContext},
+    mirror::MirrorConfig,
     partition_dir::{DirState, read_topic_id, write_topic_id},
     recent_batches::RecentBatches,
     recovery_report::{OpenError, PageCache, RecoveryOptions, RecoveryReport, TornTail},
@@ -97,6 +98,7 @@ impl Log {
         Self {
             files,
             config,
+            mirror: MirrorConfig::default(),
             clock: context.clock.clone(),
             shared: context.shared.clone(),
             is_future: false,

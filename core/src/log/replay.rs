@@ -120,13 +120,15 @@ impl Log {
         high_watermark: Offset,
         producers: &mut ProducerStates,
     ) -> Result<u64, ScanError> {
+        let from = self.segments.get(at).map_or(range.start, |segment| segment.base().max(range.start));
+        let mut promotion = self.promotion_after(from);
         let Some(segment) = self.segments.get_mut(at).filter(|segment| segment.is_created()) else {
             return Ok(0);
         };
         let Some(found) = segment.locate(&self.files, &self.config, range.start)? else { return Ok(0) };
         let file = segment.file(&self.files)?;
         let mut scan = BatchScanner::new(&*file, found.position, segment.size(), SCAN_BYTES);
-        let (mut end, mut bytes) = (segment.base().max(range.start), 0);
+        let (mut end, mut bytes) = (from, 0);
         while let Some((position, header)) = scan.next()? {
             // A damaged offset would end the replay, without the producers of all later batches.
             if header.next_offset() > self.end {
@@ -136,6 +138,7 @@ impl Log {
             if header.base_offset >= range.end {
                 break;
             }
+            producers.reach(&header, &mut promotion);
             producers.note_gap(end, &header);
             (end, bytes) = (header.next_offset(), bytes + header.size_bytes as u64);
             if !header.attributes.is_control() {

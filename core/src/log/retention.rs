@@ -121,6 +121,11 @@ impl Log {
         now_ms: i64,
         high_watermark: Offset,
     ) -> Result<(usize, Option<i64>), ReadError> {
+        // The records of a copy expire in its source, whose log start offset it follows.
+        if self.mirror.is_copy {
+            let is_below = |at: &usize| self.is_deletable(*at, self.start.min(high_watermark));
+            return Ok(((0..self.segments.len()).take_while(is_below).count(), None));
+        }
         let Some(retention_ms) = self.config.retention_ms else { return Ok((0, None)) };
         let mut count = 0;
         for at in 0..self.segments.len() {
@@ -146,7 +151,9 @@ impl Log {
 
     /// Counts the oldest segments that exceed `retention.bytes`.
     fn count_past_retention_bytes(&self, high_watermark: Offset) -> usize {
-        let Some(retention_bytes) = self.config.retention_bytes else { return 0 };
+        let Some(retention_bytes) = self.config.retention_bytes.filter(|_| !self.mirror.is_copy) else {
+            return 0;
+        };
         let mut excess = self.size_bytes().saturating_sub(retention_bytes);
         let mut count = 0;
         while let Some(segment) = self.segments.get(count) {

@@ -19,9 +19,13 @@ use crate::{
     ids::{NodeId, PartitionId, TopicId},
     metadata::{
         Image,
+        mirror::MirrorState,
         version::{self, MetadataVersion},
     },
-    partition::{replica::Replica, settings::Settings},
+    partition::{
+        replica::{MirrorPosition, PartitionMirror, Replica},
+        settings::Settings,
+    },
 };
 
 /// Limits the announcements that wait for metadata. Leaders repeat the others.
@@ -89,7 +93,7 @@ impl DormantReplicas {
         let settings = self.settings.entry(topic.id).or_insert_with(of_topic).clone();
         let load = Load { partition, topic: topic.name.clone(), settings };
         let replica = loader::create_in(replication, &directory, &load)?;
-        replica.apply_partition_state(state, active(image));
+        replica.apply_with_mirror(state, PartitionMirror::of(image, partition), active(image));
         replication.partitions.insert(replica.clone());
         self.remove(partition);
         Some(replica)
@@ -101,6 +105,22 @@ impl Replication {
     /// loaded, it is loaded next.
     pub(crate) fn replica(&self, partition: PartitionId) -> Option<Arc<Replica>> {
         self.partitions.get(partition).or_else(|| self.partitions.dormant.lock().activate(self, partition))
+    }
+
+    /// As [`Replica::mirror_position`], without activating a dormant replica.
+    pub(crate) fn mirror_position(&self, partition: PartitionId) -> Option<MirrorPosition> {
+        if let Some(replica) = self.partitions.get(partition) {
+            return replica.mirror_position();
+        }
+        let dormant = self.partitions.dormant.lock();
+        let Some(image) = dormant.get(partition).and(dormant.image.clone()) else {
+            drop(dormant);
+            return self.partitions.get_or_prioritize(partition)?.mirror_position();
+        };
+        let state =
+            image.partition(partition).filter(|state| state.leader == self.node.id() && !state.recovering)?;
+        (image.mirrors.state(partition.topic) == Some(MirrorState::Mirroring))
+            .then(|| MirrorPosition::empty(state.leader_epoch))
     }
 
     /// Updates the brokers whose last Fetch request shows whether their dormant followers are reachable.

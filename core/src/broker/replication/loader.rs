@@ -22,7 +22,7 @@ use crate::{
     log::{Log, OpenError, ReadError, RecoveryOptions, partition_dir_name, wal::Replayed},
     metadata::{Image, image::Partition},
     partition::{
-        replica::{Replica, WorkQueues},
+        replica::{PartitionMirror, Replica, WorkQueues},
         work_queue::WorkQueue,
     },
     runtime::{ErrorClass, Moment},
@@ -274,9 +274,11 @@ pub(super) fn create_in(
 fn new_replica(
     replication: &Replication,
     load: &Load,
-    log: Log,
+    mut log: Log,
     directory: &LogDirectory,
 ) -> Result<Arc<Replica>, ReadError> {
+    // The producer states are loaded, and retention may run, before the replica gets its role.
+    log.set_mirror(PartitionMirror::of(&replication.node.image(), load.partition).log_config());
     let partitions = &replication.partitions;
     let queues = WorkQueues {
         wal: directory.wal_queue.clone(),

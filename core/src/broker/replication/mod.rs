@@ -23,6 +23,8 @@ mod fetchers_test;
 #[cfg(test)]
 mod follower_fetch_test;
 #[cfg(test)]
+mod mirror_test;
+#[cfg(test)]
 mod reassignment_test;
 #[cfg(test)]
 pub(crate) mod replication_test;

@@ -48,7 +48,7 @@ pub struct Partitions {
     /// Followers with a new fetch position or another leader.
     pub(crate) fetch_updates: Arc<WorkQueue<Arc<Replica>>>,
     /// The index of the last image that the reconciler has applied to the replicas.
-    pub(super) reconciled: watch::Sender<LogIndex>,
+    pub(in crate::broker) reconciled: watch::Sender<LogIndex>,
     /// The highest `synced_since` among the topics that the reconciler has applied.
     pub(super) last_durability_change: watch::Sender<LogIndex>,
     pub(super) loads: LoadQueue,

@@ -33,8 +33,12 @@ use crate::{
         Image,
         diff::{self, TopicChange},
         image::{Partition, Topic},
+        mirror::MirrorState,
     },
-    partition::{replica::Replica, settings::Settings},
+    partition::{
+        replica::{PartitionMirror, Replica},
+        settings::Settings,
+    },
 };
 
 /// Applies each image until the node stops. `stored` are the names that are in use on the disks.
@@ -167,6 +171,11 @@ impl Reconciler {
                 self.settings.remove(&topic.id);
             }
         }
+        // Retention begins with a promotion, and so waits for it as for a config.
+        let is_promoted = |id| {
+            let is_copy = |image: &Image| image.mirrors.state(id).is_some_and(MirrorState::is_copy);
+            is_copy(before) && !is_copy(image)
+        };
         for change in diff::topics(before, image) {
             match change {
                 TopicChange::Deleted(_) => {}
@@ -174,7 +183,7 @@ impl Reconciler {
                     partitions(topic).for_each(|(id, partition)| self.update(image, topic, id, partition));
                 }
                 TopicChange::Changed { before, after } => {
-                    if before.configs != after.configs {
+                    if before.configs != after.configs || is_promoted(after.id) {
                         self.configs_index = image.index;
                         self.reconfigure(after);
                     }
@@ -407,7 +416,11 @@ impl Reconciler {
     }
 
     fn apply_state(&mut self, replica: &Arc<Replica>, placed: Placement<'_>) {
-        replica.apply_partition_state(placed.partition, active(placed.image));
+        replica.apply_with_mirror(
+            placed.partition,
+            PartitionMirror::of(placed.image, placed.id),
+            active(placed.image),
+        );
         if replica.is_replaceable() {
             self.handle(&(replica.topic.clone(), placed.id.index), Event::Replaceable(placed));
         } else if replica.has_repair_work() {

@@ -1,4 +1,4 @@
-//! Runs the long steps of repairs, for the replicas that have a damaged segment to copy or kept segments.
+//! Runs the long steps of repairs, for the replicas that have a damaged segment to copy, kept segments or a resync.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ const STEP_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Repairs {
     pub(super) requested: WorkQueue<Arc<Replica>>,
-    /// Replicas whose logs can be truncated now.
+    /// Replicas whose logs can be truncated now, or were by a resync.
     pub(super) copied: WorkQueue<PartitionId>,
 }
 

@@ -24,6 +24,7 @@ use crate::{
     metadata::{
         configs::keys,
         internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
+        mirror::MirrorState,
         settings::is_cleanup_paused,
     },
     partition::{replica::Replica, transactions::IdleSince},
@@ -74,10 +75,13 @@ impl HangingTransactions {
 
     fn overdue(&self) -> Vec<Overdue> {
         let age_max = self.replication.node.value(keys::TRANSACTION_MAX_TIMEOUT_MS);
+        let image = self.replication.node.image_arc();
         let of_replica = |replica: Arc<Replica>| {
             let progress = replica.progress();
             let since = IdleSince { leader_epoch: progress.leader_epoch, log_end: progress.log_end };
-            let open = if progress.leads { replica.open_transactions() } else { Vec::new() };
+            // The coordinators of a copy's transactions are in the source.
+            let is_copy = image.mirrors.state(replica.partition.topic).is_some_and(MirrorState::is_copy);
+            let open = if progress.leads && !is_copy { replica.open_transactions() } else { Vec::new() };
             let overdue = open.into_iter().filter(move |open| open.age > age_max);
             overdue.map(move |transaction| Overdue { replica: replica.clone(), transaction, since })
         };

@@ -134,11 +134,17 @@ impl MarkerSender {
 
     /// Leaves out deleted partitions. A topic that was created again gets the marker: a transaction has its topics by name, so
     /// it may have records there too.
+    ///
+    /// Also leaves out copies, whose markers come from their source. No copy is added to a transaction, so this image is not from
+    /// before a promotion, as that of the leader may be.
     fn by_leader(&self, partitions: Vec<PartitionName>) -> BTreeMap<Leader, Vec<PartitionName>> {
         let image = self.node.image();
         let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for partition in partitions {
-            if let Some(leader) = Leader::of(&image, &partition) {
+            let state = image.topic(&partition.0).and_then(|topic| image.mirrors.state(topic.id));
+            if let Some(leader) = Leader::of(&image, &partition)
+                && !state.is_some_and(|state| state.is_copy())
+            {
                 by_leader.entry(leader).or_default().push(partition);
             }
         }

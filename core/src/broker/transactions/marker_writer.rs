@@ -47,10 +47,10 @@ impl MarkerWriter {
                 by_partition.entry(partition).or_default().insert(at, *marker);
             }
         }
-        let fence = sender.zip(request.fence.as_ref());
         let mut writes = BTreeMap::new();
         for ((topic, index), markers) in by_partition {
-            writes.insert((topic, index), self.write_partition(topic, index, markers, fence).shared());
+            let write = self.write_partition((topic, index), markers, sender, request.fence.as_ref());
+            writes.insert((topic, index), write.shared());
         }
         let mut transactions = Vec::new();
         for (_, topics) in &request.markers {
@@ -71,12 +71,16 @@ impl MarkerWriter {
     /// The markers and their errors are keyed by their position in the request.
     async fn write_partition(
         &self,
-        topic: &str,
-        index: i32,
+        (topic, index): (&str, i32),
         markers: BTreeMap<usize, Marker>,
-        fence: Option<(NodeId, &MarkerFence)>,
+        sender: Option<NodeId>,
+        fence: Option<&MarkerFence>,
     ) -> Arc<BTreeMap<usize, ErrorCode>> {
-        let errors = self.append(topic, index, markers.values().copied().collect(), fence).await;
+        // A coordinator gets a retriable error from the replica, until its image and this one agree.
+        let errors = match sender.is_none() && self.is_copy(topic) {
+            true => Err(ErrorCode::POLICY_VIOLATION),
+            false => self.append(topic, index, markers.values().copied().collect(), sender.zip(fence)).await,
+        };
         let errors = errors.unwrap_or_else(|error| vec![error; markers.len()]);
         Arc::new(markers.into_keys().zip(errors).collect())
     }
@@ -107,6 +111,14 @@ impl MarkerWriter {
                     .collect())
             }
         }
+    }
+
+    fn is_copy(&self, topic: &str) -> bool {
+        let image = self.replication.node.image();
+        image
+            .topic(topic)
+            .and_then(|topic| image.mirrors.state(topic.id))
+            .is_some_and(|state| state.is_copy())
     }
 
     fn led_partition(&self, topic: &str, index: i32) -> Result<PartitionId, ErrorCode> {

@@ -99,6 +99,14 @@ async fn one_invalid_partition_is_named_first_and_none_is_added() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_copy_is_added_to_no_transaction() {
+    let mut producer = Producer::start().await;
+    producer.secured.cluster.create_empty_copy("copy").await;
+    assert_eq!(producer.add(&[("copy", 0)]).await, [ErrorCode::POLICY_VIOLATION]);
+    assert_eq!(producer.describe("admin").await, ["Empty"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_broker_gets_a_result_for_each_partition_of_each_transaction() {
     let mut producer = Producer::start().await;
     assert_eq!(producer.add(&[("orders", 0), ("orders", 0)]).await, [NONE]);

@@ -8,6 +8,8 @@
 #[cfg(test)]
 mod fetch_test;
 #[cfg(test)]
+mod mirror_test;
+#[cfg(test)]
 mod model_test;
 #[cfg(test)]
 mod read_committed_test;

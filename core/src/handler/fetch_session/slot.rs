@@ -244,7 +244,12 @@ impl Slot {
 
     /// True if the response is sent before `min_bytes` are available, because the client has to act.
     pub(super) fn is_urgent(&self) -> bool {
-        self.outcome.as_ref().is_some_and(ReadResult::needs_action)
+        // A consumer beyond the end of a copy would repeat its fetch at once.
+        let waits_for_copy = |outcome: &ReadResult| {
+            outcome.fetched.error == ErrorCode::OFFSET_NOT_AVAILABLE
+                && self.replica.as_ref().is_some_and(|replica| replica.progress().leads)
+        };
+        self.outcome.as_ref().is_some_and(|outcome| outcome.needs_action() && !waits_for_copy(outcome))
     }
 
     /// True if the result raises the high watermark of a follower.

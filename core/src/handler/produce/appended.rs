@@ -22,7 +22,7 @@ use crate::{
         request::Request,
     },
     ids::Offset,
-    metadata::{Image, internal_topics::is_internal},
+    metadata::{Image, image::Topic, internal_topics::is_internal},
     partition::{
         replica::{AckError, Acks, AppendedBatch, ProduceError, Replica, VerificationGuard},
         unknown_producers::ProducingSince,
@@ -76,6 +76,14 @@ impl Appended {
         let found = find_topic(image, &request.caller, Operation::Write, &topic);
         let mut result = ProducedPartition::failed(topic, index, ErrorCode::NONE);
         let is_zstd = || BatchHeader::parse(&records).is_ok_and(|header| header.codec() == Some(Codec::Zstd));
+        if let Some(message) = found.ok().and_then(|topic| mirror_refusal(image, &topic)) {
+            self.partitions.push(ProducedPartition {
+                error: ErrorCode::POLICY_VIOLATION,
+                message: Some(text(message)),
+                ..result
+            });
+            return None;
+        }
         let mut target = None;
         match found.and_then(|topic| find_replica(&handlers.broker, topic, index)) {
             Err(error) => result.error = error,
@@ -169,6 +177,18 @@ impl Appended {
         }
         self.partitions
     }
+}
+
+/// Returns the reason if a mirror makes the topic read-only.
+fn mirror_refusal(image: &Image, topic: &Topic) -> Option<String> {
+    let mirrored = image.mirrors.topics.get(&topic.id).filter(|mirrored| !mirrored.state().is_writable())?;
+    let (name, source) = (&topic.name, &mirrored.mirror);
+    Some(match mirrored.state().is_copy() {
+        true => format!(
+            "topic '{name}' is a read-only copy of the source '{source}': write there, or run `quorate mirror promote {source}`"
+        ),
+        false => format!("topic '{name}' was returned to its source '{source}': write there"),
+    })
 }
 
 fn set_written(result: &mut ProducedPartition, written: &AppendedBatch) {

@@ -20,7 +20,7 @@ use crate::{
         testing::{Bench, LIMITS, Peer, batch, framed},
     },
     ids::Offset,
-    metadata::image::DurabilityLevel,
+    metadata::{image::DurabilityLevel, mirror::MirrorState},
 };
 
 const VERSION: i16 = 13;
@@ -64,6 +64,23 @@ async fn batches_are_appended_at_every_version() {
         let described = &response.partitions[0];
         assert_eq!((described.error, described.base_offset.0), (ErrorCode::NONE, i64::from(version - 3) * 2));
     }
+}
+
+#[tokio::test]
+async fn a_topic_that_a_mirror_makes_read_only_refuses_batches_with_the_reason() {
+    let bench = Bench::new(DurabilityLevel::Replicated, &[1]);
+    let mut peer = Peer::connect(&bench.handlers, "PLAINTEXT");
+    for (state, error, reason) in [
+        (MirrorState::Stopped, ErrorCode::POLICY_VIOLATION, "`quorate mirror promote old`"),
+        (MirrorState::Returned, ErrorCode::POLICY_VIOLATION, "returned to its source 'old'"),
+        (MirrorState::Returning, ErrorCode::NONE, ""),
+    ] {
+        bench.set_mirror_state(state);
+        let response = peer.produce(&request(&bench, VERSION, 0, batch(1)), VERSION).await;
+        assert_eq!(response.partitions[0].error, error);
+        assert!(response.partitions[0].message.as_deref().unwrap_or_default().contains(reason));
+    }
+    assert_eq!(bench.replica.progress().log_end, Offset(1));
 }
 
 #[tokio::test(start_paused = true)]

@@ -181,7 +181,13 @@ impl<'a> Addition<'a> {
         if self.request.version < BATCHED && is_internal(name) {
             return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
         }
-        find_named_topic(image, caller, Operation::Write, name)
+        let topic = find_named_topic(image, caller, Operation::Write, name)?;
+        match image.mirrors.state(topic.id).is_none_or(|state| state.is_writable()) {
+            true => Ok(topic),
+            false if self.request.version < BATCHED => Err(ErrorCode::POLICY_VIOLATION),
+            // The leader has accepted the batch, so the images differ. It retries this error.
+            false => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+        }
     }
 
     /// Lists the cause of a failure first, because librdkafka gives up if it reads OPERATION_NOT_ATTEMPTED before it.

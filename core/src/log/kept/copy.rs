@@ -78,17 +78,25 @@ impl TailCopy {
 
     fn write(&mut self, name: KeptName, range: Range<u32>) -> io::Result<()> {
         self.written.push(name);
-        let target = self.disk.open(&self.temporary(name), Open::Write)?;
-        target.set_len(0)?;
-        let mut buffer = Vec::new();
-        for at in range.clone().step_by(SCAN_BYTES) {
-            buffer.resize(SCAN_BYTES.min((range.end - at) as usize), 0);
-            let (read, position) = (self.source.read_at(&mut buffer, at.into())?, at - range.start);
-            target.write_at(&mut [IoSlice::new(buffer.get(..read).unwrap_or_default())], position.into())?;
-            if position > 0 && position.is_multiple_of(PIECE_BYTES) {
-                target.sync_now()?;
-            }
-        }
-        target.sync_now()
+        copy_range(&*self.source, range, &*self.disk.open(&self.temporary(name), Open::Write)?)
     }
+}
+
+/// Replaces the content of `target` with a range of `source`, and syncs it.
+pub(in crate::log) fn copy_range(
+    source: &dyn DiskFile,
+    range: Range<u32>,
+    target: &dyn DiskFile,
+) -> io::Result<()> {
+    target.set_len(0)?;
+    let mut buffer = Vec::new();
+    for at in range.clone().step_by(SCAN_BYTES) {
+        buffer.resize(SCAN_BYTES.min((range.end - at) as usize), 0);
+        let (read, position) = (source.read_at(&mut buffer, at.into())?, at - range.start);
+        target.write_at(&mut [IoSlice::new(buffer.get(..read).unwrap_or_default())], position.into())?;
+        if position > 0 && position.is_multiple_of(PIECE_BYTES) {
+            target.sync_now()?;
+        }
+    }
+    target.sync_now()
 }

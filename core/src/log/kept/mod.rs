@@ -25,6 +25,7 @@ use std::{
 
 use super::{Log, files::Files};
 use crate::ids::Offset;
+pub(super) use copy::copy_range;
 use release::LastBatches;
 
 /// A kept segment.

@@ -74,7 +74,7 @@ impl Replica {
         let lag_max = self.settings.load().leader.lag_max;
         let unfetched_tombstones = match &state.role {
             Role::Closed(_) | Role::Removed => return Ok(None),
-            _ if !self.settings.load().is_durable => return Ok(None),
+            _ if !self.settings.load().is_durable || state.pending_resync().is_some() => return Ok(None),
             Role::Leader(leader) => leader.tombstone_followers().unfetched(self.clock.now(), lag_max),
             Role::Follower(_) | Role::None => Offset(i64::MAX),
         };
@@ -104,7 +104,7 @@ impl Replica {
     fn replace_segments(&self, cleaned: CleanedSegment) -> Result<(), CleanError> {
         let mut state = self.state.lock();
         // The directory may belong to a new topic with the same name.
-        if state.is_stopped() {
+        if state.is_stopped() || state.pending_resync().is_some() {
             return Err(CleanError::Outdated);
         }
         let removed_end = cleaned.removed_tombstones_end();

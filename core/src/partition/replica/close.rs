@@ -16,7 +16,8 @@ impl Replica {
             Role::Follower(_) => true,
             Role::None | Role::Closed(_) | Role::Removed => false,
         };
-        let is_in_repair = state.damage_recovery.may_lack_records || state.may_restore();
+        let is_in_repair =
+            state.damage_recovery.may_lack_records || state.may_restore() || state.pending_resync().is_some();
         if !is_settled || state.log.unusable().is_some() || is_in_repair {
             return false;
         }
@@ -34,9 +35,11 @@ impl Replica {
         before.role = Role::Removed;
         let (high_watermark, cleaned_end) = (before.high_watermark, before.cleaned_end);
         let (epochs, producers) = (before.log.epochs().clone(), before.producers.clone());
+        let (mirror, log_mirror) = (before.mirror.clone(), before.log.mirror());
         drop(before);
         let mut state = self.state.lock();
-        state.role = role;
+        (state.role, state.mirror) = (role, mirror);
+        state.log.set_mirror(log_mirror);
         state.high_watermark = high_watermark.min(state.log.end_offset());
         // The leader has received fetches of this process, so damage does not count as older than them.
         state.damage_recovery = DamageRecovery::default();

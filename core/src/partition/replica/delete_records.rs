@@ -13,8 +13,8 @@ pub enum DeleteRecordsError {
     /// The partition is not served here.
     #[error(transparent)]
     NotServed(#[from] NotServed),
-    /// `cleanup.policy` contains `compact`, but not `delete`.
-    #[error("cleanup.policy does not permit the deletion of records")]
+    /// `cleanup.policy` contains `compact`, but not `delete`, or a mirror makes the topic read-only.
+    #[error("cleanup.policy or a mirror does not permit the deletion of records")]
     PolicyViolation,
     /// Records above the high watermark cannot be deleted.
     #[error("offset {requested} is not between 0 and the high watermark {high_watermark}")]
@@ -44,7 +44,7 @@ impl Replica {
         let mut guard = self.lock_unless_truncating()?;
         guard.leading(LeaderEpoch::NONE)?;
         let config = self.settings.load().log;
-        if config.compaction.is_some() && !config.deletes {
+        if (config.compaction.is_some() && !config.deletes) || !guard.mirror.is_writable() {
             return Err(DeleteRecordsError::PolicyViolation);
         }
         let high_watermark = guard.high_watermark;

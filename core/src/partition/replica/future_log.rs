@@ -103,6 +103,7 @@ impl FutureLog {
             self.producers = ProducerStates::default();
         }
         self.truncations = truncations;
+        self.log.set_mirror(self.source.with_log(|log, _| log.mirror()));
         self.append(&records)?;
         self.log.delete_before(start)?;
         Ok(CopiedChunk { bytes: records.bytes().len(), has_more })

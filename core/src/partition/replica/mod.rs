@@ -15,12 +15,17 @@ mod isolation;
 mod last_copy;
 mod list_offsets;
 mod local_read;
+mod mirror;
+mod mirror_epochs;
+mod mirror_state;
 mod prefetch;
 mod produce;
 mod producers;
+mod progress;
 mod read;
 mod repair;
 mod reserve;
+mod resync;
 mod retention;
 mod sync;
 mod sync_state;
@@ -55,7 +60,11 @@ pub use future_log::{CopiedChunk, CopyError, FutureLog};
 pub use isolation::Isolation;
 pub use list_offsets::{FoundOffset, ListError, OffsetSpec};
 pub use local_read::LocalRead;
+pub(crate) use mirror::{MirrorError, MirrorPosition};
+pub(crate) use mirror_state::PartitionMirror;
+use mirror_state::ReplicaMirror;
 pub use produce::{AckError, Acks, AppendedBatch, ProduceError};
+pub use progress::Progress;
 pub use read::{FetchError, FetchQuery, LogReadResult, NotServed, Reader};
 pub(crate) use repair::RepairStep;
 use reserve::ReserveUse;
@@ -120,41 +129,6 @@ pub struct WorkQueues {
     pub first_records: Arc<FirstRecords>,
 }
 
-/// Offsets and role of a replica.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
-    /// The replica is the leader and serves requests.
-    pub leads: bool,
-    /// See [`Log::unusable`].
-    pub is_out_of_service: bool,
-    /// [`LeaderEpoch::NONE`] while the replica is closed, and after its removal.
-    pub leader_epoch: LeaderEpoch,
-    pub log_start: Offset,
-    /// The smallest log start offset of the live replicas, on a leader.
-    pub low_watermark: Offset,
-    pub high_watermark: Offset,
-    /// The last stable offset: every transaction with a record below has its marker below the high watermark.
-    pub last_stable: Offset,
-    /// The number of transactions without a marker.
-    pub open_transactions: u32,
-    pub log_end: Offset,
-    /// Offset up to which the log survives a power cut.
-    pub synced_end: Offset,
-    /// Reads below this offset need [`Replica::prefetch`].
-    pub cached_start: Offset,
-    /// Changes when a leader requests the positions of its followers, see [`LeaderState::check_positions`].
-    pub position_checks: u32,
-    /// The number of truncations. While it is the same, every appended batch has its offsets.
-    pub truncations: u64,
-}
-
-impl Progress {
-    /// See [`FirstRecords`].
-    fn has_first_records(&self) -> bool {
-        self.leads && self.high_watermark == Offset(0) && self.log_end > Offset(0)
-    }
-}
-
 struct State {
     log: Log,
     producers: ProducerStates,
@@ -165,6 +139,7 @@ struct State {
     cleaned_end: Option<EpochEndOffset>,
     syncs: SyncState,
     reserve: ReserveUse,
+    mirror: ReplicaMirror,
     /// The partition epoch in the image of the settings, see [`Replica::reconfigure`].
     settings_epoch: PartitionEpoch,
 }
@@ -220,6 +195,7 @@ impl Replica {
             cleaned_end: None,
             syncs: SyncState::default(),
             reserve: ReserveUse::of(&topic),
+            mirror: ReplicaMirror::default(),
             settings_epoch: PartitionEpoch(0),
         };
         let progress = watch::Sender::new(state.progress());
@@ -299,6 +275,16 @@ impl Replica {
         wanted: &Partition,
         active: impl Fn(NodeId) -> Option<BrokerEpoch>,
     ) {
+        self.apply_with_mirror(wanted, PartitionMirror::default(), active);
+    }
+
+    /// As [`Replica::apply_partition_state`], for any topic. `mirror` is from the same image as `wanted`.
+    pub(crate) fn apply_with_mirror(
+        self: &Arc<Self>,
+        wanted: &Partition,
+        mirror: PartitionMirror,
+        active: impl Fn(NodeId) -> Option<BrokerEpoch>,
+    ) {
         let now = self.clock.now();
         let mut guard = self.state.lock();
         let state = &mut *guard;
@@ -306,15 +292,17 @@ impl Replica {
             return;
         }
         let was_usable = state.log.unusable().is_none();
+        self.apply_mirror(state, wanted, mirror);
         self.repair(state, wanted);
         let is_repaired = !was_usable && state.log.unusable().is_none();
         let followed = state.following();
+        let may_lead = !state.damage_recovery.may_lack_records && !state.awaits_resync();
         match &mut state.role {
             Role::Leader(leader) if wanted.leader == self.node && leader.epoch() == wanted.leader_epoch => {
                 leader.apply_partition_state(wanted, now, active);
                 leader.check_positions(state.high_watermark);
             }
-            _ if wanted.leader == self.node && state.damage_recovery.may_lack_records => {
+            _ if wanted.leader == self.node && !may_lead => {
                 state.decline_leadership(wanted.leader_epoch);
             }
             _ if wanted.leader == self.node => {
@@ -335,6 +323,7 @@ impl Replica {
                 state.role = Role::Follower(following);
             }
         }
+        self.begin_mirror_role(state, now);
         if is_repaired || state.following() != followed {
             self.traffic.set_follower_lag(0);
             self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
@@ -416,6 +405,7 @@ impl Replica {
             leader.check_positions(high_watermark);
             leader.unknown_producers_mut().expire(now);
         }
+        self.abort_copied_transactions(&mut guard, now);
         guard.log.age_cached_tail();
         guard.producers.expire(now, settings.producer_expiration);
         self.advance_and_notify(guard, now);
@@ -477,6 +467,7 @@ impl Replica {
         guard.tolerate_failed_read(now);
         guard.delay_withdrawal(now);
         guard.advance(&settings, now);
+        guard.follow_source_start();
         let has_alter_partition = matches!(&guard.role, Role::Leader(leader) if leader.has_alter_partition());
         if has_alter_partition || guard.has_report(&settings) {
             self.enqueue(&self.in_alter_partition, &self.queues.alter_partition);
@@ -500,8 +491,9 @@ impl Replica {
         state.validate();
         let (now, _wakeups) = (state.progress(), wakeups::defer());
         self.progress.send_if_modified(|before| {
-            if before.has_first_records() != now.has_first_records() {
-                self.queues.first_records.set(self.partition, now.has_first_records());
+            let is_mirrored = state.mirror.state.is_some();
+            if before.has_first_records(is_mirrored) != now.has_first_records(is_mirrored) {
+                self.queues.first_records.set(self.partition, now.has_first_records(is_mirrored));
             }
             if now.is_out_of_service
                 && !before.is_out_of_service

@@ -316,12 +316,24 @@ impl Replica {
             .ok_or(ProduceError::NotLeader)
     }
 
-    /// Starts the replication and the sync of appended batches.
+    /// As [`Replica::replicate`], and counts the batches.
     pub(super) fn finish_append(
+        self: &Arc<Self>,
+        guard: MutexGuard<'_, State>,
+        written: &mut AppendedBatch,
+        bytes: usize,
+        now: Moment,
+    ) {
+        self.replicate(guard, written, now);
+        let records = written.end.0.saturating_sub(written.base_offset.0);
+        self.traffic.produced(u64::try_from(records).unwrap_or_default(), bytes);
+    }
+
+    /// Starts the replication and the sync of appended batches.
+    pub(super) fn replicate(
         self: &Arc<Self>,
         mut guard: MutexGuard<'_, State>,
         written: &mut AppendedBatch,
-        bytes: usize,
         now: Moment,
     ) {
         if let Role::Leader(leader) = &mut guard.role {
@@ -334,8 +346,6 @@ impl Replica {
         }
         written.is_throttled = guard.throttle();
         self.advance_and_notify(guard, now);
-        let records = written.end.0.saturating_sub(written.base_offset.0);
-        self.traffic.produced(u64::try_from(records).unwrap_or_default(), bytes);
     }
 
     /// Waits until a batch is acknowledged with `acks`. The caller sets the timeout. The future is cancel safe.
@@ -425,6 +435,10 @@ impl State {
             }
             Origin::Coordinator(_) => Ok(SequenceCheck::Append),
         };
+        // The handler refuses the retry if the topic is read-only in its image too, which may be newer.
+        if !self.mirror.is_writable() {
+            return Err(ProduceError::NotLeader);
+        }
         let mut written = self.begin_append(acks)?;
         let is_log_append_time = produced.header.attributes.is_log_append_time();
         written.append_time_ms = is_log_append_time.then_some(produced.header.max_timestamp);

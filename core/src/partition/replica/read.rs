@@ -138,8 +138,9 @@ pub enum FetchError {
         "tombstones below offset {removed_end} were removed, and the log of the follower ends at {requested}"
     )]
     LacksTombstones { requested: Offset, start: Offset, removed_end: Offset },
-    /// The log of this follower lacks the reader's last record. Only the leader can decide that the reader has diverged.
-    #[error("the offset is not available on this follower")]
+    /// The log of this follower lacks the reader's last record. Only the leader can decide that the reader has diverged. Or a
+    /// mirror has not copied that record yet.
+    #[error("the offset is not available on this replica yet")]
     NotAvailable,
     /// The metadata of this node has no such replica; that of the sender may be newer.
     #[error("the sender has no replica in the leader's metadata")]
@@ -231,6 +232,9 @@ impl Replica {
         let mut guard = self.lock_unless_truncating()?;
         let state = &mut *guard;
         state.check_reader(query)?;
+        if state.is_ahead_of_copy(query) {
+            return Err(FetchError::NotAvailable);
+        }
         let log_start = state.log.start_offset();
         let mut result = LogReadResult {
             region: None,
@@ -335,7 +339,7 @@ impl Replica {
     ) -> Result<Option<EpochEndOffset>, NotServed> {
         let state = self.lock_unless_truncating()?;
         state.leading(leader_epoch)?;
-        Ok(state.log.end_offset_for_epoch(requested))
+        Ok(state.end_offset_for_epoch(requested))
     }
 }
 
@@ -501,10 +505,10 @@ impl State {
     }
 
     /// Returns the end offset of the last common epoch if the log of the reader diverges from this one (KIP-595). A request
-    /// without the reader's last epoch is not checked.
+    /// of a consumer without its last epoch is not checked.
     fn divergence(&self, query: &FetchQuery) -> Result<Option<EpochEndOffset>, FetchError> {
         if query.last_epoch == LeaderEpoch::NONE {
-            return Ok(None);
+            return Ok(self.divergence_without_epochs(query));
         }
         let (start, end) = (self.log.start_offset(), self.log.end_offset());
         let out_of_range = FetchError::OutOfRange { requested: query.from, start, end };
@@ -512,15 +516,17 @@ impl State {
         if query.from < start || self.is_unverifiable(query) {
             return Err(out_of_range);
         }
+        let own = EpochEndOffset { end: own.end.min(self.comparable_end(&query.reader)), ..own };
         Ok((own.epoch < query.last_epoch || own.end < query.from).then_some(own))
     }
 
     /// Returns the offset up to which a log with records of `epoch` can match this one.
     pub(super) fn common_end(&self, epoch: LeaderEpoch) -> Option<EpochEndOffset> {
-        let mut own = self.log.end_offset_for_epoch(epoch)?;
+        let mut own = self.end_offset_for_epoch(epoch)?;
         // Retention raises the start of the first epoch in the log. A position that has diverged must not match because of that.
         if let Role::Leader(leader) = &self.role
             && epoch < leader.epoch()
+            && !self.mirror.is_mirroring()
         {
             own.end = own.end.min(leader.epoch_start());
         }

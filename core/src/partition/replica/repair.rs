@@ -1,5 +1,5 @@
 //! The long steps of a repair, which a task of the node runs: the copy of a damaged segment before its truncation, the restore of
-//! kept batches that no leader delivers, and the deletion of kept segments.
+//! kept batches that no leader delivers, the deletion of kept segments, and the truncation of a [resync](super::resync).
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -52,7 +52,7 @@ pub(crate) enum RepairStep {
     Waiting,
     /// Another step is due at once.
     Progress,
-    /// The next [`Replica::apply_partition_state`] truncates the log.
+    /// The next [`Replica::apply_partition_state`] truncates the log, or begins the leadership after a resync.
     Copied,
 }
 
@@ -78,7 +78,9 @@ impl Replica {
         if guard.is_stopped() || !guard.has_repair_work() {
             return RepairStep::Done;
         }
-        let step = if guard.is_copy_pending() {
+        let step = if let Some(end) = guard.pending_resync() {
+            self.resync_step(&mut guard, end)
+        } else if guard.is_copy_pending() {
             self.copy_damaged_segment(&mut guard)
         } else if self.restore_kept_batches(&mut guard) {
             RepairStep::Progress
@@ -196,7 +198,7 @@ fn release_kept_segments(state: &mut MutexGuard<'_, State>, has_durable_settings
 
 impl State {
     fn has_repair_work(&self) -> bool {
-        self.is_copy_pending() || self.log.has_kept_segments()
+        self.is_copy_pending() || self.log.has_kept_segments() || self.pending_resync().is_some()
     }
 
     /// Requests the copy of a large damaged segment. Returns whether the truncation has to wait for it.

@@ -23,6 +23,8 @@ mod acknowledgement;
 mod clean;
 #[path = "delete_records_test.rs"]
 mod delete_records;
+#[path = "mirror_test.rs"]
+mod mirror;
 #[path = "read_committed_test.rs"]
 mod read_committed;
 #[path = "read_test.rs"]

@@ -80,6 +80,9 @@ impl Replica {
         idle: Option<IdleSince>,
     ) -> Result<AppendedMarkers, ProduceError> {
         let mut state = self.lock_for_append(epoch)?;
+        if state.mirror.is_copy() {
+            return Err(ProduceError::NotLeader);
+        }
         let mut written = state.begin_append(Acks::All)?;
         if let Some(idle) = idle
             && !markers
@@ -137,7 +140,11 @@ impl State {
     }
 
     /// Returns the size of the batches.
-    fn write_markers(&mut self, markers: &[Marker], timestamp_ms: i64) -> Result<usize, AppendError> {
+    pub(super) fn write_markers(
+        &mut self,
+        markers: &[Marker],
+        timestamp_ms: i64,
+    ) -> Result<usize, AppendError> {
         let mut bytes = Vec::new();
         for (marker, delta) in markers.iter().zip(0..) {
             let mut batch = marker.batch(timestamp_ms);

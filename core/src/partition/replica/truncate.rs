@@ -81,6 +81,7 @@ impl Replica {
             );
             return Err(self.mark_diverged(guard, point));
         }
+        let point = state.uncleaned_truncation(point);
         let truncating = Truncating::begin(self);
         // At the log end, only leader epochs without records are removed.
         if point < state.log.end_offset() {
@@ -160,15 +161,16 @@ impl Replica {
     fn after_truncation(self: &Arc<Self>, state: &mut State) -> Result<(), FollowError> {
         self.reload_producers(state)?;
         let end = state.log.end_offset();
-        if end < state.high_watermark {
+        // A resync is no failure, and the high watermark of a copy may only be the start of an empty log.
+        if end < state.high_watermark && !state.mirror.is_copy() {
             tracing::error!(
                 "{}-{}: truncated visible records from offset {end} to {}, because the leader was elected uncleanly",
                 self.topic,
                 self.partition.index,
                 state.high_watermark
             );
-            state.high_watermark = end;
         }
+        state.high_watermark = state.high_watermark.min(end);
         self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
         Ok(())
     }
@@ -180,7 +182,8 @@ impl State {
     fn predates_loss(&self, offset: Offset, position: &Position) -> bool {
         let offset = offset.max(self.log.start_offset());
         let epoch = self.log.epochs().epoch_for_offset(offset).filter(|_| offset < self.log.end_offset());
-        epoch.is_some_and(|epoch| is_loss_between(epoch, position.leader_epoch))
+        // The batches of a copy have the epochs of another cluster.
+        !self.mirror.is_copy() && epoch.is_some_and(|epoch| is_loss_between(epoch, position.leader_epoch))
     }
 
     fn has_committed_from(&self, offset: Offset) -> bool {

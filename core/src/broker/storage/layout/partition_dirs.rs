@@ -6,15 +6,15 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-pub(crate) use super::strays::STRAY;
 use super::{
     checkpoints::PartitionName,
     log_directory::{DELETED, LogDirectory},
     reconciled_loss, stored_logs, strays,
 };
+pub(crate) use crate::log::STRAY;
 use crate::{
     broker::storage::previous_run::PreviousRun,
-    ids::PartitionId,
+    ids::{PartitionId, TopicId},
     log::{
         FileCache, LogContext, PARTITION_METADATA, PageCache, parse_partition_dir_name, partition_dir_name,
         read_topic_id, renamed_dir_name, wal::Replayed,
@@ -247,8 +247,12 @@ impl PartitionDirs {
             } else {
                 directory.strays.add(self.disk(), &renamed);
                 let kept = renamed.display();
+                let id = read_topic_id(self.disk(), &renamed).ok().flatten();
                 let (files, remedy) = match disposal {
                     Disposal::Stray => ("damaged files", "remove them when they are not needed"),
+                    _ if id.is_some_and(|id| is_replaced(image, &name.0, id)) => {
+                        ("files from before the resync", "remove them when they are not needed")
+                    }
                     _ => (
                         "files of an unknown replica",
                         "run 'quorate topic adopt' if their topic is lost, or remove them when they are not needed",
@@ -275,7 +279,9 @@ impl PartitionDirs {
             return Ok(STRAY);
         }
         if let Some(id) = read_topic_id(self.disk(), path).map_err(|error| with_path(path, error))? {
-            if reconciled_loss::is_pending(self.disk(), &directory.path, image) {
+            if is_replaced(image, &name.0, id)
+                || reconciled_loss::is_pending(self.disk(), &directory.path, image)
+            {
                 return Ok(STRAY);
             }
             // A name such as `orders-0.bak-20261225` has the form of a partition's.
@@ -334,6 +340,12 @@ pub(crate) fn find_all(disk: &dyn Disk, directories: &[PathBuf]) -> io::Result<V
         }
     }
     Ok(found)
+}
+
+/// Returns whether a resync has replaced the topic `id` with a new one of its name.
+fn is_replaced(image: &Image, name: &str, id: TopicId) -> bool {
+    let mirrored = image.topic(name).and_then(|topic| image.mirrors.topics.get(&topic.id));
+    mirrored.is_some_and(|mirrored| mirrored.replaced.contains(&id.0.into()))
 }
 
 fn invalid(problem: String) -> io::Error {

@@ -11,14 +11,11 @@ use parking_lot::Mutex;
 use crate::{
     ids::{Offset, PartitionId},
     log::{
-        parse_partition_dir_name, parse_renamed_dir_name, partition_dir_name, read_leader_epoch,
+        STRAY, parse_partition_dir_name, parse_renamed_dir_name, partition_dir_name, read_leader_epoch,
         read_topic_id,
     },
     runtime::{Disk, Open, read_file, replace_file},
 };
-
-/// Kafka's suffix of a directory that no partition of this node uses any more.
-pub(crate) const STRAY: &str = "-stray";
 
 /// The file with the name of a topic that is too long for the name of a stray.
 const TOPIC_NAME: &str = "topic-name";

@@ -1,0 +1,142 @@
+//! The effects of a topic's mirror state on its replicas. The state changes only together with the leader epoch, so a follower
+//! has the promotion before it fetches a batch of that epoch.
+
+use quorate_protocol::{
+    fetch_response::EpochEndOffset,
+    transaction::{Marker, TransactionResult, TransactionVersion},
+};
+
+use super::{Acks, OpenTransaction, Replica, Role, State};
+use crate::{
+    ids::{LeaderEpoch, Offset, PartitionId, ProducerId},
+    log::{AppendClass, MirrorConfig},
+    metadata::{Image, image::Partition, mirror::MirrorState},
+    runtime::Moment,
+};
+
+/// Limits the producers that the report of a failover lists for a partition.
+const ABORTED_MAX: usize = 1000;
+
+/// The part of a partition's metadata that concerns mirrors. The default is that of a topic that was never mirrored.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PartitionMirror {
+    pub(super) state: Option<MirrorState>,
+    /// The first leader epoch of this cluster's producers, and the log end offset before it.
+    pub(super) promotion: Option<EpochEndOffset>,
+    pub(super) truncate_to: Option<Offset>,
+}
+
+impl PartitionMirror {
+    pub(crate) fn of(image: &Image, partition: PartitionId) -> Self {
+        let mirrored = image.mirrors.partition(partition);
+        let promotion = mirrored.and_then(|mirrored| mirrored.promotion);
+        Self {
+            state: image.mirrors.state(partition.topic),
+            promotion: promotion
+                .map(|at| EpochEndOffset { epoch: LeaderEpoch(at.leader_epoch), end: Offset(at.end) }),
+            truncate_to: mirrored.and_then(|mirrored| mirrored.truncate_to).map(Offset),
+        }
+    }
+
+    pub(crate) fn log_config(self) -> MirrorConfig {
+        MirrorConfig { is_copy: self.state.is_some_and(MirrorState::is_copy), promotion: self.promotion }
+    }
+}
+
+/// A replica's part in a mirror.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ReplicaMirror {
+    pub(super) state: Option<MirrorState>,
+    /// Set while a resync has elected this replica, see [`super::resync`].
+    pub(super) truncate_to: Option<Offset>,
+    /// The log start offset in the last response of the source in this leader epoch.
+    pub(super) source_start: Offset,
+    pub(super) aborted: Vec<ProducerId>,
+}
+
+impl ReplicaMirror {
+    pub(super) fn is_mirroring(&self) -> bool {
+        self.state == Some(MirrorState::Mirroring)
+    }
+
+    pub(super) fn is_copy(&self) -> bool {
+        self.state.is_some_and(MirrorState::is_copy)
+    }
+
+    pub(super) fn is_writable(&self) -> bool {
+        self.state.is_none_or(MirrorState::is_writable)
+    }
+}
+
+impl Replica {
+    /// Precedes the change of the role.
+    pub(super) fn apply_mirror(&self, state: &mut State, wanted: &Partition, mirror: PartitionMirror) {
+        if wanted.leader_epoch > state.leader_epoch() {
+            state.mirror.source_start = Offset(0);
+        }
+        state.mirror.state = mirror.state;
+        state.mirror.truncate_to =
+            mirror.truncate_to.filter(|_| wanted.recovering && wanted.leader == self.node);
+        let before = state.log.mirror();
+        state.log.set_mirror(mirror.log_config());
+        let has_passed = mirror.promotion.is_some_and(|at| state.log.latest_epoch() >= Some(at.epoch));
+        if has_passed && before.promotion != mirror.promotion && state.log.unusable().is_none() {
+            // An error takes the log out of service.
+            let _ = self.reload_producers(state);
+        }
+    }
+
+    /// Follows the change of the role.
+    pub(super) fn begin_mirror_role(&self, state: &mut State, now: Moment) {
+        if state.mirror.is_mirroring() {
+            state.mirror.aborted.clear();
+            state.log.remove_empty_epoch();
+        }
+        if matches!(state.role, Role::Leader(_))
+            && state.log.promotion_after(state.log.end_offset()).is_some()
+        {
+            state.producers.drop_copied();
+        }
+        self.abort_copied_transactions(state, now);
+    }
+
+    /// Makes a leader abort the transactions whose markers will not be copied: all in a failover, and after a promotion those
+    /// whose markers an unclean election has lost. The next tick repeats an attempt that fails.
+    pub(super) fn abort_copied_transactions(&self, state: &mut State, now: Moment) {
+        let (is_failover, promotion) =
+            (state.mirror.state == Some(MirrorState::FailingOver), state.log.mirror().promotion);
+        if !is_failover && promotion.is_none() {
+            return;
+        }
+        let Ok(written) = state.begin_append(Acks::Leader) else { return };
+        let is_copied = |open: &OpenTransaction| {
+            let epoch = state.log.epochs().epoch_for_offset(open.first);
+            is_failover || epoch.zip(promotion).is_some_and(|(epoch, promotion)| epoch < promotion.epoch)
+        };
+        let markers: Vec<_> = state.producers.open_transactions(now).filter(is_copied).map(abort).collect();
+        let has_offsets = written.end.0.checked_add_unsigned(markers.len() as u64).is_some();
+        if markers.is_empty() || !has_offsets || state.log.health().is_full_for(AppendClass::InternalCleanup)
+        {
+            return;
+        }
+        let (topic, index, count) = (&self.topic, self.partition.index, markers.len());
+        if let Err(error) = state.write_markers(&markers, self.clock.wall_ms()) {
+            return tracing::warn!(
+                "{topic}-{index}: the open transactions of the source were not aborted: {error}"
+            );
+        }
+        tracing::warn!(
+            "{topic}-{index}: aborted {count} transactions that were open in the copy of the source"
+        );
+        let room = ABORTED_MAX.saturating_sub(state.mirror.aborted.len());
+        state.mirror.aborted.extend(markers.iter().take(room).map(|marker| marker.producer));
+        if let Role::Leader(leader) = &mut state.role {
+            leader.appended(written.base_offset, state.log.end_offset(), now);
+        }
+    }
+}
+
+fn abort(OpenTransaction { producer, producer_epoch, coordinator_epoch, .. }: OpenTransaction) -> Marker {
+    let (result, version) = (TransactionResult::Abort, TransactionVersion::V0);
+    Marker { producer, producer_epoch, coordinator_epoch: coordinator_epoch.max(0), result, version }
+}

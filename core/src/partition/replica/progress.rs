@@ -1,0 +1,42 @@
+//! The state of a replica that its watchers read without the lock.
+
+use crate::ids::{LeaderEpoch, Offset};
+
+/// Offsets and role of a replica.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The replica is the leader and serves requests.
+    pub leads: bool,
+    /// See [`Log::unusable`](crate::log::Log::unusable).
+    pub is_out_of_service: bool,
+    /// [`LeaderEpoch::NONE`] while the replica is closed, and after its removal.
+    pub leader_epoch: LeaderEpoch,
+    pub log_start: Offset,
+    /// The smallest log start offset of the live replicas, on a leader.
+    pub low_watermark: Offset,
+    pub high_watermark: Offset,
+    /// The last stable offset: every transaction with a record below has its marker below the high watermark.
+    pub last_stable: Offset,
+    /// The number of transactions without a marker.
+    pub open_transactions: u32,
+    pub log_end: Offset,
+    /// Offset up to which the log survives a power cut.
+    pub synced_end: Offset,
+    /// Reads below this offset need [`Replica::prefetch`](super::Replica::prefetch).
+    pub cached_start: Offset,
+    /// Changes when a leader requests the positions of its followers, see
+    /// [`LeaderState::check_positions`](crate::partition::leader::LeaderState::check_positions).
+    pub position_checks: u32,
+    /// The number of truncations. While it is the same, every appended batch has its offsets.
+    pub truncations: u64,
+}
+
+impl Progress {
+    /// See [`FirstRecords`](crate::partition::first_records::FirstRecords). The log of a mirrored topic may start above 0 without
+    /// a record: its followers may be dormant until they have reported that log start offset.
+    pub(super) fn has_first_records(&self, is_mirrored: bool) -> bool {
+        let has_restarted =
+            is_mirrored && self.high_watermark == self.log_start && self.low_watermark == Offset(0);
+        self.leads && (self.high_watermark == Offset(0) || has_restarted) && self.log_end > Offset(0)
+    }
+}
