@@ -1,0 +1,48 @@
+//! `quorate mirror return`.
+
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::{
+    commands::args::MirrorArgs,
+    mirror::{
+        Session,
+        way_back::{self, Options},
+    },
+    terminal::units::parse_duration,
+};
+
+#[derive(Args, Clone, Debug)]
+#[non_exhaustive]
+pub struct ReturnArgs {
+    #[command(flatten)]
+    pub(crate) mirror: MirrorArgs,
+    /// Only these topics, also ones that were created in this cluster; * matches any characters [default: all promoted]
+    #[arg(long, value_name = "PATTERN,...", value_delimiter = ',')]
+    topics: Vec<String>,
+    /// Keep copying until Ctrl-C, and do not cut over
+    #[arg(long, conflicts_with = "abort")]
+    follow: bool,
+    /// End the return: this cluster accepts writes again, and the source stays fenced
+    #[arg(long)]
+    abort: bool,
+    /// The time to wait for open transactions and consumers, once this cluster refuses writes
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "5m")]
+    wait_timeout: Duration,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub(crate) yes: bool,
+}
+
+pub(super) async fn run(args: &ReturnArgs, session: &mut Session<'_>) -> Result<(), String> {
+    if args.abort {
+        return Box::pin(way_back::abort(session, &args.topics)).await;
+    }
+    let wait_timeout = args.wait_timeout;
+    Box::pin(way_back::run(
+        session,
+        &Options { topics: args.topics.clone(), follow: args.follow, wait_timeout },
+    ))
+    .await
+}

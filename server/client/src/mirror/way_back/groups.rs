@@ -1,0 +1,199 @@
+//! The groups that consume the returned topics, and the commit of their offsets in the source.
+
+use std::collections::BTreeMap;
+
+use quorate_metadata::mirror::MirrorSpec;
+use quorate_protocol::{
+    apis::ApiKey,
+    bodies::{StrBytes, text},
+    errors::ErrorCode,
+    offset_commit::{OffsetCommitPartition, OffsetCommitRequest},
+    offset_fetch::{OffsetFetchGroup, OffsetFetchRequest},
+    topics::TopicRef,
+};
+
+use super::side::{Offsets, Side};
+use crate::{
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
+    groups::{self, coordinator, describe_group},
+    offsets::{Isolation, TopicPartition},
+};
+
+/// Offsets with their metadata, in which Kafka Streams keeps the time of a partition.
+pub(super) type Commits = BTreeMap<TopicPartition, (i64, Option<StrBytes>)>;
+
+/// The treatment of a group in the source.
+#[derive(Debug, PartialEq)]
+pub(super) enum Verdict {
+    Commit,
+    /// With the warning.
+    Leave(String),
+    /// With the error.
+    Blocked(String),
+}
+
+/// Returns the offsets that groups have in `topics` in this cluster.
+pub(super) async fn commits(
+    cluster: &mut ClusterClient,
+    topics: &[String],
+    isolation: Isolation,
+) -> Result<BTreeMap<String, Commits>, String> {
+    let mut all = BTreeMap::new();
+    for group in cluster.retry(list).await?.groups.into_keys() {
+        let commits = cluster.retry(async |cluster| fetch(cluster, &group, topics, isolation).await).await?;
+        all.extend((!commits.is_empty()).then_some((group, commits)));
+    }
+    Ok(all)
+}
+
+/// Returns the groups of this cluster whose members may still commit offsets of `topics`.
+pub(super) async fn consuming(
+    cluster: &mut ClusterClient,
+    topics: &[String],
+) -> Result<Vec<String>, AttemptError> {
+    let mut consuming = Vec::new();
+    for (name, listed) in list(cluster).await?.groups {
+        if listed.group_state.as_str() == "Empty" {
+            continue;
+        }
+        let members = describe_group(cluster, &name).await?.map(|group| group.members).unwrap_or_default();
+        let assignments = || members.iter().map(|member| member.assignment.as_ref());
+        let is_assigned =
+            assignments().flatten().flatten().any(|(topic, _)| topics.binary_search(topic).is_ok());
+        // During a rebalance, only its offsets show what a group consumes.
+        let is_unknown = assignments().any(|assignment| assignment.is_none_or(|topics| topics.is_empty()));
+        if is_assigned
+            || (is_unknown && !fetch(cluster, &name, topics, Isolation::ReadUncommitted).await?.is_empty())
+        {
+            consuming.push(name);
+        }
+    }
+    Ok(consuming)
+}
+
+/// Looks at a group in the source. `ours` are its offsets in `topics` in this cluster.
+pub(super) async fn examine(
+    source: &mut ClusterClient,
+    spec: &MirrorSpec,
+    topics: &[String],
+    (group, ours): (&str, &Commits),
+) -> Result<Verdict, AttemptError> {
+    let theirs = fetch(source, group, topics, Isolation::ReadUncommitted).await?;
+    let is_active = describe_group(source, group).await?.is_some_and(|group| !group.members.is_empty());
+    Ok(verdict(group, (ours, &theirs), is_active, spec.selects_group(group)))
+}
+
+pub(super) fn verdict(
+    group: &str,
+    (ours, theirs): (&Commits, &Commits),
+    is_active: bool,
+    was_mirrored: bool,
+) -> Verdict {
+    let is_behind = ours
+        .iter()
+        .any(|(partition, (offset, _))| theirs.get(partition).is_none_or(|(other, _)| other < offset));
+    let differs = theirs
+        .iter()
+        .any(|(partition, (offset, _))| ours.get(partition).is_none_or(|(other, _)| other != offset));
+    if !was_mirrored && differs {
+        Verdict::Leave(format!(
+            "group '{group}' keeps its own offsets in the source, because the mirror does not select it"
+        ))
+    } else if is_active && is_behind {
+        Verdict::Blocked(format!(
+            "group '{group}' has members in the source, so its offsets cannot be committed there: stop them, and repeat \
+             the command"
+        ))
+    } else if is_active {
+        Verdict::Leave(format!(
+            "group '{group}' has members in the source, and keeps its offsets there: none is below ours"
+        ))
+    } else {
+        Verdict::Commit
+    }
+}
+
+/// Commits without leader epochs: those of this cluster are above the source's, and a consumer would wait for them.
+/// No offset exceeds `ends`, so that a group skips no later record.
+pub(super) async fn commit(
+    source: &mut Side<'_>,
+    (group, commits): (&str, &Commits),
+    ends: &Offsets,
+) -> Result<(), String> {
+    let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+    for (partition, (offset, metadata)) in commits {
+        let Some(end) = ends.get(partition) else { continue };
+        let (index, offset, metadata) = (partition.1, *offset.min(end), metadata.clone());
+        topics.entry(&partition.0).or_default().push(OffsetCommitPartition {
+            index,
+            offset,
+            leader_epoch: -1,
+            metadata,
+        });
+    }
+    let (described, subject) = (&*source.topics, format!("group '{group}' in the source"));
+    let committed = source.cluster.retry(async |cluster| {
+        let client = coordinator(cluster, group).await?.client;
+        let topics = described.iter().filter_map(|topic| {
+            let partitions = topics.get(topic.name.as_str())?.clone();
+            Some((client.topic_ref(ApiKey::OFFSET_COMMIT, &topic.name, topic.id), partitions))
+        });
+        let request = OffsetCommitRequest {
+            group: text(group),
+            generation: -1,
+            member: StrBytes::new(),
+            instance: None,
+            retention_ms: -1,
+            topics: topics.collect(),
+        };
+        let response =
+            cluster.check_result(&client, client.commit_offsets(&request, REQUEST_TIMEOUT).await)?;
+        response.topics.iter().flat_map(|(_, partitions)| partitions).try_for_each(
+            |(_, error)| match *error {
+                ErrorCode::UNKNOWN_MEMBER_ID => Err(AttemptError::Fatal(format!(
+                    "{subject} has members: stop them, and repeat the command"
+                ))),
+                error => AttemptError::check(error, &subject, None),
+            },
+        )
+    });
+    committed.await
+}
+
+async fn list(cluster: &mut ClusterClient) -> Result<groups::GroupList, AttemptError> {
+    let list = groups::list(cluster).await?;
+    if list.is_complete {
+        Ok(list)
+    } else {
+        Err(AttemptError::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, "a group", None))
+    }
+}
+
+/// `topics` is sorted.
+pub(super) async fn fetch(
+    cluster: &mut ClusterClient,
+    group: &str,
+    topics: &[String],
+    isolation: Isolation,
+) -> Result<Commits, AttemptError> {
+    let client = coordinator(cluster, group).await?.client;
+    let groups = vec![OffsetFetchGroup { group: text(group), member: None, member_epoch: -1, topics: None }];
+    let request = OffsetFetchRequest { groups, require_stable: isolation == Isolation::ReadCommitted };
+    let response = cluster.check_result(&client, client.fetch_offsets(&request, REQUEST_TIMEOUT).await)?;
+    let (subject, mut commits) = (format!("group '{group}'"), Commits::new());
+    for fetched in response.groups {
+        AttemptError::check(fetched.error, &subject, None)?;
+        for (topic, partitions) in fetched.topics {
+            let TopicRef::Name(topic) = topic else { continue };
+            let topic = topic.to_string();
+            for found in partitions.into_iter().filter(|_| topics.binary_search(&topic).is_ok()) {
+                AttemptError::check(found.error, &subject, None)?;
+                commits.extend(
+                    (found.offset >= 0)
+                        .then(|| ((topic.clone(), found.index), (found.offset, found.metadata))),
+                );
+            }
+        }
+    }
+    Ok(commits)
+}

@@ -1,0 +1,241 @@
+//! `quorate mirror return`: brings the records and commits since a promotion back to the source, at the same offsets.
+//!
+//! The source is an unmodified Kafka, whose producers cannot choose an offset. So committed records are produced in order,
+//! every other offset is filled with an abort marker, and each resulting offset is checked.
+//!
+//! ```text
+//!   here     a  b  [x  y] abort  [c] commit  ·  d        [ ] a transaction, · removed by compaction
+//!   source   a  b   m  m  m       c  m       m  d        m   a marker
+//! ```
+
+mod chunk;
+mod claim;
+mod configs;
+mod copy;
+mod cursor;
+mod cut_over;
+mod groups;
+mod permissions;
+mod plan;
+mod preparation;
+mod producer;
+mod proof;
+mod read;
+mod selection;
+mod side;
+#[cfg(test)]
+mod way_back_test;
+mod write;
+
+use std::time::Duration;
+
+use quorate_metadata::mirror::{
+    MirrorState,
+    action::{MirrorAction, SetState, TopicEnds},
+    matches_any,
+};
+
+use self::{
+    claim::Claim,
+    copy::Copier,
+    plan::Plan,
+    selection::{Selection, is_completed},
+};
+use super::{
+    Session, fence,
+    status::{MirrorStatus, TopicStatus},
+    wording::topics_named,
+};
+use crate::terminal::shell::quoted;
+
+/// The interval at which `--follow` looks for new records.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// Patterns; none selects the promoted topics. They also select topics that were created in this cluster.
+    pub topics: Vec<String>,
+    /// Copies until the operator interrupts it, and does not cut over.
+    pub follow: bool,
+    /// Limits the wait for transactions and consumers, once this cluster refuses writes.
+    pub wait_timeout: Duration,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { topics: Vec::new(), follow: false, wait_timeout: Duration::from_mins(5) }
+    }
+}
+
+/// Returns topics to the source. It continues a run that was interrupted at any point.
+///
+/// # Errors
+/// A sentence for the user. The source is then fenced as before, unless the sentence says otherwise.
+pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), String> {
+    let status = session.status().await?;
+    let selection = Box::pin(Selection::new(session, &status, &options.topics)).await?;
+    if selection.names().is_empty() {
+        return Box::pin(repeat_completed(session, &status, &selection.completed)).await;
+    }
+    let mut copier =
+        Copier::new(session.open_source(&status).await?, selection.names(), selection.promotion_ends());
+    let plan = Box::pin(Plan::new(session, &mut copier, &status, &selection, options)).await?;
+    plan.show(session, &selection, options);
+    session.operator.confirm()?;
+    session.operator.catch_interrupts();
+
+    let promoted =
+        selection.topics.iter().filter(|topic| topic.state == MirrorState::Promoted).map(|topic| topic.id);
+    let joining = selection.joining.iter().map(|topic| topic.id.0.into());
+    let beginning = Vec::from_iter(promoted.chain(joining).map(|id| TopicEnds::new(id, [])));
+    if !beginning.is_empty() {
+        session.alter(MirrorAction::SetState(SetState::new(MirrorState::Returning, beginning))).await?;
+    }
+    let mut claim = Claim::take(session, &copier.names).await?;
+    if let Some(topic) = claim.topics.iter().find(|topic| is_completed(topic)) {
+        return Err(format!("another run has returned topic '{}' meanwhile: repeat the command", topic.name));
+    }
+    if let Err(problem) = Box::pin(transfer(session, &mut copier, &mut claim, &plan, &status, options)).await
+    {
+        return Box::pin(give_up(session, &mut copier, &mut claim, problem, options)).await;
+    }
+    claim.update(session, |_, record| record.is_complete = true).await?;
+    let returned = [claim.topics, selection.completed].concat();
+    Box::pin(fence::remove(session, &mut copier.source, &returned)).await?;
+    show_completion(session, &returned);
+    Ok(())
+}
+
+/// Ends a return: this cluster accepts writes again, and the source is fenced as before. The records that the source has
+/// received stay there, and a later return continues behind them.
+///
+/// # Errors
+/// A sentence for the user. This cluster becomes writable also if the source does not respond.
+pub async fn abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(), String> {
+    let status = session.status().await?;
+    let mut topics = status.topics.clone();
+    topics.retain(|topic| matches!(topic.state, MirrorState::Returning | MirrorState::Returned));
+    topics.retain(|topic| patterns.is_empty() || matches_any(patterns, &topic.name));
+    if topics.is_empty() {
+        return Err(format!("no selected topic is returning: see {}", session.command("status", "")));
+    }
+    let completed =
+        Vec::from_iter(topics.iter().filter(|topic| is_completed(topic)).map(|topic| &topic.name));
+    if !completed.is_empty() {
+        session.operator.warn(&format!(
+            "the return of {} is complete. Both clusters will accept writes, and this one lacks what the source has received \
+             since; 'quorate migrate' moves it here",
+            topics_named(completed)
+        ));
+        session.operator.confirm()?;
+    }
+    let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
+    let mut claim = Claim::take(session, &names).await?;
+    if claim.topics.iter().zip(&topics).any(|(now, before)| is_completed(now) && !is_completed(before)) {
+        return Err("the return has just completed: repeat the command to see the consequences".to_owned());
+    }
+    claim.update(session, |_, record| record.is_complete = false).await?;
+    session.set_state(MirrorState::Returning, &claim.topics).await?;
+    session.operator.show(&format!("This cluster accepts writes to {}.", topics_named(&names)));
+    let restored = async {
+        let mut source = session.open_source(&status).await?;
+        claim.await_earlier_run(session).await;
+        Box::pin(preparation::suspend(session, &mut source, &mut claim)).await
+    };
+    let restored = restored.await;
+    restored.map_err(|problem| not_restored(session, &problem))
+}
+
+/// With `follow`, it ends only with an error.
+async fn transfer(
+    session: &mut Session<'_>,
+    copier: &mut Copier,
+    claim: &mut Claim,
+    plan: &Plan,
+    status: &MirrorStatus,
+    options: &Options,
+) -> Result<(), String> {
+    claim.await_earlier_run(session).await;
+    session.check_interrupt()?;
+    Box::pin(preparation::prepare(session, copier, claim, plan)).await?;
+    // The source may have changed during the confirmation.
+    copier.prove(session).await?;
+    if !options.follow {
+        Box::pin(cut_over::run(session, copier, claim, &status.spec, options.wait_timeout)).await?;
+        return preparation::restore_configs(session, &mut copier.source, claim).await;
+    }
+    copier.retry_timeout = None;
+    loop {
+        copier.catch_up(session, claim).await?;
+        session.operator.progress("following: the source has all committed records", None);
+        session.cluster.runtime.clock.sleep(FOLLOW_INTERVAL).await;
+    }
+}
+
+/// Restores the source after an error or an interruption, and names the next command.
+async fn give_up(
+    session: &mut Session<'_>,
+    copier: &mut Copier,
+    claim: &mut Claim,
+    problem: String,
+    options: &Options,
+) -> Result<(), String> {
+    let status = session.status().await.ok();
+    if claim.is_lost || status.as_ref().is_some_and(|status| claim.compare(status).is_err()) {
+        return Err(problem);
+    }
+    if let Err(second) = Box::pin(preparation::suspend(session, &mut copier.source, claim)).await {
+        return Err(format!("{problem}; {}", not_restored(session, &second)));
+    }
+    let selected = if options.topics.is_empty() {
+        String::new()
+    } else {
+        format!("--topics {}", quoted(options.topics.join(",")))
+    };
+    let (again, abort) = (session.command("return", &selected), session.command("return", "--abort"));
+    if options.follow && session.operator.is_interrupted() {
+        session.operator.show(&format!("Stopped. {again} continues, and cuts over."));
+        return Ok(());
+    }
+    let is_writable = |status: &MirrorStatus| {
+        copier.names.iter().filter_map(|name| status.topic(name)).all(|topic| topic.state.is_writable())
+    };
+    Err(match status {
+        Some(status) if is_writable(&status) => {
+            format!("{problem}. This cluster still accepts writes; {again} continues")
+        }
+        _ => format!("{problem}. {again} continues, and {abort} makes this cluster writable again"),
+    })
+}
+
+/// A run may have been interrupted before it has removed the fence.
+async fn repeat_completed(
+    session: &mut Session<'_>,
+    status: &MirrorStatus,
+    topics: &[TopicStatus],
+) -> Result<(), String> {
+    if topics.iter().any(|topic| topic.fence.is_some()) {
+        let mut source = session.open_source(status).await?;
+        session.operator.show("This changes the source:");
+        fence::describe_removal(topics).iter().for_each(|line| session.operator.show(&format!("  {line}")));
+        session.operator.confirm()?;
+        fence::remove(session, &mut source, topics).await?;
+    }
+    show_completion(session, topics);
+    Ok(())
+}
+
+fn not_restored(session: &Session<'_>, problem: &str) -> String {
+    let abort = session.command("return", "--abort");
+    format!(
+        "the source may still have temporary configs and a lifted fence, which {abort} restores: {problem}"
+    )
+}
+
+fn show_completion(session: &mut Session<'_>, topics: &[TopicStatus]) {
+    let names = topics_named(topics.iter().map(|topic| &topic.name));
+    session
+        .operator
+        .show(&format!("Returned {names}: start the applications with the address of the source."));
+}

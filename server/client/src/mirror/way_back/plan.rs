@@ -1,0 +1,308 @@
+//! The checks before a return, and the changes that it shows. Nothing here changes a cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_metadata::{
+    command::Id,
+    configs::items,
+    mirror::MirrorState,
+    security::{Operation, WILDCARD_PRINCIPAL},
+};
+use quorate_protocol::apis::ApiKey;
+
+use super::{
+    Options,
+    configs::{self, Configs},
+    copy::Copier,
+    groups::{self, Verdict},
+    permissions,
+    selection::{Selection, is_from_source},
+    side::{Offsets, Side},
+};
+use crate::{
+    cluster::{AttemptError, ClusterClient},
+    mirror::{
+        Session, fence, source,
+        status::MirrorStatus,
+        wording::{counted, some_of, topics_named},
+    },
+    offsets::{EARLIEST, Isolation, LATEST, TopicPartition, list_offsets},
+};
+
+#[derive(Default)]
+pub(super) struct Plan {
+    /// The topics whose fence the login cannot pass.
+    pub(super) lifted: Vec<String>,
+    /// The topics that the source lacks.
+    pub(super) created: Vec<String>,
+    /// The changes of the source, a line each.
+    changes: Vec<String>,
+}
+
+impl Plan {
+    pub(super) async fn new(
+        session: &mut Session<'_>,
+        copier: &mut Copier,
+        status: &MirrorStatus,
+        selection: &Selection,
+        options: &Options,
+    ) -> Result<Self, String> {
+        let mut plan = Self::default();
+        let names = copier.names.clone();
+        copier.source().describe(&names).await.map_err(|error| {
+            let (AttemptError::Retriable(problem)
+            | AttemptError::Fatal(problem)
+            | AttemptError::Denied(problem)) = error;
+            problem
+        })?;
+        plan.find_topics(&copier.source(), selection)?;
+        let existing = Vec::from_iter(copier.source_topics.iter().map(|topic| topic.name.clone()));
+        let configs = configs::describe(&mut copier.source, &existing).await.map_err(source::failed)?;
+        Box::pin(copier.prove(session)).await?;
+        check_first_run(copier, selection)?;
+        plan.check_permissions(copier, selection, &configs).await?;
+        if is_quorate(&mut copier.source).await {
+            session.operator.show(
+                "The source is Quorate. It can also mirror this cluster, which is faster and keeps the transactions: \
+                 define this cluster as a source there, and run 'quorate mirror resync' and 'quorate mirror promote' there.",
+            );
+        }
+        plan.describe_changes(copier, &configs);
+        plan.describe_records(session, copier, selection).await?;
+        if !options.follow {
+            plan.describe_groups(session, copier, status).await?;
+            let fenced = [selection.topics.as_slice(), &selection.completed].concat();
+            plan.changes.extend(fence::describe_removal(&fenced));
+        }
+        Ok(plan)
+    }
+
+    pub(super) fn show(&self, session: &mut Session<'_>, selection: &Selection, options: &Options) {
+        session.operator.show("This changes the source:");
+        self.changes.iter().for_each(|change| session.operator.show(&format!("  {change}")));
+        if !options.follow {
+            session
+                .operator
+                .show(&format!("This cluster then refuses writes to {}.", topics_named(selection.names())));
+        } else if selection.topics.iter().all(|topic| topic.state != MirrorState::Returned) {
+            session.operator.show("This cluster stays writable. The copy continues until Ctrl-C.");
+        }
+    }
+
+    fn find_topics(&mut self, source: &Side<'_>, selection: &Selection) -> Result<(), String> {
+        for topic in selection.topics.iter().filter(|topic| is_from_source(topic)) {
+            let is_same = |found: Id| topic.source_id.is_none_or(|id| id == found);
+            if !source.topic(&topic.name).is_some_and(|found| is_same(found.id.0.into())) {
+                let name = &topic.name;
+                return Err(format!(
+                    "the source has deleted topic '{name}' since the promotion: --topics selects the others"
+                ));
+            }
+        }
+        self.created = selection.names();
+        self.created.retain(|name| source.topic(name).is_none());
+        Ok(())
+    }
+
+    async fn check_permissions(
+        &mut self,
+        copier: &mut Copier,
+        selection: &Selection,
+        configs: &BTreeMap<String, Configs>,
+    ) -> Result<(), String> {
+        let names = Vec::from_iter(configs.keys().cloned());
+        let first = copier.names.first().cloned().unwrap_or_default();
+        let fences = selection
+            .topics
+            .iter()
+            .chain(&selection.completed)
+            .filter_map(|topic| Some((&topic.name, topic.fence?)));
+        let fences = BTreeMap::from_iter(fences.filter(|(_, fence)| fence.denies_write || fence.allows_all));
+        let checked = copier.source.retry(async |source| {
+            permissions::check_cluster(source, &first, !fences.is_empty()).await?;
+            permissions::on_topics(source, &names).await
+        });
+        let growing = |copier: &Copier, name: &str| copier.lacks_partitions().any(|topic| topic.name == name);
+        for (name, operations) in Box::pin(checked).await? {
+            let is_lifted = !operations.include(Operation::Write)
+                && fences.get(&name).is_some_and(|fence| fence.denies_write);
+            let needed = [
+                (Operation::Write, !is_lifted),
+                (
+                    Operation::AlterConfigs,
+                    configs.get(&name).is_some_and(|configs| !configs::needed(configs).is_empty()),
+                ),
+                (Operation::Alter, !operations.include(Operation::Alter) && growing(copier, &name)),
+            ];
+            if let Some((operation, _)) =
+                needed.iter().find(|(operation, is_needed)| *is_needed && !operations.include(*operation))
+            {
+                return Err(format!(
+                    "the login in the source lacks {} on topic '{name}': allow it, or name another login with --source-config",
+                    operation.name()
+                ));
+            }
+            self.lifted.extend(is_lifted.then_some(name));
+        }
+        Ok(())
+    }
+
+    fn describe_changes(&mut self, copier: &Copier, configs: &BTreeMap<String, Configs>) {
+        if !self.created.is_empty() {
+            self.changes.push(format!("create {}, as in this cluster", topics_named(&self.created)));
+        }
+        let growing = copier.lacks_partitions().filter(|topic| !self.created.contains(&topic.name));
+        let growing = some_of(growing.map(|topic| format!("{} to {}", topic.name, topic.partitions.len())));
+        if !growing.is_empty() {
+            self.changes.push(format!("raise the partitions of {growing}"));
+        }
+        self.changes.extend(describe_configs(configs));
+        if !self.lifted.is_empty() {
+            self.changes.push(format!(
+                "lift the fence, DENY Write for {WILDCARD_PRINCIPAL}, of {} while this command runs, because this login is no \
+                 super user. Keep the source's producers stopped: their first record ends the return of its topic",
+                topics_named(&self.lifted)
+            ));
+        }
+    }
+
+    async fn describe_records(
+        &mut self,
+        session: &mut Session<'_>,
+        copier: &Copier,
+        selection: &Selection,
+    ) -> Result<(), String> {
+        let listed = session.cluster.retry(async |cluster| {
+            let topics = cluster.topics(Some(&copier.names), false).await?;
+            let keys = topics.iter().flat_map(|topic| {
+                topic.partitions.iter().map(|partition| (topic.name.clone(), partition.index))
+            });
+            let keys = keys.collect();
+            Ok((
+                list_offsets(cluster, &topics, &keys, EARLIEST).await?,
+                list_offsets(cluster, &topics, &keys, LATEST).await?,
+            ))
+        });
+        let ((starts, ends), returned) = (Box::pin(listed).await?, copier.ends());
+        let missing = |(partition, offset): (&TopicPartition, &i64)| {
+            (offset - returned.get(partition).unwrap_or(&0)).max(0)
+        };
+        let sum = |offsets: &Offsets| offsets.iter().map(missing).fold(0, i64::saturating_add);
+        self.changes.push(format!(
+            "append {} to {}",
+            counted(sum(&ends), "offset"),
+            topics_named(&copier.names)
+        ));
+        if sum(&starts) > 0 {
+            let deleted = counted(sum(&starts), "offset");
+            session.operator.warn(&format!(
+                "this cluster has deleted the records of {deleted}: the source gets a marker for each"
+            ));
+        }
+        let behind =
+            BTreeSet::from_iter(ends.iter().filter(|end| missing(*end) > 0).map(|((topic, _), _)| topic));
+        let configs = configs::describe(session.cluster, &copier.names).await?;
+        let now_ms = session.cluster.runtime.clock.wall_ms();
+        let outdated = selection.topics.iter().filter(|topic| {
+            let value = |key: &str| {
+                configs.get(&topic.name).and_then(|configs| Some(configs.get(key)?.value.as_str()))
+            };
+            let retention_ms =
+                value("delete.retention.ms").and_then(|value| value.parse().ok()).unwrap_or(i64::MAX);
+            let is_compacted =
+                value("cleanup.policy").is_some_and(|policy| items(policy).contains(&"compact"));
+            is_compacted
+                && is_from_source(topic)
+                && behind.contains(&topic.name)
+                && now_ms - topic.promoted_ms > retention_ms
+        });
+        let outdated = Vec::from_iter(outdated.map(|topic| &topic.name));
+        if !outdated.is_empty() {
+            session.operator.warn(&format!(
+                "the promotion of {} is older than delete.retention.ms: unless --follow has returned a tombstone before \
+                 compaction has removed it, the source keeps the old value of its key",
+                topics_named(outdated)
+            ));
+        }
+        Ok(())
+    }
+
+    async fn describe_groups(
+        &mut self,
+        session: &mut Session<'_>,
+        copier: &mut Copier,
+        status: &MirrorStatus,
+    ) -> Result<(), String> {
+        let (names, mut committed) = (&copier.names, Vec::new());
+        for (group, commits) in
+            Box::pin(groups::commits(session.cluster, names, Isolation::ReadUncommitted)).await?
+        {
+            let examined = copier.source.retry(async |source| {
+                let verdict = groups::examine(source, &status.spec, names, (&group, &commits)).await?;
+                if verdict == Verdict::Commit {
+                    permissions::check_group(source, &group).await?;
+                }
+                Ok(verdict)
+            });
+            match Box::pin(examined).await.map_err(source::failed)? {
+                Verdict::Commit => committed.push(group),
+                Verdict::Leave(warning) => session.operator.warn(&warning),
+                Verdict::Blocked(problem) => return Err(problem),
+            }
+        }
+        if !committed.is_empty() {
+            self.changes.push(format!(
+                "commit the offsets of {} ({})",
+                counted(committed.len(), "group"),
+                some_of(&committed)
+            ));
+        }
+        let consuming =
+            Box::pin(session.cluster.retry(async |cluster| groups::consuming(cluster, names).await)).await?;
+        if !consuming.is_empty() {
+            session.operator.warn(&format!(
+                "the cut-over waits until these groups have no members here: {}",
+                some_of(consuming)
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// The proof passes over records that the source has deleted. Before the first run, those cannot be ours.
+fn check_first_run(copier: &Copier, selection: &Selection) -> Result<(), String> {
+    let begun = selection.topics.iter().filter(|topic| topic.return_record.is_some());
+    let (begun, expected) = (BTreeSet::from_iter(begun.map(|topic| &topic.name)), selection.promotion_ends());
+    for (partition @ (topic, index), end) in &copier.ends() {
+        let expected = expected.get(partition).unwrap_or(&0);
+        if end != expected && !begun.contains(topic) {
+            return Err(format!(
+                "partition {index} of topic '{topic}' in the source ends at offset {end}, not at {expected}. The topic \
+                 cannot return at the same offsets; --topics selects the others"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Describes the changes of configs, in a line for the topics that need the same.
+pub(super) fn describe_configs<'a>(
+    configs: impl IntoIterator<Item = (&'a String, &'a Configs)>,
+) -> Vec<String> {
+    let mut topics = BTreeMap::<_, Vec<_>>::new();
+    for (topic, configs) in configs {
+        topics.entry(configs::needed(configs)).or_default().push(topic);
+    }
+    let lines = topics.into_iter().filter(|(needed, _)| !needed.is_empty()).map(|(needed, topics)| {
+        let values = Vec::from_iter(needed.iter().map(|(key, value)| format!("{key}={value}"))).join(", ");
+        format!("set {values} on {} while this command runs", topics_named(topics))
+    });
+    lines.collect()
+}
+
+async fn is_quorate(source: &mut ClusterClient) -> bool {
+    let Some(node) = source.brokers().await.ok().and_then(|nodes| nodes.first().copied()) else {
+        return false;
+    };
+    source.broker(node).await.is_ok_and(|client| client.offered_version(ApiKey::DESCRIBE_MIRRORS).is_some())
+}

@@ -1,0 +1,164 @@
+//! The changes that let the source accept the records, and their reversal.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use quorate_metadata::{
+    mirror::ReturnRecord,
+    security::{Acl, Operation, WILDCARD_PRINCIPAL},
+};
+
+use super::{
+    claim::Claim,
+    configs::{self, Overrides},
+    copy::Copier,
+    permissions,
+    plan::{self, Plan},
+    selection::is_from_source,
+};
+use crate::{
+    acls,
+    cluster::{AttemptError, ClusterClient},
+    mirror::{
+        Session,
+        fence::{self, ACLS_PER_REQUEST, deny_write},
+        source,
+        wording::topics_named,
+    },
+    topics::{self, new_topic},
+};
+
+/// With ZooKeeper, a broker describes a config before it applies it.
+const CONFIG_DELAY: Duration = Duration::from_secs(1);
+
+/// A topic that is created in the source gets these even if it only inherits them: they decide which records remain.
+const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+
+/// Creates the missing topics, changes the configs, and lifts the fence.
+pub(super) async fn prepare(
+    session: &mut Session<'_>,
+    copier: &mut Copier,
+    claim: &mut Claim,
+    plan: &Plan,
+) -> Result<(), String> {
+    Box::pin(create_topics(session, copier, claim, plan)).await?;
+    let source = &mut copier.source;
+    let described = configs::describe(source, &copier.names).await.map_err(source::failed)?;
+    let save = |topic: &str, record: &mut ReturnRecord| {
+        described
+            .get(topic)
+            .into_iter()
+            .for_each(|configs| configs::save(configs, &mut record.saved_configs));
+    };
+    claim.update(session, save).await?;
+    let needed = BTreeMap::from_iter(
+        described.iter().map(|(topic, configs)| (topic.as_str(), configs::needed(configs))),
+    );
+    let changes = Vec::from_iter(needed.iter().map(|(topic, needed)| (*topic, needed)));
+    let created = described.iter().filter(|(topic, _)| plan.created.contains(topic));
+    plan::describe_configs(created).iter().for_each(|line| session.operator.show(&format!("  {line}")));
+    configs::alter(source, &changes).await?;
+    configs::await_applied(source, &changes).await?;
+    Box::pin(lift_fence(source, &plan.lifted)).await.map_err(source::failed)?;
+    source.runtime.clock.sleep(CONFIG_DELAY).await;
+    Ok(())
+}
+
+/// Restores the overrides that this run or an interrupted one has saved.
+pub(super) async fn restore_configs(
+    session: &mut Session<'_>,
+    source: &mut ClusterClient,
+    claim: &mut Claim,
+) -> Result<(), String> {
+    let saved = claim
+        .topics
+        .iter()
+        .filter_map(|topic| Some((topic.name.as_str(), &topic.return_record.as_ref()?.saved_configs)));
+    let saved = Vec::from_iter(saved.filter(|(_, saved)| !saved.is_empty()));
+    if saved.is_empty() {
+        return Ok(());
+    }
+    let names = topics_named(saved.iter().map(|(topic, _)| topic));
+    session.operator.show(&format!("Restoring the configs of {names} in the source"));
+    configs::alter(source, &saved).await?;
+    claim.update(session, |_, record| record.saved_configs.clear()).await
+}
+
+/// Leaves the source as a promotion does: fenced, and with its own configs.
+pub(super) async fn suspend(
+    session: &mut Session<'_>,
+    source: &mut ClusterClient,
+    claim: &mut Claim,
+) -> Result<(), String> {
+    let mut fenced = claim.topics.clone();
+    fenced.retain(|topic| topic.fence.is_some_and(|fence| fence.denies_write));
+    if !fenced.is_empty() && !fence::unfenced_brokers(source, &fenced).await?.is_empty() {
+        let names = topics_named(fenced.iter().map(|topic| &topic.name));
+        session.operator.show(&format!(
+            "Restoring the fence, DENY Write for {WILDCARD_PRINCIPAL}, of {names} in the source"
+        ));
+        for fenced in fenced.chunks(ACLS_PER_REQUEST) {
+            let denials = Vec::from_iter(fenced.iter().map(|topic| deny_write(&topic.name)));
+            Box::pin(acls::add(source, &denials)).await.map_err(source::failed)?;
+        }
+    }
+    restore_configs(session, source, claim).await
+}
+
+async fn lift_fence(source: &mut ClusterClient, topics: &[String]) -> Result<(), String> {
+    for topics in topics.chunks(ACLS_PER_REQUEST) {
+        let denials: Vec<Acl> = topics.iter().map(|topic| deny_write(topic)).collect();
+        acls::remove(source, &denials).await?;
+        let lifted = source.retry(async |source| {
+            let operations = permissions::on_topics(source, topics).await?;
+            match operations.iter().find(|(_, operations)| !operations.include(Operation::Write)) {
+                Some((topic, _)) => Err(AttemptError::Retriable(format!(
+                    "the login lacks Write on topic '{topic}' also without the fence: allow it, or name another login with \
+                     --source-config"
+                ))),
+                None => Ok(()),
+            }
+        });
+        lifted.await?;
+    }
+    Ok(())
+}
+
+/// The configs follow the creation, because only then the source shows which keys it has. Until the first record, each run
+/// repeats them.
+async fn create_topics(
+    session: &mut Session<'_>,
+    copier: &mut Copier,
+    claim: &Claim,
+    plan: &Plan,
+) -> Result<(), String> {
+    let source = &mut copier.source;
+    let brokers = source.retry(ClusterClient::brokers).await.map_err(source::failed)?.len();
+    for topic in copier.our_topics.iter().filter(|topic| plan.created.contains(&topic.name)) {
+        let replicas = topic.partitions.first().map_or(1, |partition| partition.replicas.len()).min(brokers);
+        let creation =
+            new_topic(&topic.name, topic.partitions.len().try_into().ok(), replicas.try_into().ok(), &[]);
+        topics::create(source, creation).await.map_err(source::failed)?;
+    }
+    let ends = copier.ends();
+    let is_empty =
+        |name: &String| ends.range((name.clone(), 0)..=(name.clone(), i32::MAX)).all(|(_, end)| *end == 0);
+    let new = claim.topics.iter().filter(|topic| !is_from_source(topic) && is_empty(&topic.name));
+    let (new, source) = (Vec::from_iter(new.map(|topic| topic.name.clone())), &mut copier.source);
+    let ours = configs::describe(session.cluster, &new).await?;
+    for (topic, theirs) in configs::describe(source, &new).await.map_err(source::failed)? {
+        let copied = ours.get(&topic).into_iter().flatten().filter(|(key, config)| {
+            let is_local = *key == "min.insync.replicas" || key.ends_with(".throttled.replicas");
+            let is_copied = (config.is_override && !is_local) || RETENTION_KEYS.contains(&key.as_str());
+            is_copied && theirs.get(*key).is_some_and(|other| other.value != config.value)
+        });
+        let copied: Overrides = copied.map(|(key, config)| (key.clone(), config.value.clone())).collect();
+        if !copied.is_empty() {
+            let values =
+                Vec::from_iter(copied.iter().map(|(key, value)| format!("{key}={value}"))).join(", ");
+            session.operator.show(&format!("Setting {values} on topic {topic} in the source"));
+            configs::alter(source, &[(&topic, &copied)]).await?;
+            configs::await_applied(source, &[(&topic, &copied)]).await?;
+        }
+    }
+    Ok(())
+}

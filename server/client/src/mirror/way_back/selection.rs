@@ -1,0 +1,108 @@
+//! Selects the topics of a return.
+
+use std::{collections::BTreeSet, slice};
+
+use quorate_metadata::{
+    internal_topics::is_internal,
+    mirror::{MirrorState, matches_any},
+};
+
+use super::side::Offsets;
+use crate::{
+    cluster::TopicDescription,
+    mirror::{
+        Session,
+        status::{self, MirrorStatus, TopicStatus},
+        wording::topics_named,
+    },
+};
+
+#[derive(Default)]
+pub(super) struct Selection {
+    /// Promoted topics, and those of a return that has not completed.
+    pub(super) topics: Vec<TopicStatus>,
+    /// Ordinary topics, which join the mirror.
+    pub(super) joining: Vec<TopicDescription>,
+    /// At most the removal of their fences remains.
+    pub(super) completed: Vec<TopicStatus>,
+}
+
+impl Selection {
+    /// Without patterns, selects the topics of the mirror. Warns of those that stay here.
+    pub(super) async fn new(
+        session: &mut Session<'_>,
+        status: &MirrorStatus,
+        patterns: &[String],
+    ) -> Result<Self, String> {
+        let listed = session.cluster.retry(async |cluster| {
+            Ok((status::describe(cluster, None).await?, cluster.topics(None, false).await?))
+        });
+        let (mirrors, mut ordinary) = Box::pin(listed).await?;
+        let mirrored = BTreeSet::from_iter(
+            mirrors.iter().chain([status]).flat_map(|mirror| &mirror.topics).map(|topic| &topic.name),
+        );
+        ordinary.retain(|topic| !is_internal(&topic.name) && !mirrored.contains(&topic.name));
+        let (joining, staying): (Vec<_>, Vec<_>) =
+            ordinary.into_iter().partition(|topic| matches_any(patterns, &topic.name));
+        let selected =
+            status.topics.iter().filter(|topic| patterns.is_empty() || matches_any(patterns, &topic.name));
+        let (copies, promoted): (Vec<_>, Vec<_>) = selected.cloned().partition(|topic| topic.state.is_copy());
+        let (completed, topics) = promoted.into_iter().partition(is_completed);
+        let selection = Self { topics, joining, completed };
+
+        let mut found = selection.names();
+        found.extend(selection.completed.iter().map(|topic| topic.name.clone()));
+        let is_found = |pattern| found.iter().any(|name| matches_any(slice::from_ref(pattern), name));
+        if let Some(pattern) = patterns.iter().find(|pattern| !is_found(pattern)) {
+            return Err(format!(
+                "no promoted or ordinary topic matches '{pattern}': see {}",
+                session.command("status", "")
+            ));
+        }
+        if found.is_empty() {
+            return Err(format!(
+                "mirror '{}' has no promoted topic, so its source lacks nothing",
+                session.name
+            ));
+        }
+        if !copies.is_empty() {
+            let copies = topics_named(copies.iter().map(|topic| &topic.name));
+            session.operator.warn(&format!("not promoted, so there is nothing to return: {copies}"));
+        }
+        if !staying.is_empty() {
+            let staying = topics_named(staying.iter().map(|topic| &topic.name));
+            session
+                .operator
+                .warn(&format!("not from the source, and returned only if --topics has a match: {staying}"));
+        }
+        Ok(selection)
+    }
+
+    /// The sorted names of the topics that are copied.
+    pub(super) fn names(&self) -> Vec<String> {
+        let joining = self.joining.iter().map(|topic| &topic.name);
+        let names = BTreeSet::from_iter(self.topics.iter().map(|topic| &topic.name).chain(joining));
+        names.into_iter().cloned().collect()
+    }
+
+    pub(super) fn promotion_ends(&self) -> Offsets {
+        let ends = self.topics.iter().flat_map(|topic| {
+            let promoted = topic
+                .partitions
+                .iter()
+                .filter_map(|partition| Some((partition.index, partition.mirrored.promotion?)));
+            promoted.map(|(index, promotion)| ((topic.name.clone(), index), promotion.end))
+        });
+        ends.collect()
+    }
+}
+
+pub(super) fn is_completed(topic: &TopicStatus) -> bool {
+    topic.state == MirrorState::Returned
+        && topic.return_record.as_ref().is_some_and(|record| record.is_complete)
+}
+
+/// False for a topic that was created in this cluster.
+pub(super) fn is_from_source(topic: &TopicStatus) -> bool {
+    topic.partitions.iter().any(|partition| partition.mirrored.promotion.is_some())
+}
