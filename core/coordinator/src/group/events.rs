@@ -82,6 +82,7 @@ impl Shard for GroupShard {
         self.timers.schedule(next, Timeout::OffsetsRetention);
         let mut output = Output { may_split: true, ..Output::default() };
         self.restore_consumers(context, &mut output);
+        output.records.extend(self.lower_offsets(context.image));
         output
     }
 
@@ -91,6 +92,7 @@ impl Shard for GroupShard {
         self.held_fetches = BTreeMap::new();
         self.timers = Timers::default();
         self.is_topics_update_due = false;
+        self.is_lowering_due = false;
         self.outdated_groups = BTreeSet::new();
     }
 
@@ -106,9 +108,14 @@ impl Shard for GroupShard {
         output
     }
 
-    fn handle_transactional(&mut self, id: RequestId, request: Request, _: &Context<'_>) -> Output<Response> {
+    fn handle_transactional(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        context: &Context<'_>,
+    ) -> Output<Response> {
         match request {
-            Request::CommitOffsets(request) => self.commit_transactional_offsets(id, request),
+            Request::CommitOffsets(request) => self.commit_transactional_offsets(id, request, context),
             _ => Output { reads: vec![(id, Err(ErrorCode::INVALID_REQUEST))], ..Output::default() },
         }
     }
@@ -128,6 +135,7 @@ impl Shard for GroupShard {
 
     /// Groups whose state was not logged continue with the state in the log, as after an election.
     fn append_failed(&mut self, records: &[Record], context: &Context<'_>) -> Output<Response> {
+        self.lower_offsets_later(context);
         let logged = &self.logged_classic_groups;
         let mut output = Output::default();
         let mut scope =
@@ -166,7 +174,10 @@ impl Shard for GroupShard {
 
     fn image_changed(&mut self, before: &Image, context: &Context<'_>) -> Output<Response> {
         self.schedule_topics_update(before, context);
-        Output::default()
+        if before.mirrors.topics.ptr_eq(&context.image.mirrors.topics) {
+            return Output::default();
+        }
+        Output { records: self.lower_offsets(context.image), may_split: true, ..Output::default() }
     }
 
     fn remove_deleted_topics(&mut self, context: &Context<'_>) -> Output<Response> {
@@ -194,6 +205,10 @@ impl Shard for GroupShard {
                 }
             }
             Some((_, Timeout::HeldFetch(id))) => self.repeat_held_fetch(id, context),
+            Some((_, Timeout::LowerOffsets)) => {
+                self.is_lowering_due = false;
+                Output { records: self.lower_offsets(context.image), may_split: true, ..Output::default() }
+            }
             Some((_, Timeout::Rebalance(id))) => self.decide(context, |groups, scope| {
                 if let Some(group) = groups.get_mut(&id) {
                     group.check_deadline(scope);

@@ -13,6 +13,7 @@ pub mod metrics;
 mod offset_and_metadata;
 mod offset_commits;
 mod offset_fetches;
+mod offset_imports;
 mod offset_requests;
 pub mod offsets;
 mod pending_offsets;

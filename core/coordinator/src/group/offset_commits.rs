@@ -3,7 +3,8 @@
 use quorate_protocol::errors::ErrorCode;
 
 use super::{
-    record::{GroupRecord, OffsetCommitKey, OffsetCommitValue},
+    offset_imports::local_value,
+    record::{GroupRecord, OffsetCommitKey},
     request::{CommitOffsets, Response},
     shard::GroupShard,
 };
@@ -26,7 +27,7 @@ impl GroupShard {
             }
         });
         match validated {
-            Ok(errors) => self.write_offsets(id, request, errors, &mut output),
+            Ok(errors) => self.write_offsets(id, request, errors, context, &mut output),
             Err(error) => output.fail(id, error),
         }
         output
@@ -37,10 +38,11 @@ impl GroupShard {
         &self,
         id: RequestId,
         request: CommitOffsets,
+        context: &Context<'_>,
     ) -> Output<Response> {
         let mut output = Output::default();
         match self.validate_transactional_commit(&request) {
-            Ok(()) => self.write_offsets(id, request, Vec::new(), &mut output),
+            Ok(()) => self.write_offsets(id, request, Vec::new(), context, &mut output),
             Err(ErrorCode::STALE_MEMBER_EPOCH) if !request.supports_group_id_not_found => {
                 output.fail(id, ErrorCode::ILLEGAL_GENERATION);
             }
@@ -86,6 +88,7 @@ impl GroupShard {
         id: RequestId,
         request: CommitOffsets,
         mut errors: Vec<ErrorCode>,
+        context: &Context<'_>,
         output: &mut Output<Response>,
     ) {
         errors.resize(request.offsets.len(), ErrorCode::NONE);
@@ -98,8 +101,8 @@ impl GroupShard {
                 continue;
             }
             let group = request.group.clone();
-            let key = OffsetCommitKey { group, topic: commit.topic, partition: commit.partition };
-            let value = OffsetCommitValue { offset: commit.value, topic_id: commit.topic_id };
+            let key = OffsetCommitKey { group, topic: commit.topic.clone(), partition: commit.partition };
+            let value = local_value(context.image, commit);
             output.records.push(GroupRecord::OffsetCommit(key, Some(value)).encode());
         }
         output.respond(id, Response::CommitOffsets(errors));

@@ -9,7 +9,8 @@ use quorate_protocol::errors::ErrorCode;
 use super::{
     classic::{CONSUMER, ClassicGroup},
     consumer::ConsumerGroup,
-    offsets::{GroupOffsets, OffsetAndMetadata},
+    offset_imports::retention_start_ms,
+    offsets::GroupOffsets,
     record::{GroupRecord, OffsetCommitKey, OffsetCommitValue},
     request::{DeleteOffsets, GroupId, Response},
     shard::GroupShard,
@@ -65,7 +66,7 @@ impl GroupShard {
         for id in groups {
             let none = GroupOffsets::new();
             let offsets = self.offsets.group(&id).unwrap_or(&none);
-            let expired = self.expired(&id, offsets, context.wall_ms);
+            let expired = self.expired(&id, offsets, context);
             let count: usize = offsets.values().map(TopicOffsets::len).sum();
             if !expired.is_empty() {
                 let partitions = expired.len();
@@ -85,7 +86,8 @@ impl GroupShard {
     }
 
     /// Returns the partitions of a group whose offsets have expired (KIP-211).
-    fn expired(&self, id: &GroupId, offsets: &GroupOffsets, now_ms: i64) -> Vec<(Arc<str>, i32)> {
+    fn expired(&self, id: &GroupId, offsets: &GroupOffsets, context: &Context<'_>) -> Vec<(Arc<str>, i32)> {
+        let now_ms = context.wall_ms;
         let group = self.active_classic_groups.get(id);
         let is_in_use = group.is_some_and(|group| !group.is_empty());
         if is_in_use
@@ -98,12 +100,12 @@ impl GroupShard {
         let empty_since = group.filter(|group| group.is_empty() && !group.protocol_type().is_empty());
         let empty_since = empty_since.map(ClassicGroup::state_time_ms).filter(|time| *time >= 0);
         let empty_since = empty_since.or_else(|| consumer?.empty_since_ms());
-        let has_expired = |offset: &OffsetAndMetadata| match offset.expire_time_ms {
+        let has_expired = |value: &OffsetCommitValue| match value.offset.expire_time_ms {
             Some(expire_time_ms) => now_ms >= expire_time_ms,
-            None => {
-                let since = empty_since.unwrap_or(offset.commit_time_ms).max(offset.commit_time_ms);
+            None => retention_start_ms(context.image, value).is_some_and(|start_ms| {
+                let since = empty_since.unwrap_or(start_ms).max(start_ms);
                 now_ms.saturating_sub(since) >= self.config.offsets_retention_ms
-            }
+            }),
         };
         let mut expired = Vec::new();
         let subscribed = group.filter(|_| is_in_use).map(ClassicGroup::subscribed_topics);
@@ -114,7 +116,7 @@ impl GroupShard {
                 continue;
             }
             let partitions = offsets.iter().filter(|(index, value)| {
-                has_expired(&value.offset) && !self.offsets.pending.contains(id, topic, *index)
+                has_expired(value) && !self.offsets.pending.contains(id, topic, *index)
             });
             expired.extend(partitions.map(|(partition, _)| (topic.clone(), partition)));
         }

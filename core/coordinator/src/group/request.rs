@@ -1,10 +1,14 @@
 //! Requests to a group coordinator, and their responses, independent of protocol versions.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use quorate_consensus::{
-    ids::{PartitionId, TopicId},
+    ids::{LeaderEpoch, Offset, PartitionId, TopicId},
     runtime::Rng,
 };
 use quorate_protocol::{errors::ErrorCode, primitives::STRING_BYTES_MAX};
@@ -29,7 +33,7 @@ impl Request {
             Self::DeleteGroup(request) => Some(&request.group),
             Self::ConsumerGroupHeartbeat(request) => Some(&request.group),
             Self::DescribeConsumerGroup(request) => Some(&request.group),
-            Self::ListGroups(_) | Self::ReadMetrics(_) => None,
+            Self::ListGroups(_) | Self::ReadMetrics(_) | Self::ImportOffsets(_) => None,
         }
     }
 }
@@ -48,6 +52,7 @@ requests! {
     ConsumerGroupHeartbeat -> Result<HeartbeatAssignment, UpgradeRefusal>,
     DescribeConsumerGroup -> DescribedConsumerGroup,
     ReadMetrics -> ShardMetrics,
+    ImportOffsets -> ImportedOffsets,
 }
 
 /// A member of a classic group joins or joins again.
@@ -359,4 +364,57 @@ pub struct DescribedConsumerMember {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadMetrics {
     pub offsets_max: usize,
+}
+
+/// The high watermarks of mirrored partitions, each with the leader epoch in which it was read.
+pub type HighWatermarks = BTreeMap<PartitionId, (LeaderEpoch, Offset)>;
+
+/// Imports offsets of a mirror's source. Without high watermarks, it only finds those that differ.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ImportOffsets {
+    pub offsets: Vec<SourceOffset>,
+    /// Only of partitions whose records are those of the source.
+    pub high_watermarks: Arc<HighWatermarks>,
+}
+
+impl ImportOffsets {
+    #[must_use]
+    pub fn new(offsets: Vec<SourceOffset>, high_watermarks: Arc<HighWatermarks>) -> Self {
+        Self { offsets, high_watermarks }
+    }
+}
+
+/// An offset that a group has committed in the source.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SourceOffset {
+    pub group: GroupId,
+    /// With the topic's id in this cluster.
+    pub partition: PartitionId,
+    pub offset: i64,
+    pub leader_epoch: i32,
+    pub metadata: Box<str>,
+}
+
+impl SourceOffset {
+    #[must_use]
+    pub fn new(
+        group: GroupId,
+        partition: PartitionId,
+        offset: i64,
+        leader_epoch: i32,
+        metadata: &str,
+    ) -> Self {
+        Self { group, partition, offset, leader_epoch, metadata: metadata.into() }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ImportedOffsets {
+    /// The offsets that differ, and were not written for lack of a current high watermark.
+    pub waiting: Vec<SourceOffset>,
+    /// The groups of which offsets were skipped, because they have members or commits in this cluster.
+    pub moved: BTreeSet<GroupId>,
 }

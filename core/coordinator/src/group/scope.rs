@@ -25,6 +25,8 @@ pub(super) enum Timeout {
     OffsetsRetention,
     /// The next attempt of a fetch that waits for a transaction.
     HeldFetch(RequestId),
+    /// The next attempt to lower the offsets of mirrored partitions.
+    LowerOffsets,
 }
 
 /// The environment of a decision about one group.

@@ -38,6 +38,8 @@ pub struct GroupShard {
     pub(super) is_topics_update_due: bool,
     /// The consumer groups that wait for this update.
     pub(super) outdated_groups: BTreeSet<GroupId>,
+    /// Whether [`Timeout::LowerOffsets`] is scheduled.
+    pub(super) is_lowering_due: bool,
     /// The fetches that wait for the end of a transaction, with their deadlines. Empty on a follower.
     pub(super) held_fetches: BTreeMap<RequestId, (Moment, FetchOffsets)>,
     pub(super) timers: Timers<Timeout>,
@@ -63,6 +65,7 @@ impl GroupShard {
             sessions: BTreeMap::new(),
             is_topics_update_due: false,
             outdated_groups: BTreeSet::new(),
+            is_lowering_due: false,
             held_fetches: BTreeMap::new(),
             timers: Timers::default(),
             leader_since: Moment::default(),

@@ -28,6 +28,8 @@ struct Entry {
 struct OptionalFields {
     metadata: Box<str>,
     expire_time_ms: Option<i64>,
+    is_import: bool,
+    image_index: u64,
 }
 
 impl TopicOffsets {
@@ -83,17 +85,18 @@ impl Entry {
     fn new(partition: i32, value: OffsetCommitValue) -> Self {
         let OffsetAndMetadata { offset, leader_epoch, metadata, commit_time_ms, expire_time_ms } =
             value.offset;
-        let optional = OptionalFields { metadata, expire_time_ms };
+        let OffsetCommitValue { is_import, image_index, .. } = value;
+        let optional = OptionalFields { metadata, expire_time_ms, is_import, image_index };
         let optional = (optional != OptionalFields::default()).then(|| Box::new(optional));
         Self { partition, leader_epoch, offset, commit_time_ms, topic_id: value.topic_id, optional }
     }
 
     fn value(&self) -> OffsetCommitValue {
         let Self { leader_epoch, offset, commit_time_ms, topic_id, .. } = *self;
-        let OptionalFields { metadata, expire_time_ms } =
+        let OptionalFields { metadata, expire_time_ms, is_import, image_index } =
             self.optional.as_deref().cloned().unwrap_or_default();
         let offset = OffsetAndMetadata { offset, leader_epoch, metadata, commit_time_ms, expire_time_ms };
-        OffsetCommitValue { offset, topic_id }
+        OffsetCommitValue { offset, topic_id, is_import, image_index }
     }
 }
 
@@ -118,7 +121,12 @@ mod tests {
                 commit_time_ms: step + 1,
                 expire_time_ms: (rng.below(2) == 0).then_some(step + 2),
             };
-            let value = OffsetCommitValue { offset, topic_id: TopicId(rng.uuid()) };
+            let value = OffsetCommitValue {
+                offset,
+                topic_id: TopicId(rng.uuid()),
+                is_import: rng.below(2) == 0,
+                image_index: rng.below(2),
+            };
             if step % 200 < 100 {
                 assert_eq!(offsets.insert(partition, value.clone()), model.insert(partition, value));
             } else {

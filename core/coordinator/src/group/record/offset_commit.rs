@@ -15,6 +15,9 @@ const WITH_EXPIRY: i16 = 1;
 /// The newest version, and the first flexible one. It has the topic id as a tagged field.
 const VERSION_MAX: i16 = 4;
 const TAG_TOPIC_ID: u32 = 0;
+/// Quorate's own fields, which Kafka's tools and earlier releases skip. The first has no content.
+const TAG_IMPORT: u32 = 10_000;
+const TAG_IMAGE_INDEX: u32 = 10_001;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OffsetCommitKey {
@@ -28,6 +31,10 @@ pub(crate) struct OffsetCommitValue {
     pub offset: OffsetAndMetadata,
     /// The nil id in records before version 4.
     pub topic_id: TopicId,
+    /// The offset was copied from the source of a mirror.
+    pub is_import: bool,
+    /// The index of the coordinator's image at the commit, if the topic belongs to a mirror; otherwise 0.
+    pub image_index: u64,
 }
 
 impl OffsetCommitKey {
@@ -65,10 +72,16 @@ impl OffsetCommitValue {
             buffer.put_i64(expire_time_ms);
         }
         if flexible {
-            let has_id = !self.topic_id.0.is_nil();
-            buffer.unsigned_varint(u32::from(has_id));
+            let (has_id, has_index) = (!self.topic_id.0.is_nil(), self.image_index > 0);
+            buffer.unsigned_varint(u32::from(has_id) + u32::from(self.is_import) + u32::from(has_index));
             if has_id {
                 buffer.tag(TAG_TOPIC_ID, self.topic_id.0.as_bytes());
+            }
+            if self.is_import {
+                buffer.tag(TAG_IMPORT, &[]);
+            }
+            if has_index {
+                buffer.tag(TAG_IMAGE_INDEX, &self.image_index.to_be_bytes());
             }
         }
         buffer.freeze()
@@ -82,15 +95,18 @@ impl OffsetCommitValue {
         let metadata = reader.string(flexible)?.into();
         let commit_time_ms = reader.i64()?;
         let expire_time_ms = if version == WITH_EXPIRY { Some(reader.i64()?) } else { None };
-        let mut topic_id = Uuid::nil();
+        let (mut topic_id, mut is_import, mut image_index) = (Uuid::nil(), false, 0);
         reader.tags(flexible, |tag, mut field| {
-            if tag == TAG_TOPIC_ID {
-                topic_id = field.uuid()?;
+            match tag {
+                TAG_TOPIC_ID => topic_id = field.uuid()?,
+                TAG_IMPORT => is_import = true,
+                TAG_IMAGE_INDEX => image_index = field.i64()?.cast_unsigned(),
+                _ => {}
             }
             Ok(())
         })?;
         let expire_time_ms = expire_time_ms.filter(|time| *time >= 0);
         let offset = OffsetAndMetadata { offset, leader_epoch, metadata, commit_time_ms, expire_time_ms };
-        Ok(Self { offset, topic_id: TopicId(topic_id) })
+        Ok(Self { offset, topic_id: TopicId(topic_id), is_import, image_index })
     }
 }

@@ -24,7 +24,12 @@ fn offset_commit() -> GroupRecord {
     };
     GroupRecord::OffsetCommit(
         key,
-        Some(OffsetCommitValue { offset, topic_id: TopicId(Uuid::from_bytes([7; 16])) }),
+        Some(OffsetCommitValue {
+            offset,
+            topic_id: TopicId(Uuid::from_bytes([7; 16])),
+            is_import: false,
+            image_index: 0,
+        }),
     )
 }
 
@@ -36,6 +41,16 @@ fn an_offset_commit_has_kafkas_format() {
     value.extend_from_slice(&[7; 16]);
     assert_eq!(record.value.as_deref(), Some(&*value));
     assert_eq!(GroupRecord::decode(&record), Ok(offset_commit()));
+}
+
+#[test]
+fn an_import_has_two_more_tagged_fields() {
+    let GroupRecord::OffsetCommit(key, Some(value)) = offset_commit() else { panic!("another record") };
+    let import =
+        GroupRecord::OffsetCommit(key, Some(OffsetCommitValue { is_import: true, image_index: 9, ..value }));
+    let tags = [&b"\x03\0\x10"[..], &[7; 16], b"\x90\x4e\0\x91\x4e\x08\0\0\0\0\0\0\0\x09"].concat();
+    assert!(import.encode().value.unwrap().ends_with(&tags));
+    assert_eq!(GroupRecord::decode(&import.encode()), Ok(import));
 }
 
 #[test]

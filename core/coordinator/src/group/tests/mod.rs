@@ -3,6 +3,7 @@
 //! After each line, a replay of the log must give the state of the running shard.
 
 mod consumer;
+mod imports;
 mod log;
 mod random;
 mod script;

@@ -116,6 +116,7 @@ impl Coordinator {
                     FetchOffsets { group: GROUP.into(), member: None, topics, require_stable: true };
                 self.send("admin", Request::FetchOffsets(request));
             }
+            ["mirror", rest @ ..] => self.run_mirror(rest),
             ["transaction", number, rest @ ..] => self.run_transaction(number, rest),
             [client, rest @ ..] => self.run_client(client, rest),
             [] => {}
@@ -291,6 +292,9 @@ impl Coordinator {
                 let mut members: Vec<String> = members.collect();
                 members.sort();
                 format!("{} with members [{}]", group.state, members.join(" "))
+            }
+            Ok(Response::ImportOffsets(ImportedOffsets { waiting, moved })) => {
+                format!("{} waiting, {} moved", waiting.len(), moved.len())
             }
             Ok(Response::ReadMetrics(metrics)) => format!("{metrics:?}"),
             Ok(Response::ListGroups(groups)) => {
