@@ -1,4 +1,7 @@
-//! Lists, sets and deletes the SCRAM credentials of users.
+//! Lists, sets, imports and deletes the SCRAM credentials of users.
+
+pub(crate) mod export_file;
+pub(crate) mod import;
 
 use std::collections::BTreeMap;
 

@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use prost::Message as _;
 use quorate_protocol::{
     bodies::{
         AlterUserScramCredentialsRequest, CreateAclsRequest, CreateDelegationTokenRequest, DeleteAclsRequest,
@@ -21,6 +22,7 @@ use quorate_protocol::{
         text,
     },
     errors::ErrorCode,
+    mirror::ImportUsersRequest,
 };
 
 use super::{
@@ -34,6 +36,7 @@ use crate::{
         security::Security,
     },
     ids::NodeId,
+    metadata::security::{AlterUsers, CredentialChange, ScramCredential, ScramMechanism},
     runtime::Rng,
     security::{
         FirstUsers, Principal, Properties,
@@ -117,6 +120,32 @@ impl<'a> Client<'a> {
         ErrorCode(self.call(request).await.results[0].error_code)
     }
 
+    /// Imports credentials of the user `a`, each with its mechanism and the byte of its keys. Returns the stored ones.
+    async fn import_user(
+        &self,
+        credentials: &[(i8, u8)],
+        replaces: bool,
+    ) -> (ErrorCode, usize, Vec<(i8, u8)>) {
+        let changes = credentials.iter().map(|&(code, byte)| {
+            let mechanism = ScramMechanism::from_code(code).unwrap();
+            let key = vec![byte; if byte == 0 { 1 } else { mechanism.key_length() }];
+            let keys =
+                ScramCredential { salt: vec![1], stored_key: key.clone(), server_key: key, iterations: 4096 };
+            CredentialChange::new("a", mechanism, Some(keys))
+        });
+        let mut request = ImportUsersRequest::default();
+        request.users = AlterUsers { changes: changes.collect(), secret: None }.encode_to_vec().into();
+        request.replaces = replaces;
+        let response = self.call(request).await;
+        let image = self.cluster.broker(self.at).image_arc();
+        let stored = image.security.users.credentials("a").iter();
+        (
+            response.error,
+            response.kept.len(),
+            stored.map(|(kind, keys)| (kind.code(), keys.stored_key[0])).collect(),
+        )
+    }
+
     async fn create_token(&self, owner: &str) -> Result<Bytes, ErrorCode> {
         let request = CreateDelegationTokenRequest::default().with_owner_principal_type(Some(text("User")));
         let response = self.call(request.with_owner_principal_name(Some(text(owner)))).await;
@@ -133,6 +162,23 @@ impl<'a> Client<'a> {
 fn acl(owner: &str) -> AclCreation {
     let acl = AclCreation::default().with_resource_type(7).with_resource_name(text(owner));
     acl.with_principal(text("User:alice")).with_host(text("*")).with_operation(13).with_permission_type(3)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_import_never_mixes_the_credentials_of_two_clusters() {
+    let cluster = start().await;
+    let (admin, done) = (Client::new(&cluster, 2, "admin"), ErrorCode::NONE);
+    assert_eq!(
+        admin.import_user(&[(1, 5), (2, 0)], true).await,
+        (ErrorCode::UNACCEPTABLE_CREDENTIAL, 0, vec![])
+    );
+    assert_eq!(admin.import_user(&[(1, 5), (1, 6)], true).await, (ErrorCode::DUPLICATE_RESOURCE, 0, vec![]));
+    assert_eq!(admin.import_user(&[(1, 5)], false).await, (done, 0, vec![(1, 5)]));
+    assert_eq!(admin.import_user(&[(1, 6)], false).await, (done, 1, vec![(1, 5)]));
+    assert_eq!(admin.import_user(&[(2, 6)], false).await, (done, 1, vec![(1, 5)]));
+    assert_eq!(admin.import_user(&[(1, 5), (2, 6)], false).await, (done, 0, vec![(1, 5), (2, 6)]));
+    assert_eq!(admin.import_user(&[(2, 6)], false).await, (done, 0, vec![(1, 5), (2, 6)]));
+    assert_eq!(admin.import_user(&[(2, 7)], true).await, (done, 0, vec![(2, 7)]));
 }
 
 #[tokio::test(start_paused = true)]

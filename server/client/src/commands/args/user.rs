@@ -30,6 +30,17 @@ pub enum UserCommand {
     },
     /// List all users with their mechanisms.
     List(ClusterArgs),
+    /// Create the users of another cluster with their passwords.
+    Import {
+        /// The output of 'kafka-dump-log --cluster-metadata-decoder' or 'kafka-configs --zookeeper', or a backup of Quorate;
+        /// - for standard input
+        file: PathBuf,
+        /// Also replace the users that have other keys in this cluster
+        #[arg(long)]
+        replace: bool,
+        #[command(flatten)]
+        cluster: ClusterArgs,
+    },
 }
 
 #[derive(Args, Debug)]

@@ -1,5 +1,6 @@
-//! `quorate user`: creates, changes, deletes and lists SCRAM users.
+//! `quorate user`: creates, imports, changes, deletes and lists SCRAM users.
 
+mod import;
 mod password;
 
 use std::fs;
@@ -35,6 +36,7 @@ pub(super) async fn run(command: &UserCommand, mut cluster: ClusterClient) -> Re
             set_password(&mut cluster, args, mechanisms(&args.user)?, "replaced the password of").await
         }
         UserCommand::Delete { user, .. } => delete(&mut cluster, user, mechanisms(user)?).await,
+        UserCommand::Import { file, replace, .. } => import::run(&mut cluster, file, *replace).await,
         UserCommand::List(_) => {
             let rows = existing.iter().map(|(user, mechanisms)| {
                 [user.clone(), mechanisms.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")]
