@@ -9,7 +9,11 @@ use futures_util::future::join_all;
 use quorate_consensus::runtime::Runtime;
 use quorate_metadata::{configs::items, security::Operation};
 use quorate_protocol::{
-    bodies::{MetadataRequest, MetadataResponse, RequestBody},
+    apis::ApiKey,
+    bodies::{
+        DescribeClusterRequest, DescribeClusterResponse, MetadataRequest, MetadataResponse, RequestBody,
+        StrBytes, find_coordinator_response,
+    },
     client::{Client, ClientError},
     errors::ErrorCode,
 };
@@ -123,6 +127,27 @@ impl ClusterClient {
         self.check_result(&client, result)
     }
 
+    /// Sends DescribeCluster. Kafka before 4.0 cannot include fenced brokers.
+    pub(crate) async fn send_describe_cluster(
+        &mut self,
+        mut request: DescribeClusterRequest,
+    ) -> Result<DescribeClusterResponse, AttemptError> {
+        let client = self.select_broker().await?.connection.client;
+        self.check_result(&client, client.negotiate(REQUEST_TIMEOUT).await)?;
+        request.include_fenced_brokers &= client.version(ApiKey::DESCRIBE_CLUSTER) >= Some(2);
+        self.check_result(&client, client.call(&request, REQUEST_TIMEOUT).await)
+    }
+
+    /// See [`Client::find_coordinators`].
+    pub(crate) async fn find_coordinators(
+        &mut self,
+        key_type: i8,
+        keys: Vec<StrBytes>,
+    ) -> Result<Vec<find_coordinator_response::Coordinator>, AttemptError> {
+        let client = self.select_broker().await?.connection.client;
+        self.check_result(&client, client.find_coordinators(key_type, keys, REQUEST_TIMEOUT).await)
+    }
+
     /// Sends a request that changes the metadata. Fails without sending it if no broker knows the active controller: a broker
     /// would hold the request until it times out.
     ///
@@ -185,6 +210,9 @@ impl ClusterClient {
         result: Result<T, ClientError>,
     ) -> Result<T, AttemptError> {
         result.map_err(|error| {
+            if error.is_unsupported() {
+                return AttemptError::Fatal(error.to_string());
+            }
             self.unknown_outcomes += 1;
             self.pool.connections.remove(client.endpoint());
             self.selected = None;
@@ -242,8 +270,8 @@ impl ClusterClient {
         self.pool.best_of(brokers).await
     }
 
-    /// As [`Pool::may_try`], at the selected broker.
-    pub(crate) async fn may_describe_cluster(&mut self) -> bool {
+    /// Returns whether to send an optional request that needs Describe on the cluster. The check causes no denial.
+    pub async fn may_describe_cluster(&mut self) -> bool {
         let Ok(selected) = self.select_broker().await else { return false };
         self.pool.may_try(&selected.connection.client, Operation::Describe).await.unwrap_or(false)
     }

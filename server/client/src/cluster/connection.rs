@@ -1,10 +1,6 @@
 //! A connection to one broker, after its TLS handshake and its login.
 
-use std::{
-    io,
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{io, time::Duration};
 
 use quorate_consensus::runtime::{Moment, Runtime};
 use quorate_metadata::security::Operation;
@@ -22,8 +18,6 @@ pub(super) const CLIENT_ID: &str = "quorate-cli";
 pub(crate) struct BrokerConnection {
     pub(crate) client: Client,
     pub(crate) certificate: Option<Certificate>,
-    /// Set before the first DescribeStatus.
-    pub(super) serves_status: Arc<OnceLock<bool>>,
     /// Before the end of the SASL session, so that no request has an unknown outcome because of it.
     replace_at: Option<Moment>,
 }
@@ -49,9 +43,9 @@ impl BrokerConnection {
                 &runtime.tasks,
                 runtime.clock.clone(),
                 (endpoint, client_id),
-            ),
+            )
+            .negotiating(),
             certificate: session.certificate,
-            serves_status: Arc::default(),
             replace_at: session.lifetime.map(|lifetime| runtime.clock.now().plus(lifetime / 2)),
         })
     }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use quorate_metadata::internal_topics::TRANSACTION_STATE;
 use quorate_protocol::{
-    bodies::{FindCoordinatorRequest, RequestBody, text},
+    bodies::{RequestBody, text},
     client::Client,
     errors::ErrorCode,
 };
@@ -43,9 +43,7 @@ impl CoordinatorKey<'_> {
             Self::Group(group) => (0, group),
             Self::Transaction(id) => (1, id),
         };
-        let request =
-            FindCoordinatorRequest::default().with_key_type(key_type).with_coordinator_keys(vec![text(key)]);
-        let found = cluster.send(&request).await?.coordinators.into_iter().next();
+        let found = cluster.find_coordinators(key_type, vec![text(key)]).await?.into_iter().next();
         let found = found.ok_or_else(|| AttemptError::Fatal(format!("{self}: missing in the response")))?;
         self.check(ErrorCode(found.error_code), found.error_message.as_deref())?;
         let client = cluster.pool.connect(&endpoint(&found.host, found.port)).await?;

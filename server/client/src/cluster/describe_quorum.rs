@@ -18,6 +18,8 @@ use quorate_protocol::{
     tags::{TAG_PROBLEM, TAG_REPORT, TAG_WARNING},
 };
 
+use super::metadata::topics_request;
+
 /// Shorter than the timeout of other requests, as there may be more brokers to try.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -38,7 +40,14 @@ pub(crate) fn is_missing(voter: &ReplicaState, now_ms: i64) -> bool {
 /// # Errors
 /// The broker does not respond.
 pub(crate) async fn missing_controller(client: &Client) -> Result<Option<String>, ClientError> {
-    let quorum = client.call(&describe_request(), DESCRIBE_TIMEOUT).await?;
+    let quorum = match client.call(&describe_request(), DESCRIBE_TIMEOUT).await {
+        // Kafka with ZooKeeper has no quorum. Unlike ApiVersions, Metadata also shows whether it requires a login.
+        Err(error) if error.is_unsupported() => {
+            let metadata = client.call(&topics_request(Some(Vec::new())), DESCRIBE_TIMEOUT).await?;
+            return Ok((metadata.controller_id.0 < 0).then(|| "no broker is the controller".to_owned()));
+        }
+        quorum => quorum?,
+    };
     Ok(metadata_partition(&quorum).err().filter(|_| !is_denied(&quorum)))
 }
 

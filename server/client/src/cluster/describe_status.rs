@@ -2,18 +2,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use bytes::Bytes;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use quorate_protocol::{
-    apis::ApiKey,
     bodies::{
-        ApiVersionsRequest, DescribeClusterRequest, DescribeClusterResponse,
-        describe_cluster_response::DescribeClusterBroker, text,
+        DescribeClusterRequest, DescribeClusterResponse, describe_cluster_response::DescribeClusterBroker,
     },
     client::ClientError,
     errors::ErrorCode,
     status::{DescribeStatusRequest, DescribeStatusResponse},
-    tags::TAG_OWN_APIS,
 };
 
 use super::{
@@ -41,7 +37,7 @@ pub(crate) async fn describe_cluster(
     request: &DescribeClusterRequest,
 ) -> Result<DescribeClusterResponse, AttemptError> {
     cluster.identify_cluster().await?;
-    let response = cluster.send(request).await?;
+    let response = cluster.send_describe_cluster(request.clone()).await?;
     AttemptError::check(ErrorCode(response.error_code), "the brokers", response.error_message.as_deref())?;
     Ok(response)
 }
@@ -99,29 +95,21 @@ pub(crate) async fn send_to_each(
     responses
 }
 
-/// Returns `None` if the broker lacks the API. It would close the connection, and give no reason.
+/// Returns `None` if the broker lacks the API.
 async fn send(
     connection: &BrokerConnection,
     request: &DescribeStatusRequest,
 ) -> Result<Option<DescribeStatusResponse>, ClientError> {
-    let BrokerConnection { client, serves_status, .. } = connection;
-    if serves_status.get().is_none() {
-        let versions = ApiVersionsRequest::default()
-            .with_client_software_name(text("quorate"))
-            .with_client_software_version(text(env!("CARGO_PKG_VERSION")))
-            .with_unknown_tagged_field(TAG_OWN_APIS, Bytes::new());
-        let apis = client.call(&versions, REQUEST_TIMEOUT).await?.api_keys;
-        serves_status.get_or_init(|| apis.iter().any(|api| api.api_key == ApiKey::DESCRIBE_STATUS.0));
+    match connection.client.call(request, REQUEST_TIMEOUT).await {
+        Err(error) if error.is_unsupported() => Ok(None),
+        response => response.map(Some),
     }
-    if serves_status.get() == Some(&false) {
-        return Ok(None);
-    }
-    client.call(request, REQUEST_TIMEOUT).await.map(Some)
 }
 
 #[cfg(test)]
 mod tests {
     use quorate_consensus::runtime::Runtime;
+    use quorate_protocol::bodies::text;
     use tokio::{
         io::{AsyncReadExt as _, AsyncWriteExt as _},
         net::TcpListener,

@@ -72,7 +72,7 @@ impl Pool {
         }
     }
 
-    /// Connects to a broker of this cluster at `host:port`, or returns the open connection.
+    /// Connects to a broker of this cluster at `host:port`, or returns the open connection. Its versions are negotiated.
     ///
     /// # Errors
     /// [`AttemptError`].
@@ -81,6 +81,8 @@ impl Pool {
             OpenError::Rejected(_) => AttemptError::Fatal(error.to_string()),
             _ => AttemptError::Retriable(error.to_string()),
         })?;
+        let negotiated = connection.client.negotiate(CONNECT_TIMEOUT).await;
+        negotiated.map_err(|error| AttemptError::Retriable(error.to_string()))?;
         self.connections.insert(endpoint.to_owned(), connection.clone());
         Ok(connection.client)
     }

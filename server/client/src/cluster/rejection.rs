@@ -3,11 +3,7 @@
 use std::{fmt, io, time::Duration};
 
 use quorate_consensus::runtime::Runtime;
-use quorate_protocol::{
-    bodies::{ApiVersionsRequest, SaslHandshakeRequest, text},
-    client::ClientError,
-    errors::ErrorCode,
-};
+use quorate_protocol::{bodies::SaslHandshakeRequest, client::ClientError, errors::ErrorCode};
 use quorate_sasl::LoginError;
 use quorate_tls::HandshakeError;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -117,10 +113,7 @@ impl Listener<'_> {
         let connection = BrokerConnection::open(self.runtime, dialer, self.endpoint, CLIENT_ID, TEST_TIMEOUT)
             .await
             .ok()?;
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(text(CLIENT_ID))
-            .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
-        connection.client.call(&request, TEST_TIMEOUT).await.ok().map(|_| connection)
+        connection.client.negotiate(TEST_TIMEOUT).await.ok().map(|()| connection)
     }
 
     /// In TLS 1.3, a listener rejects the certificate of a client after the client has completed its handshake.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::{
+    apis::ApiKey,
     bodies::{
         ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, consumer_group_describe_response,
         describe_groups_response::{DescribedGroup, DescribedGroupMember},
@@ -71,7 +72,14 @@ pub(super) async fn describe_at(
     let (mut described, mut others) = (BTreeMap::new(), Vec::new());
     let ids = names.iter().map(|name| GroupId(text(name)));
     let request = DescribeGroupsRequest::default().with_groups(ids.collect());
-    for found in cluster.check_result(client, client.call(&request, REQUEST_TIMEOUT).await)?.groups {
+    for mut found in cluster.check_result(client, client.call(&request, REQUEST_TIMEOUT).await)?.groups {
+        // Earlier versions describe an unknown group as dead (KIP-1043).
+        if client.version(ApiKey::DESCRIBE_GROUPS) < Some(6)
+            && found.error_code == 0
+            && &*found.group_state == "Dead"
+        {
+            found.error_code = ErrorCode::GROUP_ID_NOT_FOUND.0;
+        }
         if found.error_code == ErrorCode::GROUP_ID_NOT_FOUND.0 {
             others.push(found.group_id.clone());
         }
@@ -79,11 +87,15 @@ pub(super) async fn describe_at(
         let group = check(found.error_code).map(|()| group(found, coordinator()));
         described.insert(name, Description { protocol: "classic", group });
     }
-    if others.is_empty() {
+    if others.is_empty() || client.version(ApiKey::CONSUMER_GROUP_DESCRIBE).is_none() {
         return Ok(described);
     }
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(others);
     for found in cluster.check_result(client, client.call(&request, REQUEST_TIMEOUT).await)?.groups {
+        // Kafka 3 has the API even if the consumer protocol is disabled.
+        if found.error_code == ErrorCode::UNSUPPORTED_VERSION.0 {
+            continue;
+        }
         let name = found.group_id.to_string();
         let group = check(found.error_code).map(|()| Group {
             name: name.clone(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::{
+    apis::ApiKey,
     bodies::text,
     client::Client,
     errors::ErrorCode,
@@ -118,6 +119,7 @@ pub async fn commit_offsets(
     topics: &[TopicDescription],
     offsets: &BTreeMap<TopicPartition, i64>,
 ) -> Result<ErrorCode, AttemptError> {
+    let client = coordinator(cluster, group).await?.client;
     let committed = topics.iter().map(|topic| {
         let own = offsets.range((topic.name.clone(), 0)..=(topic.name.clone(), i32::MAX));
         let partitions = own.map(|((_, index), offset)| OffsetCommitPartition {
@@ -126,7 +128,7 @@ pub async fn commit_offsets(
             leader_epoch: -1,
             metadata: None,
         });
-        (TopicRef::Id(topic.id), partitions.collect::<Vec<_>>())
+        (client.topic_ref(ApiKey::OFFSET_COMMIT, &topic.name, topic.id), partitions.collect::<Vec<_>>())
     });
     let request = OffsetCommitRequest {
         group: text(group),
@@ -136,7 +138,6 @@ pub async fn commit_offsets(
         retention_ms: -1,
         topics: committed.filter(|(_, partitions)| !partitions.is_empty()).collect(),
     };
-    let client = coordinator(cluster, group).await?.client;
     let response = client.commit_offsets(&request, REQUEST_TIMEOUT).await;
     let response = cluster.check_result(&client, response)?;
     let mut results = response.topics.iter().flat_map(|(_, partitions)| partitions).map(|(_, error)| *error);

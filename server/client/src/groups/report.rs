@@ -2,10 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_protocol::{
-    bodies::{FindCoordinatorRequest, text},
-    errors::ErrorCode,
-};
+use quorate_protocol::{bodies::text, errors::ErrorCode};
 
 use super::{
     describe::{Description, Group, describe_at},
@@ -77,10 +74,9 @@ async fn states(
     names: &[String],
 ) -> Result<Vec<(String, Result<State, ErrorCode>)>, AttemptError> {
     cluster.identify_cluster().await?;
-    let request = FindCoordinatorRequest::default().with_coordinator_keys(names.iter().map(text).collect());
     let mut states = Vec::new();
     let mut coordinators = BTreeMap::<_, Vec<String>>::new();
-    for found in cluster.send(&request).await?.coordinators {
+    for found in cluster.find_coordinators(0, names.iter().map(text).collect()).await? {
         let coordinator = (found.node_id.0, endpoint(&found.host, found.port));
         match ErrorCode(found.error_code) {
             ErrorCode::NONE => coordinators.entry(coordinator).or_default().push(found.key.to_string()),

@@ -60,7 +60,9 @@ pub(crate) fn by_topic(moves: &[Move]) -> impl Iterator<Item = (&str, &[Move])> 
 }
 
 pub(crate) async fn brokers(cluster: &mut ClusterClient) -> Result<Brokers, AttemptError> {
-    let response = cluster.send(&DescribeClusterRequest::default().with_include_fenced_brokers(true)).await?;
+    let response = cluster
+        .send_describe_cluster(DescribeClusterRequest::default().with_include_fenced_brokers(true))
+        .await?;
     check(response.error_code, "the brokers", response.error_message.as_deref())?;
     let brokers = response.brokers.into_iter().map(|broker| {
         let rack = broker.rack.map(|rack| rack.to_string());
@@ -72,7 +74,9 @@ pub(crate) async fn brokers(cluster: &mut ClusterClient) -> Result<Brokers, Atte
 
 /// Returns whether the list of topics lacks some. Only a user with Describe on the cluster is told so.
 pub(crate) async fn has_hidden_topics(cluster: &mut ClusterClient) -> Result<bool, AttemptError> {
-    let response = cluster.send(&DescribeClusterRequest::default().with_include_fenced_brokers(true)).await?;
+    let response = cluster
+        .send_describe_cluster(DescribeClusterRequest::default().with_include_fenced_brokers(true))
+        .await?;
     check(response.error_code, "the cluster", response.error_message.as_deref())?;
     Ok(response.unknown_tagged_fields.contains_key(&TAG_HIDDEN_TOPICS))
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_consensus::ids::Offset;
 use quorate_protocol::{
+    apis::ApiKey,
     batch::Batch,
     errors::ErrorCode,
     fetch::{FetchPartition, FetchRequest},
@@ -173,7 +174,7 @@ pub(crate) async fn describe_again(
     Ok(current)
 }
 
-/// Sends a request for partitions of `topic` to their leader.
+/// Sends a request for partitions of `topic` to their leader, by name if that lacks topic ids.
 pub(crate) async fn fetch(
     cluster: &mut ClusterClient,
     leader: i32,
@@ -181,7 +182,13 @@ pub(crate) async fn fetch(
     request: &FetchRequest,
 ) -> Result<Vec<FetchedPartition>, AttemptError> {
     let client = cluster.broker(leader).await?;
-    let response = client.fetch(request, REQUEST_TIMEOUT).await;
+    let mut request = request.clone();
+    for partition in &mut request.partitions {
+        if let TopicRef::Id(id) = partition.topic {
+            partition.topic = client.topic_ref(ApiKey::FETCH, topic, id);
+        }
+    }
+    let response = client.fetch(&request, REQUEST_TIMEOUT).await;
     let response = cluster.check_result(&client, response)?;
     AttemptError::check(response.error, &format!("topic '{topic}'"), None)?;
     Ok(response.partitions)

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_consensus::ids::ProducerId;
 use quorate_metadata::{configs::keys, security::Operation};
 use quorate_protocol::{
+    apis::ApiKey,
     batch::{patch_producer, sequence_plus},
     bodies::InitProducerIdRequest,
     builder::{BatchBuilder, NewRecord},
@@ -13,7 +14,6 @@ use quorate_protocol::{
     compression::Compression,
     errors::ErrorCode,
     produce::{ProducePartition, ProduceRequest},
-    topics::TopicRef,
 };
 
 use super::partitioner::partition_of;
@@ -288,7 +288,11 @@ async fn append(
     }
     let timeout_ms = i32::try_from(REQUEST_TIMEOUT.as_millis()).unwrap_or(i32::MAX);
     let records = Some(batch.clone());
-    let partitions = [ProducePartition { topic: TopicRef::Id(topic.id), index: partition, records }];
+    let partitions = [ProducePartition {
+        topic: leader.topic_ref(ApiKey::PRODUCE, &topic.name, topic.id),
+        index: partition,
+        records,
+    }];
     let request = ProduceRequest {
         transactional_id: None,
         acks,

@@ -27,13 +27,12 @@ pub(super) const MIN_ISR: &str = keys::MIN_INSYNC_REPLICAS.key.name;
 pub(super) const CLEANUP_PAUSED: &str = keys::QUORATE_LOG_CLEANUP_PAUSED.key.name;
 pub(super) const REPLICATION_FACTOR: &str = keys::DEFAULT_REPLICATION_FACTOR.key.name;
 
-/// The APIs of the checks. The client sends their newest versions.
-const USED_APIS: [ApiKey; 15] = [
+/// The APIs that the checks need.
+const USED_APIS: [ApiKey; 14] = [
     ApiKey::METADATA,
     ApiKey::PRODUCE,
     ApiKey::FETCH,
     ApiKey::DESCRIBE_CONFIGS,
-    ApiKey::DESCRIBE_QUORUM,
     ApiKey::DESCRIBE_LOG_DIRS,
     ApiKey::CREATE_TOPICS,
     ApiKey::DELETE_TOPICS,
@@ -102,28 +101,16 @@ pub(super) async fn api_versions(cluster: &ClusterClient, client: &Client) -> Ch
         return Err(Problem::new(format!("{address} is a controller listener"), OTHER_PORT));
     }
     for api in USED_APIS.into_iter().filter_map(schemas::find) {
-        let version = match api.key {
-            ApiKey::DESCRIBE_LOG_DIRS => codec_version::<bodies::DescribeLogDirsRequest>(),
-            ApiKey::DELETE_GROUPS => codec_version::<bodies::DeleteGroupsRequest>(),
-            _ => api.max,
-        };
-        if !served(api.key).is_some_and(|served| (served.min_version..=served.max_version).contains(&version))
+        if !served(api.key)
+            .is_some_and(|served| served.min_version <= api.max && api.min <= served.max_version)
         {
             return Err(Problem::new(
-                format!(
-                    "{address} does not support version {version} of {}, which this command uses",
-                    api.key
-                ),
-                "use the command of the broker's release; Apache Kafka is supported in version 4.4",
+                format!("{address} supports no version of {} that this command uses", api.key),
+                "use the command of the broker's release; Apache Kafka is supported from version 2.8",
             ));
         }
     }
     Ok(Passed::ok(plural(response.api_keys.len(), "API")))
-}
-
-/// The version that the client sends if the generated codec lacks the newest one.
-fn codec_version<R: bodies::RequestBody>() -> i16 {
-    R::VERSIONS.max
 }
 
 /// Sends version 0, which every broker supports.

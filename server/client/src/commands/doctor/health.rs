@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_metadata::configs::{CONTROLLER_KEYS, resource_type::TOPIC};
 use quorate_protocol::{
+    apis::ApiKey,
     bodies::{
         DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
         describe_quorum_response::PartitionData, text,
@@ -39,6 +40,9 @@ const START_CONTROLLERS: &str = "start a majority of the controllers, and etcd w
 pub(super) type ClockSkews = BTreeMap<i32, i64>;
 
 pub(super) async fn controller(cluster: &mut ClusterClient, brokers: &[Broker]) -> Checked {
+    if brokers.iter().all(|broker| broker.client.version(ApiKey::DESCRIBE_QUORUM).is_none()) {
+        return Ok(Passed::warning("not checked: the cluster uses ZooKeeper"));
+    }
     let quorum = cluster.retry(async |cluster| {
         let quorum = cluster.send_to_controller(&describe_request()).await?;
         let partition = metadata_partition(&quorum).map_err(AttemptError::Retriable)?;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_consensus::ids::Offset;
 use quorate_metadata::configs::keys;
 use quorate_protocol::{
+    apis::ApiKey,
     batch::Batch,
     bodies::{
         BrokerId, CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest, GroupId,
@@ -20,7 +21,6 @@ use quorate_protocol::{
     fetch::{FetchPartition, FetchRequest},
     produce::{ProducePartition, ProduceRequest},
     records::Records,
-    topics::TopicRef,
 };
 
 use super::{
@@ -275,7 +275,11 @@ async fn produce(
 ) -> Result<(i32, i64), AttemptError> {
     let (node, client) = leader(cluster, topic, index).await?;
     let subject = format!("the partition on broker {node}");
-    let partition = ProducePartition { topic: TopicRef::Id(topic.id), index, records: Some(batch.clone()) };
+    let partition = ProducePartition {
+        topic: client.topic_ref(ApiKey::PRODUCE, &topic.name, topic.id),
+        index,
+        records: Some(batch.clone()),
+    };
     let partitions = [partition].into_iter().collect();
     let request =
         ProduceRequest { transactional_id: None, acks: -1, timeout_ms: ACKS_TIMEOUT_MS, partitions };
@@ -297,7 +301,12 @@ async fn fetch(
 ) -> Result<(), AttemptError> {
     let (node, client) = leader(cluster, topic, index).await?;
     let subject = format!("the partition on broker {node}");
-    let partitions = vec![FetchPartition::new(TopicRef::Id(topic.id), index, Offset(0), FETCH_BYTES)];
+    let partitions = vec![FetchPartition::new(
+        client.topic_ref(ApiKey::FETCH, &topic.name, topic.id),
+        index,
+        Offset(0),
+        FETCH_BYTES,
+    )];
     let request = FetchRequest { max_bytes: FETCH_BYTES, partitions, ..FetchRequest::default() };
     let response = client.fetch(&request, REQUEST_TIMEOUT).await;
     let response = cluster.check_result(&client, response)?;
