@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use super::{
     config::BrokerConfig,
+    mirror_sources::Sources,
     monitored_disk::MonitoredDisk,
     security::{AclsNotLoaded, Security},
 };
@@ -58,6 +59,7 @@ pub struct NodeContext {
     pub security: Security,
     /// The usage of the quotas of clients.
     pub quotas: QuotaTable,
+    pub(crate) mirror_sources: Sources,
     image: PublishedImage,
     /// True once a controller's image has caught up with the metadata log. That of a broker has when it is unfenced.
     pub(super) has_caught_up: watch::Sender<bool>,
@@ -151,6 +153,7 @@ impl NodeContext {
             security,
             incarnation: runtime.rng.uuid(),
             runtime,
+            mirror_sources: Sources::default(),
             image: PublishedImage::default(),
             has_caught_up: watch::Sender::default(),
             generation: watch::Sender::default(),

@@ -75,6 +75,10 @@ pub(crate) struct DevArgs {
     /// [default: as the data directory]
     #[arg(long)]
     pub(crate) secure: bool,
+    /// The cluster that 'quorate migrate source' copies: its addresses, or a client's properties file with
+    /// bootstrap.servers and a login [default: as the data directory]
+    #[arg(long, value_name = "HOST:PORT|FILE")]
+    pub(crate) mirror: Option<String>,
     /// The etcd binary to start. On another backend, it is started as the target of a switch [default: etcd from PATH]
     #[arg(long, value_name = "PATH")]
     pub(crate) etcd_binary: Option<PathBuf>,

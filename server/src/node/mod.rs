@@ -6,6 +6,7 @@ pub(crate) mod generation;
 mod kafka_listener;
 mod listeners;
 mod logins;
+pub(crate) mod mirror_sources;
 mod network;
 mod reload;
 mod security;
@@ -32,6 +33,7 @@ use tracing::{info, warn};
 use self::{
     directories::{io_failure, lock, open_recorded},
     listeners::{Listeners, Sockets},
+    mirror_sources::SourceFiles,
     network::Credentials,
     reload::{Reload, Reloader},
     security::{ListenerSecurity, NodeSecurity, open_audit_file},
@@ -69,7 +71,8 @@ pub(crate) fn check(config: &ServerConfig) -> Result<Vec<String>, Failure> {
 
 fn read_security(config: &ServerConfig) -> Result<(NodeSecurity, Vec<String>), Failure> {
     let security = NodeSecurity::read(config).map_err(Failure::config)?;
-    let warnings = security_check::check(config, &security).map_err(Failure::Config)?;
+    let mut warnings = security_check::check(config, &security).map_err(Failure::Config)?;
+    warnings.extend(mirror_sources::directory(config).map(mirror_sources::warnings).unwrap_or_default());
     Ok((security, warnings))
 }
 
@@ -112,7 +115,11 @@ pub(crate) fn run(
     let backends =
         Arc::new(NodeBackends::new(config, load.clone(), &runtime, routes.clone(), &dirs, conflict));
     let broker_config = BrokerConfig { backend, ..config.broker_config() };
-    let node = Constructed::with_backends(broker_config, security.broker, runtime, backends);
+    let mut node = Constructed::with_backends(broker_config, security.broker, runtime, backends);
+    if let Some(dir) = mirror_sources::directory(config) {
+        let sources = SourceFiles::new(dir, node.broker().runtime.tasks.clone());
+        node = node.with_mirror_sources(Arc::new(sources));
+    }
     let node =
         if mode == Mode::Recovery { node.for_recovery() } else { node }.bound(sockets.advertised(config));
     let handlers = Handlers::new(node.broker().clone());

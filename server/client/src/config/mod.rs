@@ -106,6 +106,16 @@ impl ClientConfig {
         Some(servers.collect::<Vec<_>>().join(","))
     }
 
+    /// The TLS and SASL settings.
+    pub fn dialer(&self) -> &Arc<Dialer> {
+        &self.dialer
+    }
+
+    /// All configs of the file.
+    pub fn properties(&self) -> &Properties {
+        &self.properties
+    }
+
     pub(crate) fn is_secured(&self) -> bool {
         self.dialer.tls.is_some() || self.dialer.sasl.is_some()
     }

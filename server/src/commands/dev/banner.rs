@@ -10,6 +10,7 @@ use quorate_core::metadata::configs::keys;
 
 use super::{
     children::ProcessRole,
+    mirror_source,
     plan::{NodePlan, Plan},
 };
 use crate::config::consensus_keys;
@@ -56,9 +57,14 @@ pub(crate) fn ready(plan: &Plan, program: &Path, command_config: Option<&Path>, 
         .map(|file| format!("export {VARIABLE}={}\n    ", quoted(file.display())))
         .unwrap_or_default();
     let console = console(plan).unwrap_or_default();
+    let migrate = plan.mirror_source.as_ref().map(|servers| {
+        let name = mirror_source::NAME;
+        format!("  move in from {servers}:\n    {export}{program} migrate {name}{bootstrap}\n")
+    });
+    let migrate = migrate.unwrap_or_default();
     format!(
         "ready in {} ms\n{console}  write and read a record, in another terminal:\n    \
-         {export}echo hello | {program} produce demo{bootstrap} && {program} consume demo{bootstrap}\n  \
+         {export}echo hello | {program} produce demo{bootstrap} && {program} consume demo{bootstrap}\n{migrate}  \
          Ctrl-C stops the cluster\n",
         took.as_millis()
     )
@@ -128,6 +134,11 @@ mod tests {
         let text = ready(&plan, Path::new("/bin/quorate"), None, Duration::from_millis(812));
         assert!(text.starts_with("ready in 812 ms\n"), "{text}");
         assert!(text.contains("open the console: http://127.0.0.1:9094/\n"), "{text}");
+        assert!(!text.contains("migrate"), "{text}");
+        let mut plan = plan;
+        plan.mirror_source = Some("k:1".to_owned());
+        let text = ready(&plan, Path::new("/bin/quorate"), None, Duration::ZERO);
+        assert!(text.contains("move in from k:1:\n    /bin/quorate migrate source\n"), "{text}");
     }
 
     #[test]

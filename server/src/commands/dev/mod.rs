@@ -5,6 +5,7 @@ mod children;
 mod cluster_events;
 mod data_dir;
 mod etcd;
+mod mirror_source;
 mod plan;
 mod secured;
 
@@ -59,10 +60,14 @@ pub(crate) fn run(args: &DevArgs) -> Result<(), Failure> {
     if let Some(secrets) = &secrets {
         plan.secure(secrets.token_secret.clone()).map_err(Failure::Config)?;
     }
+    let source = mirror_source::plan(&mut plan, args.mirror.as_deref()).map_err(Failure::Config)?;
     validate_configs(&plan)?;
     check_ports(&plan)?;
     let system = |error| Failure::new(format!("{}: {error}", data_dir.path.display()));
     data_dir.save().map_err(system)?;
+    if let Some(source) = source {
+        mirror_source::write(&plan, &source).map_err(Failure::Failed)?;
+    }
     match &secrets {
         Some(secrets) => secured::write_files(secrets, &plan).map_err(Failure::Failed)?,
         None => write_files(&plan).map_err(system)?,

@@ -53,6 +53,8 @@ pub(crate) struct Plan {
     pub(crate) etcd: Option<PathBuf>,
     /// Configs for all nodes from the command line and the environment.
     pub(crate) extra: Vec<(String, String)>,
+    /// The addresses of the source of `--mirror`.
+    pub(crate) mirror_source: Option<String>,
     /// The keys `consensus.backend.NAME` that define plugins.
     named_plugins: Vec<String>,
     /// `delegation.token.secret.key`; `None` for an open cluster.
@@ -160,6 +162,7 @@ impl Plan {
             nodes: nodes.collect(),
             etcd: None,
             extra,
+            mirror_source: None,
             named_plugins,
             token_secret: None,
         })

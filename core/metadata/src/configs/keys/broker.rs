@@ -269,6 +269,10 @@ keys! {
     /// With 0, each partition is synced in its segments.
     QUORATE_LOG_WAL_BYTES: u64 = key("quorate.log.wal.bytes", Long(0, 1 << 31), Some("134217728"), ReadOnly);
 
+    /// Directory with the clusters that mirrors may copy. Each file SOURCE.properties has bootstrap.servers, a client's security
+    /// configs and optionally quorate.mirror.permitted.hosts. Set it on every node; without it, a node connects to no source.
+    QUORATE_MIRROR_SOURCES_DIR: Option<String> = key("quorate.mirror.sources.dir", Text, None, ReadOnly);
+
     /// Number of network threads (Kafka's num.network.threads and num.io.threads together), each with an event loop;
     /// the default is one per core. It does not concern partitions.
     QUORATE_SHARDS: Option<usize> = key("quorate.shards", Int(1, 1024), None, ReadOnly);

@@ -1,0 +1,15 @@
+//! The client with which a node reads the source of a mirror. It changes nothing there.
+
+mod client;
+mod error;
+mod metadata;
+mod offsets;
+mod topic_configs;
+
+pub(crate) use self::{
+    client::{REQUEST_TIMEOUT, SourceClient},
+    error::{SourceError, printable},
+    metadata::{SourceMetadata, TopicMetadata},
+    offsets::OffsetQuery,
+};
+pub use super::mirror_sources::{MirrorSource, MirrorSources};
