@@ -8,6 +8,7 @@ use quorate_core::protocol::{
     generations::*,
     header,
     lost_topics::{AdoptTopicsRequest, ListLogsRequest},
+    mirror::*,
     observe::ObserveRequest,
     primitives::Reader,
     status::{DescribeStatusRequest, PartitionName, TopicSearch},
@@ -108,9 +109,34 @@ fn between_nodes(node: &Node, key: ApiKey, version: i16) -> Option<BytesMut> {
             body =
                 encoded(&DescribeStatusRequest { include_node: false, search, usage_of, sizes_of }, version);
         }
-        _ => return None,
+        _ => return of_mirrors(key, version),
     }
     Some(body)
+}
+
+fn of_mirrors(key: ApiKey, version: i16) -> Option<BytesMut> {
+    // In protobuf, a first field with the text "s": the name of a source.
+    let named = || b"\x0a\x01s".as_slice().into();
+    Some(match key {
+        ApiKey::DESCRIBE_MIRRORS => {
+            let mut request = DescribeMirrorsRequest::default();
+            request.mirror = "s".to_owned();
+            encoded(&request, version)
+        }
+        ApiKey::CHECK_MIRROR => {
+            let mut request = CheckMirrorRequest::default();
+            request.spec = named();
+            encoded(&request, version)
+        }
+        ApiKey::ALTER_MIRROR => {
+            let mut request = AlterMirrorRequest::default();
+            request.request = named();
+            encoded(&request, version)
+        }
+        ApiKey::REPORT_MIRROR => encoded(&ReportMirrorRequest::default(), version),
+        ApiKey::IMPORT_USERS => encoded(&ImportUsersRequest::default(), version),
+        _ => return None,
+    })
 }
 
 pub(crate) fn encoded<R: RequestBody>(request: &R, version: i16) -> BytesMut {
