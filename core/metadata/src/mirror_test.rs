@@ -358,7 +358,8 @@ fn the_encodings_of_entries_and_images_are_stable() {
     promote(&mut metadata);
     assert_stored(&metadata);
     let hash: String = snapshot::hash(&metadata.image).iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!((metadata.image.chain.to_string().as_str(), hash.as_str()), ("CHAIN", "HASH"));
+    assert_eq!(metadata.image.chain.to_string(), "981325cbf14843b902435001edf2dc73");
+    assert_eq!(hash, "94516c02f4b645bb6c05c8edb0d1f81a4ff6130693df8a943dbe2be209720527");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_consensus::ids::{BrokerEpoch, NodeId, PartitionId};
 
-use super::{mirrors, outcome::Rejection};
+use super::{mirror_draft, outcome::Rejection};
 use crate::{
     election::Change,
     image::{BrokerRegistration, Image, Partition, Topic},
@@ -31,7 +31,7 @@ pub(super) fn find(draft: &Image, id: PartitionId) -> Option<(Arc<Topic>, &Parti
 pub(super) fn store(draft: &mut Image, id: PartitionId, change: Change) {
     draft.unclean_elections = draft.unclean_elections.saturating_add(u64::from(change.unclean));
     if !change.after.recovering {
-        mirrors::end_truncation(draft, id);
+        mirror_draft::end_truncation(draft, id);
     }
     let (Some(topic), Ok(index)) = (draft.topics.get_mut(&id.topic), usize::try_from(id.index)) else {
         return;

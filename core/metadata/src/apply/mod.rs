@@ -8,6 +8,7 @@
 mod brokers;
 mod cluster;
 mod draft;
+mod mirror_draft;
 mod mirrors;
 mod outcome;
 mod partitions;

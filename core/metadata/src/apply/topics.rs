@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_consensus::ids::{LeaderEpoch, NodeId, PartitionEpoch, PartitionId, TopicId};
 
 use super::{
-    mirrors,
+    mirror_draft,
     outcome::{CommandOutput, Rejection},
 };
 use crate::{
@@ -61,7 +61,7 @@ pub(super) fn adopt(draft: &mut Image, command: &AdoptPartitions) -> Result<Comm
             draft.reassignments.insert(PartitionId { topic: id, index }, reassignment);
         }
         topic.partitions.push(partition);
-        mirrors::halt_adopted(draft, PartitionId { topic: id, index });
+        mirror_draft::halt_adopted(draft, PartitionId { topic: id, index });
     }
     draft.names.insert(topic.name.clone(), id);
     draft.topics.insert(id, Arc::new(topic));
@@ -112,7 +112,7 @@ fn to_extend(draft: &Image, id: TopicId, first: i32) -> Result<Topic, Rejection>
 
 pub(super) fn delete(draft: &mut Image, command: DeleteTopic) -> Result<CommandOutput, Rejection> {
     let id = TopicId(uuid(command.topic));
-    mirrors::before_deletion(draft, id)?;
+    mirror_draft::before_deletion(draft, id)?;
     remove(draft, id)
 }
 

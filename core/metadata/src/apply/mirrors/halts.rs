@@ -2,14 +2,14 @@
 
 use quorate_consensus::ids::{PartitionId, TopicId};
 
-use super::{Outcome, edit_partition, member, renew, states};
+use super::{Outcome, edit_partition, halt, member, renew, states};
 use crate::{
     apply::{Rejection, draft::store},
     command::uuid,
     election,
     image::{Image, Topic},
     mirror::{
-        Halt, HaltReason, MirrorError, MirrorState, Truncation,
+        Halt, HaltReason, MirrorError, Truncation,
         action::Resume,
         epoch_above,
         events::{EVENTS_MAX, MirrorEvent, PartitionEvents},
@@ -40,29 +40,14 @@ pub(super) fn report(draft: &mut Image, change: PartitionEvents) -> Outcome {
     Ok(())
 }
 
-/// Keeps an earlier halt.
-fn halt(draft: &mut Image, id: PartitionId, mut halt: Halt) {
-    halt.text.truncate(halt.text.floor_char_boundary(Halt::TEXT_BYTES_MAX));
-    edit_partition(draft, id, |partition| {
-        partition.halt.get_or_insert(halt);
-    });
-}
-
-/// Halts a partition of a copy that was adopted after a loss of metadata.
-pub(in crate::apply) fn halt_adopted(draft: &mut Image, id: PartitionId) {
-    if draft.mirrors.state(id.topic).is_some_and(MirrorState::is_copy) {
-        halt(draft, id, Halt::after_loss());
-    }
-}
-
 pub(super) fn resume(draft: &mut Image, name: &str, change: &Resume) -> Outcome {
     for resumed in &change.partitions {
         let id = PartitionId { topic: TopicId(uuid(resumed.topic)), index: resumed.index };
         let (topic, mirrored) = member(draft, name, resumed.topic)?;
-        let Some(halt) = mirrored.partitions.get(&id.index).and_then(|state| state.halt.as_ref()) else {
+        let Some(halted) = mirrored.partitions.get(&id.index).and_then(|state| state.halt.as_ref()) else {
             continue;
         };
-        let common_end = halt.common_end;
+        let common_end = halted.common_end;
         states::check_resync(&topic, &mirrored)?;
         // With a second reference, each partition would copy the states of all.
         drop(mirrored);
@@ -90,11 +75,4 @@ fn truncate(draft: &mut Image, topic: &Topic, id: PartitionId, end: i64) -> Outc
         partition.truncation = Some(truncation);
     });
     Ok(())
-}
-
-/// Clears the truncation of a partition whose leader has recovered.
-pub(in crate::apply) fn end_truncation(draft: &mut Image, id: PartitionId) {
-    if draft.mirrors.partition(id).is_some_and(|partition| partition.truncate_to.is_some()) {
-        edit_partition(draft, id, |partition| partition.truncate_to = None);
-    }
 }

@@ -1,4 +1,4 @@
-//! The command for mirrors, and the effects of other commands on them.
+//! The command for mirrors.
 
 mod access;
 mod copies;
@@ -9,12 +9,10 @@ use std::sync::Arc;
 
 use quorate_consensus::ids::{PartitionId, TopicId};
 
-pub(super) use self::{
-    access::release_acls,
-    halts::{end_truncation, halt_adopted},
-};
+pub(super) use self::access::release_acls;
 use super::{
     draft::store,
+    mirror_draft::{edit_mirror, edit_partition, exclude, halt, topic_mut},
     outcome::{CommandOutput, Rejection},
     topics,
 };
@@ -23,7 +21,7 @@ use crate::{
     election::{self, Change},
     image::{Image, Partition, Topic},
     mirror::{
-        Mirror, MirrorError, MirrorState, MirroredPartition, MirroredTopic, Notice,
+        Mirror, MirrorError, MirrorState, MirroredTopic, Notice,
         action::Remove,
         command::{AlterMirror, MirrorChange, Put},
     },
@@ -143,28 +141,6 @@ fn release(draft: &mut Image, topic: &Topic, mirrored: &MirroredTopic) -> Outcom
     Ok(())
 }
 
-/// Keeps a mirror from copying these topics again. An error changes nothing.
-fn exclude(draft: &mut Image, name: &str, topics: &[Arc<str>]) -> Outcome {
-    let Some(before) = draft.mirrors.mirrors.get(name).map(|mirror| &mirror.spec) else { return Ok(()) };
-    let mut spec = before.clone();
-    let selected = topics.iter().filter(|topic| before.selects_topic(topic));
-    spec.excluded_topics.extend(selected.map(ToString::to_string));
-    spec.check().map_err(MirrorError::InvalidSpec)?;
-    edit_mirror(draft, name, |mirror| mirror.spec = spec);
-    Ok(())
-}
-
-/// Prepares the deletion of a topic by a client.
-pub(super) fn before_deletion(draft: &mut Image, id: TopicId) -> Outcome {
-    let Some((topic, mirrored)) = draft.topics.get(&id).zip(draft.mirrors.topics.get(&id)) else {
-        return Ok(());
-    };
-    draft.mirrors.check_deletion(topic)?;
-    let (name, mirror) = (topic.name.clone(), mirrored.mirror.clone());
-    // A full list of patterns does not prevent the deletion.
-    exclude(draft, &mirror, &[name]).or(Ok(()))
-}
-
 fn find_topic(draft: &Image, id: Option<Id>) -> Result<Arc<Topic>, Rejection> {
     draft.topics.get(&TopicId(uuid(id))).cloned().ok_or(Rejection::UnknownTopic)
 }
@@ -175,26 +151,6 @@ fn member(draft: &Image, name: &str, id: Option<Id>) -> Result<(Arc<Topic>, Arc<
     match draft.mirrors.topics.get(&topic.id).filter(|mirrored| mirrored.mirror == name) {
         Some(mirrored) => Ok((topic, mirrored.clone())),
         None => Err(MirrorError::NotInMirror { topic: topic.name.clone(), mirror: name.to_owned() }.into()),
-    }
-}
-
-fn edit_mirror(draft: &mut Image, name: &str, edit: impl FnOnce(&mut Mirror)) {
-    if let Some(mirror) = Arc::make_mut(&mut draft.mirrors).mirrors.get_mut(name) {
-        edit(Arc::make_mut(mirror));
-    }
-}
-
-/// Returns the state of a topic for a change; the default if it has none.
-fn topic_mut(draft: &mut Image, id: TopicId) -> &mut MirroredTopic {
-    Arc::make_mut(Arc::make_mut(&mut draft.mirrors).topics.entry(id).or_default())
-}
-
-fn edit_partition(draft: &mut Image, id: PartitionId, edit: impl FnOnce(&mut MirroredPartition)) {
-    let partitions = &mut topic_mut(draft, id.topic).partitions;
-    let mut partition = partitions.remove(&id.index).unwrap_or_default();
-    edit(&mut partition);
-    if partition != MirroredPartition::default() {
-        partitions.insert(id.index, partition);
     }
 }
 
