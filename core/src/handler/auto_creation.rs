@@ -36,6 +36,9 @@ impl Handlers {
         for topic in names.iter().filter_map(|name| InternalTopic::named(name)) {
             self.create_internal(topic, context);
         }
+        // A mirror could not copy a topic whose name is taken.
+        let mirrors = self.broker.image().mirrors.clone();
+        let names: Vec<String> = names.into_iter().filter(|name| !mirrors.selects_topic(name)).collect();
         let mut in_progress = self.creations.lock();
         let wanted = names.iter().filter(|name| !is_internal(name) && !in_progress.contains(*name));
         let free = CREATIONS_MAX.saturating_sub(in_progress.len());

@@ -12,6 +12,7 @@ use quorate_metadata::{
 };
 use quorate_protocol::bodies::create_acls_request::AclCreation;
 
+use super::topics::open_patterns;
 use crate::acls::acl;
 
 /// The ACLs or quota entities of one entry. Each has at most 3 KiB.
@@ -19,12 +20,13 @@ const ITEMS_PER_ENTRY: usize = 250;
 /// No login results in this principal.
 const NO_PRINCIPAL: &str = "Unsupported:acl";
 
-/// Returns whether a mirror copies ACLs and quotas now. That ends when all its topics are promoted.
+/// Returns whether a mirror copies ACLs and quotas now. That ends when it has no copy and adds none.
 #[must_use]
 pub fn copies_access(image: &Image, mirror: &Mirror) -> bool {
     let mut topics = image.mirrors.topics_of(&mirror.spec.name);
     mirror.spec.copies_access
-        && (!mirror.spec.topics.is_empty() || topics.any(|(_, topic)| topic.state().is_copy()))
+        && (topics.any(|(_, topic)| topic.state().is_copy())
+            || open_patterns(image, &mirror.spec).next().is_some())
 }
 
 /// Returns the changes that follow from `listed`, all ACLs of the source. `image` is from before the listing. A change may be
@@ -94,6 +96,7 @@ struct Scope<'a> {
     mirror: &'a Mirror,
     /// The names of the topics that are not promoted.
     copies: BTreeSet<&'a str>,
+    patterns: Vec<&'a str>,
 }
 
 impl<'a> Scope<'a> {
@@ -103,6 +106,7 @@ impl<'a> Scope<'a> {
         Self {
             image,
             mirror,
+            patterns: open_patterns(image, &mirror.spec).collect(),
             copies: copies.filter_map(|(id, _)| Some(&*image.topics.get(&id)?.name)).collect(),
         }
     }
@@ -116,12 +120,12 @@ impl<'a> Scope<'a> {
                 self.copies.contains(name) || (self.image.topic(name).is_none() && spec.selects_topic(name))
             }
             Some(prefix) => {
-                let may_match = |pattern: &String| match pattern.split_once('*') {
+                let may_match = |pattern: &&str| match pattern.split_once('*') {
                     Some((start, _)) => start.starts_with(prefix) || prefix.starts_with(start),
-                    None => pattern.starts_with(prefix) && self.image.topic(pattern).is_none(),
+                    None => pattern.starts_with(prefix),
                 };
                 self.copies.range(prefix..).next().is_some_and(|copy| copy.starts_with(prefix))
-                    || spec.topics.iter().any(may_match)
+                    || self.patterns.iter().any(may_match)
             }
         }
     }

@@ -179,6 +179,13 @@ fn fences_and_the_acls_of_other_topics_are_left_alone() {
     }
     copy(&mut metadata, &[]);
     assert_eq!(stored(&metadata), ["a User:*"]);
+    let is_copying =
+        |metadata: &TestMetadata| copies_access(&metadata.image, &metadata.image.mirrors.mirrors[MIRROR]);
+    assert!(is_copying(&metadata));
+    let mut spec = metadata.image.mirrors.mirrors[MIRROR].spec.clone();
+    spec.excluded_topics = vec!["*".into()];
+    metadata.alter_mirror(MirrorChange::put(spec, 1)).unwrap();
+    assert!(!is_copying(&metadata), "the source has no say after the last promotion");
 }
 
 #[test]

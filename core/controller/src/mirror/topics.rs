@@ -10,7 +10,7 @@ use quorate_metadata::{
     mirror::{
         MirrorSpec, Notice, NoticeKind,
         command::{MirrorChange, Original},
-        epoch_above,
+        epoch_above, matches_any,
     },
     settings,
 };
@@ -49,6 +49,14 @@ impl SourceTopic {
         epoch_above(highest).map_err(|error| error.to_string())?;
         Ok(Original::new(self.id.map(|id| id.0.into()), self.leader_epochs.clone()))
     }
+}
+
+/// Returns the patterns by which a mirror may still add a topic.
+pub(super) fn open_patterns<'a>(image: &'a Image, spec: &'a MirrorSpec) -> impl Iterator<Item = &'a str> {
+    // An exclusion that matches the text of a pattern matches all names that the pattern does.
+    let is_open =
+        |pattern: &&str| image.topic(pattern).is_none() && !matches_any(&spec.excluded_topics, pattern);
+    spec.topics.iter().map(String::as_str).filter(is_open)
 }
 
 /// Returns the reason, with its remedy, why a mirror cannot copy the source's topic `name`. A topic of the mirror has none.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::mirrors::Turns;
 use crate::{controller::Liveness, ids::Epoch};
 
 /// Exists while this node leads the metadata log as the active controller.
@@ -17,6 +18,7 @@ pub(crate) struct ActiveController {
     pub(crate) wake: Notify,
     /// The problems that delay the preparation of a switch.
     pub(super) switch_waits_for: Mutex<Vec<String>>,
+    pub(super) mirror_turns: Turns,
     /// Each request that changes the voters holds a clone.
     voter_changes: Arc<()>,
 }
@@ -28,6 +30,7 @@ impl ActiveController {
             liveness: Mutex::new(liveness),
             wake: Notify::new(),
             switch_waits_for: Mutex::default(),
+            mirror_turns: Turns::default(),
             voter_changes: Arc::default(),
         }
     }

@@ -10,8 +10,8 @@ use quorate_consensus::{
 };
 
 use super::{
-    ControllerServer, active_controller::ActiveController, expired_tokens, first_users, offline_partitions,
-    switch_driver, upgrade,
+    ControllerServer, active_controller::ActiveController, expired_tokens, first_users, mirrors,
+    offline_partitions, switch_driver, upgrade,
 };
 use crate::{
     broker::node::{ControllerLocation, NodeContext},
@@ -78,6 +78,7 @@ pub(crate) async fn lead(server: &Arc<ControllerServer>, leading: Leading) {
         () = upgrade::run(server, epoch) => {}
         () = switch_driver::run(server, &controller) => {}
         () = expired_tokens::remove(server, epoch) => {}
+        () = mirrors::run(server, &controller) => {}
         () = offline_partitions::log_changes(server) => {}
     }
 }

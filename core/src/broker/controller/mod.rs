@@ -9,6 +9,7 @@ pub(crate) mod adopt_topics;
 mod allocate_producer_ids;
 mod alter_client_quotas;
 pub(crate) mod alter_configs;
+mod alter_mirror;
 pub(crate) mod alter_partition;
 mod alter_partition_reassignments;
 mod alter_user_scram_credentials;
@@ -29,9 +30,12 @@ pub(crate) mod envelope;
 mod expired_tokens;
 mod first_users;
 pub(crate) mod forwarded;
+mod import_users;
 mod list_partition_reassignments;
+mod mirrors;
 mod mutation_quota;
 mod offline_partitions;
+mod report_mirror;
 pub(super) mod request;
 pub(crate) mod requester;
 pub(crate) mod roles;
@@ -47,6 +51,8 @@ mod voters;
 mod authorization_test;
 #[cfg(test)]
 mod client_requests_test;
+#[cfg(test)]
+mod mirrors_test;
 #[cfg(test)]
 mod quotas_test;
 #[cfg(test)]

@@ -31,6 +31,7 @@ pub(crate) const BROKER_APIS: &[Declaration<BrokerRequestHandler>] = &[
     super::broker_heartbeat::API,
     super::broker_registration::API,
     super::envelope::API,
+    super::report_mirror::API,
 ];
 
 /// Serves a request, and returns the encoded response with the tagged fields of its header.

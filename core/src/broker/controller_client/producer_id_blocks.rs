@@ -30,9 +30,20 @@ pub(crate) async fn run(client: Arc<ControllerClient>, ids: Arc<ProducerIds>) {
     };
     tokio::select! { biased;
         () = client.node.runtime.tasks.stopping() => {}
+        () = drop_skipped(&client, &ids) => {}
         ended = kept => {
             let _closed: Result<(), Closed> = ended;
         }
+    }
+}
+
+/// Drops the ids that the creation of a mirror has skipped.
+async fn drop_skipped(client: &ControllerClient, ids: &ProducerIds) {
+    let (mut applied, mut min) = (client.node.applied(), 0);
+    let wanted = || client.node.image().mirrors.producer_id_min;
+    while applied.wait_for(|_| wanted() > min).await.is_ok() {
+        min = wanted();
+        ids.drop_below(min);
     }
 }
 

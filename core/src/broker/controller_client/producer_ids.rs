@@ -13,19 +13,23 @@ pub(crate) struct ProducerIds {
 }
 
 #[derive(Debug, Default)]
-struct Blocks(VecDeque<Range<i64>>);
+struct Blocks {
+    ranges: VecDeque<Range<i64>>,
+    /// Blocks that begin below this id are dropped.
+    min: i64,
+}
 
 impl Blocks {
     fn available(&self) -> i64 {
-        self.0.iter().map(|block| block.end - block.start).sum()
+        self.ranges.iter().map(|block| block.end - block.start).sum()
     }
 
     fn take(&mut self) -> Option<ProducerId> {
-        while let Some(block) = self.0.front_mut() {
+        while let Some(block) = self.ranges.front_mut() {
             if let Some(id) = block.next() {
                 return Some(ProducerId(id));
             }
-            self.0.pop_front();
+            self.ranges.pop_front();
         }
         None
     }
@@ -54,7 +58,17 @@ impl ProducerIds {
     }
 
     pub(super) fn add_block(&self, block: Range<i64>) {
-        self.blocks.send_modify(|blocks| blocks.0.push_back(block));
+        self.blocks.send_modify(|blocks| {
+            blocks.ranges.extend(Some(block).filter(|block| block.start >= blocks.min))
+        });
+    }
+
+    /// Drops the blocks below `min`, also those that arrive later.
+    pub(super) fn drop_below(&self, min: i64) {
+        self.blocks.send_modify(|blocks| {
+            blocks.min = min;
+            blocks.ranges.retain(|block| block.start >= min);
+        });
     }
 
     /// Waits until fewer than `count` ids are left.
@@ -77,5 +91,15 @@ mod tests {
         let assigned: Vec<i64> = std::iter::from_fn(|| ids.take()).map(|id| id.0).collect();
         assert_eq!(assigned, [3, 4, 1000]);
         assert_eq!(ids.blocks.borrow().available(), 0);
+    }
+
+    #[test]
+    fn no_id_below_the_minimum_is_assigned() {
+        let ids = ProducerIds::default();
+        ids.add_block(0..10);
+        ids.drop_below(100);
+        ids.add_block(10..20);
+        ids.add_block(100..110);
+        assert_eq!(ids.take(), Some(ProducerId(100)));
     }
 }

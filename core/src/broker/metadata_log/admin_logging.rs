@@ -83,6 +83,7 @@ fn describe(before: &Image, after: &Image, command: &Command, output: &CommandOu
             format!("set the expiry timestamp of {token} to {}", token.expiry_ms)
         }
         (Command::AlterQuotas(altered), _) => quotas(after, &altered.entity()),
+        (Command::AlterMirror(altered), _) => return altered.describe(before),
         (Command::NoOp(_), _) => return Vec::new(),
         (other, _) => switch::describe_request(other).unwrap_or_else(|| format!("applied {other:?}")),
     };

@@ -11,6 +11,7 @@ use quorate_protocol::{
     generations::{BackupImageRequest, DescribeGenerationRequest, FetchImageRequest, SwitchBackendRequest},
     internal::{ConnectionPurpose, HelloRequest, HelloResponse},
     lost_topics::{AdoptTopicsRequest, ListLogsRequest},
+    mirror::{AlterMirrorRequest, ReportMirrorRequest},
     observe::ObserveRequest,
     offset_commit::OffsetCommitResponse,
     offset_fetch::OffsetFetchResponse,
@@ -359,6 +360,7 @@ fn node_cases(secured: &Secured) -> Vec<Case> {
         node BrokerHeartbeatRequest {},
         node BrokerRegistrationRequest {},
         node EnvelopeRequest {},
+        node ReportMirrorRequest {},
         [cluster(Alter)] DescribeClusterRequest { endpoint_type = 2 },
     };
     // UnregisterController has the fields of UnregisterBroker.
@@ -380,6 +382,10 @@ fn generation_cases() -> Vec<Case> {
         Case::of(&SwitchBackendRequest::default(), &[cluster(Alter)]),
         Case::of(&ListLogsRequest::default(), &[cluster(ClusterAction)]),
         Case::of(&AdoptTopicsRequest::default(), &[cluster(Alter)]),
+        Case::of(&AlterMirrorRequest::default(), &[cluster(Alter)]),
+        Case::of(&quorate_protocol::mirror::ImportUsersRequest::default(), &[cluster(Alter)]),
+        Case::of(&quorate_protocol::mirror::DescribeMirrorsRequest::default(), &[cluster(Describe)]),
+        Case::of(&quorate_protocol::mirror::CheckMirrorRequest::default(), &[cluster(Alter)]),
     ]
 }
 

@@ -1,0 +1,171 @@
+//! Lists the ACLs and quotas of a source, and copies them.
+
+use std::collections::BTreeMap;
+
+use quorate_protocol::{
+    bodies::{
+        DescribeAclsRequest, DescribeClientQuotasRequest,
+        alter_client_quotas_request::{EntityData, OpData},
+        create_acls_request::AclCreation,
+        describe_client_quotas_response::EntryData,
+    },
+    errors::ErrorCode,
+};
+
+use super::refresh::Refresh;
+use crate::{
+    broker::mirror_source::{SourceClient, SourceError},
+    controller::mirror,
+    metadata::{
+        configs::keys,
+        mirror::{Notice, NoticeKind, command::MirrorChange},
+        security::{EntityName, NAME_BYTES_MAX, QuotaEntity, Quotas},
+    },
+    security::quota::wire,
+};
+
+/// The code with which a filter matches every value of an enum.
+const ANY: i8 = 1;
+
+impl Refresh<'_> {
+    /// Returns false if the source may have ACLs that are missing here.
+    pub(super) async fn copy_access(&mut self) -> bool {
+        if !mirror::copies_access(&self.image, &self.mirror) {
+            return true;
+        }
+        let has_acls = self.copy_acls().await;
+        match list_quotas(&self.task.source).await {
+            Ok(entries) => {
+                let listed = self.read_quotas(&entries);
+                self.commit_in_order(mirror::plan_quotas(&self.image, &self.mirror, &listed)).await;
+            }
+            Err(error) => {
+                let text =
+                    format!("quotas are not copied: {error}; the login needs DescribeConfigs on the cluster");
+                self.fail(NoticeKind::Access, "", text);
+            }
+        }
+        has_acls
+    }
+
+    async fn copy_acls(&mut self) -> bool {
+        if self.task.server.node.security.authorizer().is_none() {
+            let key = keys::AUTHORIZER_CLASS_NAME.name;
+            self.note(format!(
+                "ACLs are not copied, because this cluster has no authorizer: set {key} on all nodes"
+            ));
+            return true;
+        }
+        match list_acls(&self.task.source).await {
+            Ok(listed) => {
+                let (changes, notices) = mirror::plan_acls(&self.image, &self.mirror, &listed);
+                self.notices.extend(notices);
+                self.commit_in_order(changes).await
+            }
+            Err(SourceError::Code(ErrorCode::SECURITY_DISABLED)) => {
+                self.note(
+                    "the source has no authorizer, and so no ACLs: create those that its clients need here"
+                        .to_owned(),
+                );
+                true
+            }
+            Err(error) => {
+                let text = format!(
+                    "ACLs and new topics are not copied: {error}; the login needs Describe on the cluster"
+                );
+                self.fail(NoticeKind::Access, "", text);
+                false
+            }
+        }
+    }
+
+    /// Returns whether all changes were applied. None follows one that was not.
+    async fn commit_in_order(&mut self, changes: Vec<MirrorChange>) -> bool {
+        for change in changes {
+            let result = self.task.commit(change).await;
+            if !self.is_applied(result) {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn read_quotas(&mut self, entries: &[EntryData]) -> BTreeMap<QuotaEntity, Quotas> {
+        let mut listed = BTreeMap::<QuotaEntity, Quotas>::new();
+        for entry in entries {
+            let entity = match read_entity(entry) {
+                Ok(entity) => entity,
+                Err(error) => {
+                    self.note(format!("the quotas of an entity are not copied: {error}"));
+                    continue;
+                }
+            };
+            let quotas = listed.entry(entity.clone()).or_default();
+            for value in &entry.values {
+                match wire::changes(
+                    &entity,
+                    &[OpData::default().with_key(value.key.clone()).with_value(value.value)],
+                ) {
+                    Ok(changes) => changes.into_iter().for_each(|(key, value)| quotas.set(key, value)),
+                    Err(error) => self.note(format!("a quota of {entity} is not copied: {error}")),
+                }
+            }
+        }
+        listed
+    }
+
+    fn note(&mut self, text: String) {
+        self.notices.push(Notice::new(NoticeKind::Access, "", text));
+    }
+}
+
+fn read_entity(entry: &EntryData) -> Result<QuotaEntity, String> {
+    let parts = entry.entity.iter().map(|part| {
+        EntityData::default()
+            .with_entity_type(part.entity_type.clone())
+            .with_entity_name(part.entity_name.clone())
+    });
+    let entity = wire::entity(&parts.collect::<Vec<_>>()).map_err(|error| error.to_string())?;
+    if wire::parts(&entity)
+        .any(|(_, name)| matches!(name, EntityName::Named(name) if name.len() > NAME_BYTES_MAX))
+    {
+        return Err(format!("its name has more than {NAME_BYTES_MAX} bytes"));
+    }
+    Ok(entity)
+}
+
+async fn list_acls(source: &SourceClient) -> Result<Vec<AclCreation>, SourceError> {
+    let request = DescribeAclsRequest::default()
+        .with_resource_type_filter(ANY)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(ANY)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(ANY)
+        .with_permission_type(ANY);
+    let response = source.call(&source.any_broker().await?, &request).await?;
+    check(response.error_code)?;
+    let listed = response.resources.iter().flat_map(|resource| {
+        resource.acls.iter().map(|acl| {
+            AclCreation::default()
+                .with_resource_type(resource.resource_type)
+                .with_resource_name(resource.resource_name.clone())
+                .with_resource_pattern_type(resource.pattern_type)
+                .with_principal(acl.principal.clone())
+                .with_host(acl.host.clone())
+                .with_operation(acl.operation)
+                .with_permission_type(acl.permission_type)
+        })
+    });
+    Ok(listed.collect())
+}
+
+async fn list_quotas(source: &SourceClient) -> Result<Vec<EntryData>, SourceError> {
+    let response = source.call(&source.any_broker().await?, &DescribeClientQuotasRequest::default()).await?;
+    check(response.error_code)?;
+    response.entries.ok_or(SourceError::Code(ErrorCode::UNKNOWN_SERVER_ERROR))
+}
+
+fn check(code: i16) -> Result<(), SourceError> {
+    if ErrorCode(code).is_none() { Ok(()) } else { Err(SourceError::Code(ErrorCode(code))) }
+}
