@@ -61,13 +61,15 @@ pub async fn wait(
 /// Returns the first reason why a partition is not copied now.
 pub fn problem(status: &MirrorStatus) -> Option<String> {
     let of_broker = status.errors.iter().chain(&status.absent_brokers).next();
-    of_broker.map(|(node, error)| format!("broker {node}: {error}")).or_else(|| {
-        status.copies().find_map(|topic| {
-            topic.partitions.iter().find_map(|partition| {
-                let error = partition.progress.as_ref()?.error.as_ref()?;
-                Some(format!("{}-{}: {error}", topic.name, partition.index))
-            })
-        })
+    let of_broker = of_broker.map(|(node, error)| format!("broker {node}: {error}"));
+    of_broker.or_else(|| status.copies().find_map(partition_problem))
+}
+
+/// Returns the first error of a partition after which its fetch is repeated.
+pub fn partition_problem(topic: &TopicStatus) -> Option<String> {
+    topic.partitions.iter().find_map(|partition| {
+        let error = partition.progress.as_ref()?.error.as_ref()?;
+        Some(format!("{}-{}: {error}", topic.name, partition.index))
     })
 }
 

@@ -2,21 +2,18 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use quorate_metadata::{
-    mirror::report::{CheckReport, Finding, Severity},
-    security::Operation,
-};
+use quorate_metadata::mirror::report::{CheckReport, Finding, Severity};
 
 use super::{
     create::Changes,
-    requests, selection,
+    fence, requests, selection,
     session::Session,
     source,
     wording::{counted, grouped, short_table},
 };
 use crate::{
     acls,
-    cluster::{ClusterClient, REQUEST_TIMEOUT, is_allowed},
+    cluster::ClusterClient,
     terminal::{table::table, units::size},
 };
 
@@ -136,11 +133,8 @@ async fn check_fence(session: &mut Session<'_>, report: &CheckReport) -> Result<
         if !acls::has_authorizer(source).await? {
             return Ok(Some("the source has no authorizer, so a promotion cannot fence it: stop its producers first"));
         }
-        let node = source.brokers().await?.pop().unwrap_or_default();
-        let client = source.broker(node).await?;
-        let allowed = is_allowed(&client, Operation::Alter, REQUEST_TIMEOUT).await;
         let remedy = "a promotion cannot fence the source: add --source-config with a login that has Alter on its cluster";
-        Ok((!source.check_result(&client, allowed)?).then_some(remedy))
+        Ok((!fence::may_alter(source).await?).then_some(remedy))
     });
     checked.await.map_err(source::failed)?.map_or(Ok(()), |problem| Err(problem.to_owned()))
 }

@@ -151,8 +151,9 @@ fn closed(status: &MirrorStatus, patterns: &[String]) -> MirrorSpec {
     spec
 }
 
-/// Otherwise a promoted topic that is deleted here would be copied again.
+/// Otherwise a promoted topic that is deleted here would be copied again. One that is a copy again is included.
 fn exclude_promoted(spec: &mut MirrorSpec, status: &MirrorStatus) {
+    spec.excluded_topics.retain(|name| !status.topic(name).is_some_and(|topic| topic.state.is_copy()));
     let promoted =
         status.topics.iter().filter(|topic| !topic.state.is_copy() && spec.selects_topic(&topic.name));
     let promoted = Vec::from_iter(promoted.map(|topic| topic.name.clone()));
@@ -189,7 +190,9 @@ mod tests {
     #[test]
     fn a_promoted_topic_is_never_selected_again_and_the_last_one_closes_the_mirror() {
         let mut status = mirror(vec![topic("a", Promoted), topic("b", Mirroring)]);
+        status.spec.excluded_topics.push("b".into());
         assert_eq!(selected(&closed(&status, &[])), "bc");
+        status.spec.excluded_topics.clear();
         status.topics[1].state = Promoted;
         status.spec = closed(&status, &[]);
         let excluding = Changes { excluded_topics: Some(vec!["x".into()]), ..Changes::default() };

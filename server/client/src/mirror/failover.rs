@@ -27,9 +27,9 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration
     }
     show_lag(session, &topics);
     let names = topics_named(selection::names(&topics));
-    session.operator.show(&format!(
-        "This makes {names} writable without the source, and aborts their open transactions."
-    ));
+    session
+        .operator
+        .show(&format!("This makes {names} writable without the source, and aborts open transactions."));
     session.operator.warn("records and offsets that were not copied are missing here, and a transaction may be torn across partitions");
     session.operator.confirm()?;
     let old_fences = fence::offer_local_removal(session, &topics, &fence::Plan::default()).await?;

@@ -20,7 +20,7 @@ use quorate_protocol::bodies::{
 use super::{session::Session, source, status::TopicStatus, wording::topics_named};
 use crate::{
     acls,
-    cluster::{AttemptError, ClusterClient},
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, is_allowed},
 };
 
 const ALLOW_EVERYONE: &str = keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.key.name;
@@ -52,8 +52,7 @@ pub struct Plan {
     has_authorizer: bool,
 }
 
-/// Returns the changes that `topics` still need. Without `may_open`, no topic gets
-/// ALLOW All.
+/// Returns the changes that `topics` still need. Without `may_open`, no topic gets ALLOW All.
 pub async fn plan(
     source: &mut ClusterClient,
     topics: &[TopicStatus],
@@ -65,12 +64,24 @@ pub async fn plan(
             let records = unrecorded.map(|topic| (topic.id, Some(Fence::default()))).collect();
             return Ok(Plan { records, ..Plan::default() });
         }
+        // A fence that is recorded and cannot be created could not be removed either.
+        if !may_alter(source).await? {
+            return Err(AttemptError::Denied("the fence needs Alter on the cluster".to_owned()));
+        }
         let acls = acls::of_topics(source, None).await?;
         let is_needed = may_open && topics.iter().any(|topic| !is_covered(&acls, &topic.name));
         let default = if is_needed { default_access(source).await? } else { DefaultAccess::Closed };
         Ok(Plan::new(topics, &acls, default))
     });
     Box::pin(planned).await.map_err(source::failed)
+}
+
+/// Returns whether the operator may create and delete ACLs.
+pub(super) async fn may_alter(source: &mut ClusterClient) -> Result<bool, AttemptError> {
+    let node = source.brokers().await?.pop().unwrap_or_default();
+    let client = source.broker(node).await?;
+    let allowed = is_allowed(&client, Operation::Alter, REQUEST_TIMEOUT).await;
+    source.check_result(&client, allowed)
 }
 
 /// Records the fence in the metadata, and then creates its ACLs.

@@ -32,6 +32,7 @@ pub async fn run(session: &mut Session<'_>, changes: &Changes, options: &Options
     let status = Box::pin(catch_up::wait(session, patterns, None)).await?;
     let copies = selection::in_states(&status, patterns, MirrorState::is_copy);
     if !copies.is_empty() {
+        session.operator.show("the copy has caught up");
         let verified = if patterns.is_empty() { Vec::new() } else { selection::names(&copies) };
         Box::pin(verify::run(session, &verified)).await?;
     }

@@ -217,15 +217,18 @@ impl Applied {
         let common_end = halt.common_end.filter(|_| halt.reason() == HaltReason::Diverged);
         let is_new = match common_end {
             Some(common_end) => self.truncated.insert((key.clone(), common_end)),
-            None => self.resumed.insert(key.clone(), end).is_none(),
+            None => !self.recreated.contains(&topic.name) && self.resumed.insert(key.clone(), end).is_none(),
         };
         if !is_new {
             return;
         }
         if let Some(start) = common_end {
             self.resumed.remove(&key);
-            let offsets =
-                if end > start { format!("{start} to {}", end - 1) } else { format!("from {start} on") };
+            let offsets = match end.saturating_sub(start) {
+                1 => start.to_string(),
+                2.. => format!("{start} to {}", end - 1),
+                _ => format!("from {start} on"),
+            };
             plan.dropped.push([format!("{}-{}", key.0, key.1), offsets, halt.text.clone()]);
         }
         plan.resumed.push((topic.id, partition.index, common_end));

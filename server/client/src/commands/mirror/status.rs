@@ -19,6 +19,9 @@ use crate::{
     },
 };
 
+/// An idle source responds twice a second.
+const SOURCE_AGE_MS_MAX: u64 = 2000;
+
 pub(super) async fn run(args: &MirrorStatusArgs, cluster: &mut ClusterClient) -> Result<(), String> {
     let mut terminal = Terminal::new(cluster.runtime.clock.clone(), false);
     terminal.uses_stderr = args.json;
@@ -129,13 +132,12 @@ fn summary(mirror: &MirrorStatus) -> Vec<String> {
     if mirror.copies().next().is_none() {
         return Vec::from_iter(mirror.topics.is_empty().then(|| "no topics".to_owned()));
     }
-    let is_healthy =
-        catch_up::problem(mirror).is_none() && mirror.topics.iter().all(|topic| topic.halts().count() == 0);
-    let is_caught_up = is_healthy && mirror.lag() == 0 && mirror.is_lag_known();
-    let mut lag = if is_caught_up { "caught up".to_owned() } else { wording::lag(mirror) };
-    if !is_healthy {
-        lag = format!("last known: {lag}");
-    }
+    let is_current = catch_up::problem(mirror).is_none() && mirror.copies().all(is_current);
+    let mut lag = match (is_current, mirror.lag()) {
+        (true, 0) => "caught up".to_owned(),
+        (true, _) => wording::lag(mirror),
+        (false, _) => format!("last known: {}", wording::lag(mirror)),
+    };
     if mirror.spec.throttle > 0 {
         lag += &format!("; each broker is throttled to {}", byte_rate(mirror.spec.throttle as f64));
     }
@@ -151,6 +153,16 @@ fn summary(mirror: &MirrorStatus) -> Vec<String> {
         ));
     }
     lines
+}
+
+/// Returns whether the source has just reported the ends of all partitions, except of those that are known to lag.
+fn is_current(topic: &TopicStatus) -> bool {
+    topic.partitions.iter().all(|partition| {
+        let led =
+            partition.progress.as_ref().filter(|led| led.is_verified && partition.mirrored.halt.is_none());
+        let age_ms = led.and_then(|led| led.source_age_ms);
+        age_ms.is_some_and(|age_ms| age_ms <= SOURCE_AGE_MS_MAX || partition.lag() > Some(0))
+    })
 }
 
 fn problems(mirror: &MirrorStatus, command: &dyn Fn(&str, &str) -> String) -> Vec<String> {
@@ -172,9 +184,7 @@ fn problems(mirror: &MirrorStatus, command: &dyn Fn(&str, &str) -> String) -> Ve
     }
     let brokers = mirror.errors.iter().chain(&mirror.absent_brokers);
     lines.extend(brokers.map(|(node, error)| format!("broker {node}: {error}")));
-    if lines.is_empty() {
-        lines.extend(catch_up::problem(mirror));
-    }
+    lines.extend(mirror.copies().filter_map(catch_up::partition_problem));
     let groups_error = mirror.groups.error.as_ref().filter(|_| mirror.copies().next().is_some());
     lines.extend(groups_error.map(|error| format!("the offsets of groups: {error}")));
     lines.extend(wording::skipped(&mirror.topics));

@@ -87,6 +87,9 @@ impl<'a> Sides<'a> {
                 continue;
             }
             stall = None;
+            if left == 0 {
+                continue;
+            }
             let (done, left) = ((comparison.offsets as f64).max(1.0), left as f64);
             let time = session.now().since(begun).as_secs_f64() * left / done;
             let time = duration(Duration::from_secs(time.ceil() as u64));

@@ -76,7 +76,7 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String]) -> Result<(), S
     );
     if compacted_count > 0 {
         line += &format!(
-            ", and the last value of each key in {}",
+            "; in {}, the last value of each key is equal",
             counted(compacted_count, "compacted partition")
         );
     }
