@@ -16,6 +16,7 @@ use crate::{
     mirror::{
         Session,
         status::{MirrorStatus, TopicStatus},
+        wording::topics_named,
     },
 };
 
@@ -30,7 +31,7 @@ pub(super) struct Claim {
     run: i64,
     had_earlier_run: bool,
     checked_at: Option<Moment>,
-    /// Another run has the topics, and their configs and fences in the source.
+    /// Another run has taken over some topics, with their configs and fences in the source.
     pub(super) is_lost: bool,
 }
 
@@ -81,17 +82,18 @@ impl Claim {
         Ok(())
     }
 
-    /// Fails if `status` shows that the claim is lost.
+    /// Fails if `status` shows that another run has taken over topics, and keeps only the others.
     pub(super) fn compare(&mut self, status: &MirrorStatus) -> Result<(), String> {
         let is_own = |topic: &TopicStatus| {
             matches!(topic.state, MirrorState::Returning | MirrorState::Returned)
                 && topic.return_record.as_ref().is_some_and(|record| record.run == self.run)
         };
-        let Some(topic) = self.topics.iter().find(|topic| !status.topic(&topic.name).is_some_and(is_own))
-        else {
+        let lost = self.topics.extract_if(.., |topic| !status.topic(&topic.name).is_some_and(is_own));
+        let lost = Vec::from_iter(lost.map(|topic| topic.name));
+        if lost.is_empty() {
             return Ok(());
-        };
+        }
         self.is_lost = true;
-        Err(format!("another 'quorate mirror' command has taken over topic '{}'", topic.name))
+        Err(format!("another 'quorate mirror' command has taken over {}", topics_named(lost)))
     }
 }

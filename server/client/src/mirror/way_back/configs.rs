@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_metadata::configs::{Source, resource_type::TOPIC};
+use quorate_metadata::configs::{Source, keys, resource_type::TOPIC};
 use quorate_protocol::{
     bodies::{
         DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
@@ -20,13 +20,13 @@ const NO_LIMIT: &str = "9223372036854775807";
 
 /// Each key with the value that accepts a batch as it is. A source has only some of the limits of timestamps.
 const PERMISSIVE: [(&str, &str); 6] = [
-    ("compression.type", "producer"),
+    (keys::topic::COMPRESSION_TYPE.key.name, "producer"),
     // Kafka's default of `socket.request.max.bytes`.
-    ("max.message.bytes", "104857600"),
-    ("message.timestamp.after.max.ms", NO_LIMIT),
-    ("message.timestamp.before.max.ms", NO_LIMIT),
+    (keys::topic::MAX_MESSAGE_BYTES.key.name, "104857600"),
+    (keys::topic::MESSAGE_TIMESTAMP_AFTER_MAX_MS.key.name, NO_LIMIT),
+    (keys::topic::MESSAGE_TIMESTAMP_BEFORE_MAX_MS.key.name, NO_LIMIT),
     ("message.timestamp.difference.max.ms", NO_LIMIT),
-    ("message.timestamp.type", "CreateTime"),
+    (keys::topic::MESSAGE_TIMESTAMP_TYPE.key.name, "CreateTime"),
 ];
 
 /// Far below the limits of a request's elements, and of the records of one change in Kafka's controller.

@@ -33,6 +33,10 @@ use crate::{
 /// The time after a failed attempt in which its writes can arrive, before the ends are read.
 const SETTLE_DELAY: Duration = Duration::from_secs(1);
 
+/// The end of an error that a repetition does not remove.
+pub(super) const NO_WAY_BACK: &str =
+    "The topic cannot return at the same offsets; --topics selects the others";
+
 pub(super) struct Copier {
     pub(super) source: ClusterClient,
     /// Sorted.
@@ -286,8 +290,7 @@ async fn prove_next(
 
 fn diverged(source: &Side<'_>, partition: &TopicPartition, problem: &str) -> AttemptError {
     AttemptError::Fatal(format!(
-        "{} does not continue the log of this cluster: {problem}. The topic cannot return at the same offsets; \
-         --topics selects the others",
+        "{} does not continue the log of this cluster: {problem}. {NO_WAY_BACK}",
         source.subject(partition)
     ))
 }

@@ -37,7 +37,7 @@ use quorate_metadata::mirror::{
 
 use self::{
     claim::Claim,
-    copy::Copier,
+    copy::{Copier, NO_WAY_BACK},
     plan::Plan,
     selection::{Selection, is_completed},
 };
@@ -182,18 +182,22 @@ async fn give_up(
     options: &Options,
 ) -> Result<(), String> {
     let status = session.status().await.ok();
-    if claim.is_lost || status.as_ref().is_some_and(|status| claim.compare(status).is_err()) {
-        return Err(problem);
-    }
+    let problem = status.as_ref().and_then(|status| claim.compare(status).err()).unwrap_or(problem);
     if let Err(second) = Box::pin(preparation::suspend(session, &mut copier.source, claim)).await {
         return Err(format!("{problem}; {}", not_restored(session, &second)));
+    }
+    if claim.is_lost {
+        return Err(problem);
     }
     let selected = if options.topics.is_empty() {
         String::new()
     } else {
         format!("--topics {}", quoted(options.topics.join(",")))
     };
-    let (again, abort) = (session.command("return", &selected), session.command("return", "--abort"));
+    let (again, abort) = (
+        session.command("return", &selected),
+        session.command("return", format!("{selected} --abort").trim_start()),
+    );
     if options.follow && session.operator.is_interrupted() {
         session.operator.show(&format!("Stopped. {again} continues, and cuts over."));
         return Ok(());
@@ -201,11 +205,12 @@ async fn give_up(
     let is_writable = |status: &MirrorStatus| {
         copier.names.iter().filter_map(|name| status.topic(name)).all(|topic| topic.state.is_writable())
     };
-    Err(match status {
-        Some(status) if is_writable(&status) => {
-            format!("{problem}. This cluster still accepts writes; {again} continues")
-        }
-        _ => format!("{problem}. {again} continues, and {abort} makes this cluster writable again"),
+    let makes_writable = format!("{abort} makes this cluster writable again");
+    Err(match (status.as_ref().is_some_and(is_writable), problem.ends_with(NO_WAY_BACK)) {
+        (true, true) => format!("{problem}. This cluster still accepts writes"),
+        (true, false) => format!("{problem}. This cluster still accepts writes; {again} continues"),
+        (false, true) => format!("{problem}. {makes_writable}"),
+        (false, false) => format!("{problem}. {again} continues, and {makes_writable}"),
     })
 }
 

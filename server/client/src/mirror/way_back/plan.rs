@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_metadata::{
     command::Id,
-    configs::items,
-    mirror::MirrorState,
+    configs::{items, keys},
+    mirror::{MirrorState, ReturnRecord},
     security::{Operation, WILDCARD_PRINCIPAL},
 };
 use quorate_protocol::apis::ApiKey;
@@ -13,7 +13,7 @@ use quorate_protocol::apis::ApiKey;
 use super::{
     Options,
     configs::{self, Configs},
-    copy::Copier,
+    copy::{Copier, NO_WAY_BACK},
     groups::{self, Verdict},
     permissions,
     selection::{Selection, is_from_source},
@@ -36,7 +36,7 @@ pub(super) struct Plan {
     /// The topics that the source lacks.
     pub(super) created: Vec<String>,
     /// The changes of the source, a line each.
-    changes: Vec<String>,
+    pub(super) changes: Vec<String>,
 }
 
 impl Plan {
@@ -68,6 +68,16 @@ impl Plan {
             );
         }
         plan.describe_changes(copier, &configs);
+        let is_changed = |record: &ReturnRecord| !record.saved_configs.is_empty();
+        let changed =
+            selection.topics.iter().filter(|topic| topic.return_record.as_ref().is_some_and(is_changed));
+        let changed = Vec::from_iter(changed.map(|topic| &topic.name));
+        if !changed.is_empty() {
+            plan.changes.push(format!(
+                "restore the configs that an earlier run has changed on {}",
+                topics_named(changed)
+            ));
+        }
         plan.describe_records(session, copier, selection).await?;
         if !options.follow {
             plan.describe_groups(session, copier, status).await?;
@@ -207,10 +217,11 @@ impl Plan {
             let value = |key: &str| {
                 configs.get(&topic.name).and_then(|configs| Some(configs.get(key)?.value.as_str()))
             };
-            let retention_ms =
-                value("delete.retention.ms").and_then(|value| value.parse().ok()).unwrap_or(i64::MAX);
-            let is_compacted =
-                value("cleanup.policy").is_some_and(|policy| items(policy).contains(&"compact"));
+            let retention_ms = value(keys::topic::DELETE_RETENTION_MS.key.name)
+                .and_then(|value| value.parse().ok())
+                .unwrap_or(i64::MAX);
+            let is_compacted = value(keys::topic::CLEANUP_POLICY.key.name)
+                .is_some_and(|policy| items(policy).contains(&"compact"));
             is_compacted
                 && is_from_source(topic)
                 && behind.contains(&topic.name)
@@ -277,8 +288,7 @@ fn check_first_run(copier: &Copier, selection: &Selection) -> Result<(), String>
         let expected = expected.get(partition).unwrap_or(&0);
         if end != expected && !begun.contains(topic) {
             return Err(format!(
-                "partition {index} of topic '{topic}' in the source ends at offset {end}, not at {expected}. The topic \
-                 cannot return at the same offsets; --topics selects the others"
+                "partition {index} of topic '{topic}' in the source ends at offset {end}, not at {expected}. {NO_WAY_BACK}"
             ));
         }
     }

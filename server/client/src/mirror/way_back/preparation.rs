@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_metadata::{
+    configs::keys,
     mirror::ReturnRecord,
     security::{Acl, Operation, WILDCARD_PRINCIPAL},
 };
@@ -31,7 +32,11 @@ use crate::{
 const CONFIG_DELAY: Duration = Duration::from_secs(1);
 
 /// A topic that is created in the source gets these even if it only inherits them: they decide which records remain.
-const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+const RETENTION_KEYS: [&str; 3] = [
+    keys::topic::CLEANUP_POLICY.key.name,
+    keys::topic::RETENTION_BYTES.key.name,
+    keys::topic::RETENTION_MS.key.name,
+];
 
 /// Creates the missing topics, changes the configs, and lifts the fence.
 pub(super) async fn prepare(
@@ -54,8 +59,10 @@ pub(super) async fn prepare(
         described.iter().map(|(topic, configs)| (topic.as_str(), configs::needed(configs))),
     );
     let changes = Vec::from_iter(needed.iter().map(|(topic, needed)| (*topic, needed)));
-    let created = described.iter().filter(|(topic, _)| plan.created.contains(topic));
-    plan::describe_configs(created).iter().for_each(|line| session.operator.show(&format!("  {line}")));
+    // Those of new topics, and of topics that an earlier run has restored meanwhile.
+    for line in plan::describe_configs(&described).iter().filter(|line| !plan.changes.contains(line)) {
+        session.operator.show(&format!("This changes the source: {line}"));
+    }
     configs::alter(source, &changes).await?;
     configs::await_applied(source, &changes).await?;
     Box::pin(lift_fence(source, &plan.lifted)).await.map_err(source::failed)?;
@@ -147,7 +154,8 @@ async fn create_topics(
     let ours = configs::describe(session.cluster, &new).await?;
     for (topic, theirs) in configs::describe(source, &new).await.map_err(source::failed)? {
         let copied = ours.get(&topic).into_iter().flatten().filter(|(key, config)| {
-            let is_local = *key == "min.insync.replicas" || key.ends_with(".throttled.replicas");
+            let is_local =
+                *key == keys::topic::MIN_INSYNC_REPLICAS.key.name || key.ends_with(".throttled.replicas");
             let is_copied = (config.is_override && !is_local) || RETENTION_KEYS.contains(&key.as_str());
             is_copied && theirs.get(*key).is_some_and(|other| other.value != config.value)
         });
