@@ -173,6 +173,7 @@ test.describe(() => {
       ["/transaction?id=secret", "permission denied"],
       ["/transactions", "No transactional ids"],
       ["/reassignments", "You may not list reassignments"],
+      ["/mirrors", "You may not describe mirrors"],
     ]) {
       await page.goto(path);
       await expect(page.getByRole("main")).toContainText(text);

@@ -22,6 +22,7 @@ const LIVE_PAGES = {
 
 const PAGES = {
   consensus: "/consensus",
+  mirrors: "/mirrors",
   runbook: "/runbook?page=runbooks",
   "topic-configs": "/topic/configs?name=orders",
   "topic-transactions": "/topic/transactions?name=payments",

@@ -4,6 +4,7 @@ mod access;
 mod acls;
 mod consensus;
 mod groups;
+mod mirrors;
 mod overview;
 mod paced;
 mod quotas;
@@ -23,6 +24,7 @@ pub(crate) const ROUTES: &[&[Route]] = &[
     acls::ROUTES,
     consensus::ROUTES,
     groups::ROUTES,
+    mirrors::ROUTES,
     overview::ROUTES,
     quotas::ROUTES,
     reassignments::ROUTES,

@@ -5,6 +5,7 @@
 pub enum Section {
     Overview,
     Consensus,
+    Mirrors,
     Topics,
     Reassignments,
     Groups,
@@ -16,7 +17,7 @@ pub enum Section {
 
 impl Section {
     pub(super) const MENU: [(&str, &[Self]); 3] = [
-        ("Cluster", &[Self::Overview, Self::Consensus]),
+        ("Cluster", &[Self::Overview, Self::Consensus, Self::Mirrors]),
         ("Data", &[Self::Topics, Self::Reassignments, Self::Groups, Self::Transactions]),
         ("Access", &[Self::Users, Self::Acls, Self::Quotas]),
     ];
@@ -26,6 +27,7 @@ impl Section {
         match self {
             Self::Overview => ("Overview", "/"),
             Self::Consensus => ("Consensus", "/consensus"),
+            Self::Mirrors => ("Mirrors", "/mirrors"),
             Self::Topics => ("Topics", "/topics"),
             Self::Reassignments => ("Reassignments", "/reassignments"),
             Self::Groups => ("Groups", "/groups"),
@@ -44,6 +46,7 @@ impl Section {
                 "M10 2a2.5 2.5 0 1 0 .01 0M4 12a2.5 2.5 0 1 0 .01 0M16 12a2.5 2.5 0 1 0 .01 0\
                  M8.5 7l-3 5M11.5 7l3 5M7 14.5h6"
             }
+            Self::Mirrors => "M10 2v16M7 5v10H2zM13 5v10h5z",
             Self::Topics => "M3 5h10m3 0h1M3 10h5m3 0h1M3 15h8m3 0h1",
             Self::Reassignments => "M3 6h14l-3-3M17 14H3l3 3",
             Self::Groups => "M2 10h16M6 10c5 0 3-6 8-6h4M6 10c5 0 3 6 8 6h4",

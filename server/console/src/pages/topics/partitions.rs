@@ -18,6 +18,7 @@ use crate::{
     context::Context,
     error::Error,
     pages::{
+        mirrors::topic_note,
         paced::Paced,
         replicas::broker_ids,
         topic_heading::{self, Tab},
@@ -77,6 +78,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         );
     };
     let sample = Sample::take(context, slice::from_ref(&name)).await?;
+    let mirror = topic_note(context, &name).await;
     let traffic = context.memory.get::<Traffic>();
     traffic.push(context.clock.wall_ms(), sample.rates(&name));
     let size = html! {
@@ -89,6 +91,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         (sample.warning())
     };
     Ok(page
+        .live("mirror", mirror)
         .live("size", size)
         .live("traffic", traffic.charts())
         .live("partitions", html! { (partitions.notice()) (partitions.value) }))

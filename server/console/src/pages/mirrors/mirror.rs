@@ -1,0 +1,136 @@
+//! `/mirror`: the topics of one mirror, and the commands that continue from their states.
+
+use maud::{Markup, html};
+use quorate_client::{
+    AttemptError, ClusterClient,
+    mirror::{
+        status::{self, MirrorStatus, TopicStatus},
+        wording::some_of,
+    },
+};
+use quorate_metadata::mirror::{MirrorState, check_name};
+
+use super::summary;
+use crate::{
+    command::Command,
+    context::Context,
+    error::Error,
+    pages::{access::denied, paced::Paced, search::Search, topic_heading::Tab},
+    params::Params,
+    ui::{self, Page, Paging, Section, Table, Tone},
+};
+
+/// The regions above and below the search.
+struct Parts {
+    summary: Markup,
+    topics: Markup,
+}
+
+pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
+    let (params, base) = (context.params.clone(), context.command());
+    let name = params.required("name")?;
+    check_name(name).map_err(Error::invalid)?;
+    let page = Page::new(Section::Mirrors, name);
+    let Some(parts) = Paced::request(context, async |cluster| read(cluster, &params, &base).await).await?
+    else {
+        return Ok(page.fixed(denied(context, "describe mirrors", "Describe")));
+    };
+    let Some(Parts { summary, topics }) = &parts.value else {
+        return Ok(page
+            .live("summary", ui::empty("This mirror does not exist", ui::link("/mirrors", "All mirrors"))));
+    };
+    Ok(page
+        .live("summary", html! { (parts.notice()) (summary) })
+        .fixed(ui::search("/mirror", "Search by topic", params.text("q"), &[("name", name)]))
+        .live("topics", topics))
+}
+
+/// Also returns the number of partitions that were read.
+async fn read(
+    cluster: &mut ClusterClient,
+    params: &Params,
+    base: &Command,
+) -> Result<(Option<Parts>, usize), AttemptError> {
+    let Some(mirror) = status::describe(cluster, Some(params.text("name"))).await?.pop() else {
+        return Ok((None, 0));
+    };
+    let summary = html! { (summary::tiles(&mirror)) (summary::problems(&mirror, base)) };
+    let details = ui::columns(html! { (source(&mirror)) (next_steps(&mirror, base)) });
+    let topics = html! { (topics(&mirror, params)) (details) };
+    Ok((Some(Parts { summary, topics }), summary::partition_count(&mirror)))
+}
+
+fn topics(mirror: &MirrorStatus, params: &Params) -> Markup {
+    let search = Search::new(params);
+    let mut topics = Vec::from_iter(mirror.topics.iter().filter(|topic| search.matches(&topic.name)));
+    topics.sort_by_key(|topic| topic.halts().next().is_none());
+    let paging = Paging::new(params.get("page"), topics.len());
+    let mut table = Table::new("Topics", &["Topic", "State", "#Partitions", "Copied", "#Lag"]);
+    for topic in paging.slice(&topics) {
+        let (state, tone) = summary::state(topic);
+        let lag = summary::lag(topic.lag(), topic.is_lag_known() && topic.halts().next().is_none());
+        table.row(&[
+            &ui::link(&Tab::Partitions.url(&topic.name), &topic.name),
+            &ui::badge(tone, state),
+            &ui::number(topic.partitions.len()),
+            &copied(topic)
+                .map_or_else(ui::absent, |fraction| ui::progress(&topic.name, fraction, Tone::Info)),
+            &if topic.state.is_copy() {
+                html! { (lag) }
+            } else {
+                ui::absent()
+            },
+        ]);
+    }
+    let body = html! {
+        (table.or(search.empty("No topics", "The source has none that match the patterns.")))
+        (paging.links("/mirror", &[("name", &mirror.spec.name), ("q", search.text)]))
+    };
+    ui::card_with("Topics", summary::badges(mirror), body)
+}
+
+/// The part of the source's offsets that a topic has, while all its partitions are being copied.
+fn copied(topic: &TopicStatus) -> Option<f64> {
+    let progress = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref());
+    let here: f64 = progress
+        .map(|progress| progress.high_watermark.saturating_sub(progress.log_start).max(0) as f64)
+        .sum();
+    let fraction = if topic.lag() == 0 { 1.0 } else { here / (here + topic.lag() as f64) };
+    (topic.state.is_copy() && topic.is_lag_known() && topic.halts().next().is_none()).then_some(fraction)
+}
+
+fn source(mirror: &MirrorStatus) -> Markup {
+    let list = |items: &[String]| if items.is_empty() { ui::absent() } else { ui::message(&some_of(items)) };
+    let facts = ui::facts(&[
+        ("Address", list(&mirror.bootstrap_servers)),
+        ("Cluster id", ui::text(&mirror.source_cluster)),
+        ("Topics", list(&mirror.spec.topics)),
+        ("Except", list(&mirror.spec.excluded_topics)),
+        ("Groups", list(&mirror.spec.groups)),
+        ("ACLs and quotas", html! { @if mirror.spec.copies_access { "copied" } @else { "not copied" } }),
+    ]);
+    ui::card("Source", facts)
+}
+
+fn next_steps(mirror: &MirrorStatus, base: &Command) -> Markup {
+    use MirrorState::{FailingOver, Mirroring, Promoted, Returned, Returning, Stopped};
+    let steps: [(&[MirrorState], &str, &str); 4] = [
+        (
+            &[Mirroring, Stopped],
+            "promote",
+            "Fence the source, prove that nothing is missing, and accept writes here:",
+        ),
+        (&[Mirroring, FailingOver], "failover", "If the source is lost, accept writes without it:"),
+        (&[Promoted, Returning, Returned], "return", "Bring the new records and offsets back to the source:"),
+        (&[Promoted, Returned], "delete", "When the way back is no longer needed, remove the mirror:"),
+    ];
+    let steps =
+        steps.iter().filter(|(states, ..)| mirror.topics.iter().any(|topic| states.contains(&topic.state)));
+    let body = html! {
+        @for (_, verb, purpose) in steps {
+            p { (purpose) }
+            (ui::command(&summary::command(base, verb, &mirror.spec.name).to_string()))
+        }
+    };
+    html! { @if !mirror.topics.is_empty() { (ui::card("Commands", body)) } }
+}
