@@ -1,8 +1,9 @@
 #!/bin/sh
 # Installs what the tests need, pinned, into .deps at the root of the checkout (git ignores it), and by apt (Debian)
 # what comes as system packages. What is there is used, a step that is done is not done again.
-# `tests/install.sh bench` adds librdkafka's own measuring program, `tests/install.sh librdkafka` its test suite,
+# `tests/install.sh bench` adds librdkafka's own measuring program and MirrorMaker 2, `tests/install.sh librdkafka` its test suite,
 # `tests/install.sh clients` further clients, and `tests/install.sh mirror-maker` MirrorMaker 2.
+# `tests/install.sh migration` adds the earlier releases of Apache Kafka.
 # `tests/install.sh applications NAME…` adds programs of tests/clients/applications.
 # `tests/install.sh screenshots` adds the font that the console prefers.
 # `tests/install.sh lint` installs only the linters of tests/lint/run.sh and cargo-deny.
@@ -144,11 +145,12 @@ java_client() {
     touch "$mark"
 }
 
-mirror_maker() {
-    pom="$root/tests/clients/mirror-maker/pom.xml"
-    step mirror-maker "$pom" || return 0
-    rm -rf "$deps/mirror-maker"
-    jars "$pom" "$deps/mirror-maker"
+# java_program NAME
+java_program() {
+    pom="$root/tests/clients/$1/pom.xml"
+    step "$1" "$pom" || return 0
+    rm -rf "${deps:?}/$1"
+    jars "$pom" "$deps/$1"
     touch "$mark"
 }
 
@@ -309,9 +311,16 @@ applications)
     shift
     for selected; do application "$selected"; done
     ;;
-bench) rdkafka_performance ;;
+bench)
+    rdkafka_performance
+    java_program mirror-maker
+    ;;
 clients) more_clients ;;
 librdkafka) shared_librdkafka ;;
-mirror-maker) mirror_maker ;;
+migration)
+    java_program kafka-2.8
+    java_program kafka-3.9
+    ;;
+mirror-maker) java_program mirror-maker ;;
 screenshots) screenshot_font ;;
 esac

@@ -46,6 +46,8 @@ pub enum Client {
 /// The timeout of a client program.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(120);
 
+pub(crate) const SHORT_RUN_OPTIONS: &[&str] = &["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"];
+
 /// Kafka's compression codecs.
 pub const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
@@ -188,7 +190,7 @@ pub fn random_seeks(
 /// A short Java program with Kafka's jars in its class path.
 #[must_use]
 pub fn java(class: &str) -> Command {
-    jvm(&["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"], class)
+    jvm(SHORT_RUN_OPTIONS, class)
 }
 
 /// A Java program with options of the JVM.

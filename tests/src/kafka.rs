@@ -1,5 +1,7 @@
 //! Clusters of Apache Kafka, for comparison.
 
+mod release;
+
 use std::{
     fs,
     path::PathBuf,
@@ -9,14 +11,18 @@ use std::{
 
 use tempfile::TempDir;
 
+pub use self::release::Release;
+use self::release::ZooKeeper;
 use crate::{
-    clients::{Client, java, jvm},
+    clients::Client,
     cluster::{free_ports, run, wait_for},
     security::{ADMIN, Credentials, Login, MUTUAL_TLS_PORT_OFFSET, scram_users},
 };
 
-/// A cluster of Apache Kafka. Each node is broker and controller.
+/// A cluster of Apache Kafka. Each node is broker and controller, except in a release with ZooKeeper.
 pub struct Kafka {
+    release: Release,
+    zookeeper: Option<ZooKeeper>,
     directory: TempDir,
     nodes: Vec<Child>,
     ports: Vec<u16>,
@@ -54,17 +60,24 @@ impl Kafka {
     /// If the storage tool fails.
     #[must_use]
     pub fn start(count: u16, extra: &str) -> Self {
-        let mut cluster = Self::formatted(count, extra);
-        for id in 1..=count {
-            cluster.run(id);
-        }
-        cluster
+        Self::start_release(Release::V4_4, count, extra, None)
     }
 
     /// As [`Kafka::start`], with the settings of [`crate::security`]. Keys in `extra` override them.
     #[must_use]
     pub fn start_secured(count: u16, extra: &str) -> Self {
-        let mut cluster = Self::format(count, extra, Some(Credentials::generate()));
+        Self::start_release(Release::V4_4, count, extra, Some(Credentials::generate()))
+    }
+
+    /// As [`Kafka::start`] or, with `credentials`, as [`Kafka::start_secured`]. With ZooKeeper no SCRAM user is created.
+    #[must_use]
+    pub fn start_release(
+        release: Release,
+        count: u16,
+        extra: &str,
+        credentials: Option<Credentials>,
+    ) -> Self {
+        let mut cluster = Self::format(release, count, extra, credentials);
         for id in 1..=count {
             cluster.run(id);
         }
@@ -77,7 +90,7 @@ impl Kafka {
     /// If the storage tool fails.
     #[must_use]
     pub fn formatted(count: u16, extra: &str) -> Self {
-        Self::format(count, extra, None)
+        Self::format(Release::V4_4, count, extra, None)
     }
 
     /// Replaces the options of the JVM for the next starts.
@@ -87,14 +100,16 @@ impl Kafka {
         self
     }
 
-    fn format(count: u16, extra: &str, credentials: Option<Credentials>) -> Self {
+    fn format(release: Release, count: u16, extra: &str, credentials: Option<Credentials>) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let base = free_ports(count * 10);
         let port = |id: u16| base + (id - 1) * 10;
         let voters: Vec<String> = (1..=count).map(|id| format!("{id}@127.0.0.1:{}", port(id) + 1)).collect();
         let (voters, replication) = (voters.join(","), count.min(3));
         let ports = (1..=count).map(port).collect();
-        let cluster = Self { directory, nodes: Vec::new(), ports, credentials, jvm_options: JVM_OPTIONS };
+        let zookeeper = (release == Release::V2_8).then(|| ZooKeeper::start(directory.path(), base + 9));
+        let (nodes, jvm_options) = (Vec::new(), JVM_OPTIONS);
+        let cluster = Self { release, zookeeper, directory, nodes, ports, credentials, jvm_options };
         for id in 1..=count {
             let (client, controller) = (port(id), port(id) + 1);
             let data = cluster.data(id);
@@ -109,7 +124,7 @@ impl Kafka {
                 if count >= 3 { 2 } else { 1 },
             );
             let file = cluster.properties(id);
-            let mut format = java("kafka.tools.StorageTool");
+            let mut format = release.tool("kafka.tools.StorageTool");
             format.args(["format", "-t", CLUSTER_ID, "-c"]).arg(&file);
             if let Some(credentials) = &cluster.credentials {
                 let listeners = format!("INTERNAL://127.0.0.1:{},CONTROLLER://", client + 3);
@@ -117,6 +132,10 @@ impl Kafka {
                     text.replace("CONTROLLER://", &listeners) + "\ninter.broker.listener.name=INTERNAL";
                 text = credentials.secure(&open, id.into(), count.into(), client);
                 format.args(scram_users().iter().flat_map(|user| ["--add-scram", user]));
+            }
+            if let Some(zookeeper) = &cluster.zookeeper {
+                fs::write(&file, zookeeper.adapt(&text)).expect("the properties");
+                continue;
             }
             fs::write(&file, text).expect("the properties");
             let out = run(&mut format, "", Duration::from_secs(60));
@@ -131,7 +150,7 @@ impl Kafka {
     /// If Java is not installed.
     pub fn run(&mut self, id: u16) {
         let log = fs::File::create(self.log(id)).expect("a log");
-        let mut broker = jvm(&[self.jvm_options, LOG_OPTIONS].concat(), "kafka.Kafka");
+        let mut broker = self.release.jvm(&[self.jvm_options, LOG_OPTIONS].concat(), "kafka.Kafka");
         broker.arg(self.properties(id));
         broker.stdin(Stdio::null()).stdout(log.try_clone().expect("a second handle")).stderr(log);
         let process = broker.spawn().expect("java");
@@ -155,6 +174,17 @@ impl Kafka {
         wait_for("Kafka's brokers", START_TIMEOUT, || {
             run(&mut kcat, "", START_TIMEOUT).stdout.contains(&all).then_some(())
         });
+    }
+
+    #[must_use]
+    pub fn release(&self) -> Release {
+        self.release
+    }
+
+    /// The address of ZooKeeper, in a release that has one.
+    #[must_use]
+    pub fn zookeeper(&self) -> Option<&str> {
+        self.zookeeper.as_ref().map(|zookeeper| zookeeper.address.as_str())
     }
 
     /// The log directory of a node.
