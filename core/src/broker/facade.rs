@@ -43,6 +43,8 @@ use super::{
     },
     lost_topics,
     metadata_log::MetadataLog,
+    mirror::check::check,
+    mirror::{Mirrors, metrics::MirrorMetrics},
     node::{BoundListeners, HasPart, NodeContext},
     replication::{Replication, partitions::Partitions, quota::ReplicationQuota},
     security::Security,
@@ -63,7 +65,12 @@ use crate::{
         transaction::TransactionShard,
     },
     ids::{LogIndex, NodeId, PartitionId, ProducerId},
-    metadata::{lost_topics::StoredLog, report::NodeReport},
+    metadata::{
+        lost_topics::StoredLog,
+        mirror::report::MirrorsReport,
+        mirror::{MirrorSpec, report::CheckReport},
+        report::NodeReport,
+    },
     metrics::HistogramSnapshot,
     partition::replica::Replica,
     runtime::{Moment, Runtime, watch},
@@ -96,6 +103,7 @@ pub(super) struct Parts {
     pub(super) controller_client: Arc<ControllerClient>,
     pub(super) replication: Arc<Replication>,
     pub(super) coordinators: Arc<Coordinators>,
+    pub(super) mirrors: Arc<Mirrors>,
 }
 
 impl Broker {
@@ -356,6 +364,11 @@ impl Broker {
         lost_topics::adopt_topics(self.started_replication()?, request, requester).await
     }
 
+    /// Examines the source of a mirror.
+    pub(crate) async fn check_mirror(&self, spec: &MirrorSpec, includes_topics: bool) -> CheckReport {
+        check(self, spec, includes_topics).await
+    }
+
     /// Returns the topics that may be created automatically. Waits for a controller, because the image on the disk may be that
     /// from before a loss.
     pub(crate) async fn without_lost_topics(
@@ -374,7 +387,7 @@ impl Broker {
         lost_topics::hides_lost_logs(replication, topics).await
     }
 
-    fn started_replication(&self) -> Result<&Replication, RequestError> {
+    pub(super) fn started_replication(&self) -> Result<&Replication, RequestError> {
         let starting = || RequestError::new(ErrorCode::BROKER_NOT_AVAILABLE, "the node is starting");
         Ok(&self.parts.get().ok_or_else(starting)?.replication)
     }
@@ -495,6 +508,26 @@ impl Broker {
     /// Collects the metrics of this node's transaction coordinators. Values that are not available in time are missing.
     pub async fn transaction_metrics(&self) -> TransactionMetrics {
         self.transaction_shards.metrics(self).await
+    }
+}
+
+/// The progress of mirrors.
+impl Broker {
+    /// Describes the mirror `name`, or all if that is empty, with the partitions that this broker leads.
+    pub(crate) async fn describe_mirrors(
+        &self,
+        name: &str,
+        imports_offsets: bool,
+    ) -> Result<MirrorsReport, RequestError> {
+        let starting = || RequestError::new(ErrorCode::BROKER_NOT_AVAILABLE, "the node is starting");
+        let parts = self.parts.get().ok_or_else(starting)?;
+        parts.mirrors.describe(name, imports_offsets).await.ok_or_else(starting)
+    }
+
+    /// The metrics of each mirror; none on a node that is not a broker.
+    #[must_use]
+    pub fn mirror_metrics(&self) -> Vec<MirrorMetrics> {
+        self.parts.get().map(|parts| parts.mirrors.metrics()).unwrap_or_default()
     }
 }
 

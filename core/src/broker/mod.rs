@@ -1,7 +1,7 @@
 //! A node of the cluster. [`start`] constructs its parts in this order, over a shared [`NodeContext`]:
 //!
 //! ```text
-//!   Storage ◄─ MetadataLog ◄─ ControllerServer ◄─ ControllerClient ◄─ Replication ◄─ TransactionClient ◄─ Coordinators
+//!   Storage ◄─ MetadataLog ◄─ ControllerServer ◄─ ControllerClient ◄─ Replication ◄─ TransactionClient ◄─ Coordinators ◄─ Mirrors
 //! ```
 //! A part uses only earlier ones, and a task gets only its part. Request handlers use the facade [`Broker`], which exists before
 //! the parts, so that the listeners respond before anything else runs.
@@ -16,6 +16,9 @@ mod facade;
 pub(crate) mod internal_topics;
 mod lost_topics;
 pub mod metadata_log;
+mod mirror;
+pub mod mirror_source;
+mod mirror_sources;
 pub(crate) mod monitored_disk;
 mod node;
 mod replication;
@@ -40,6 +43,7 @@ pub use metadata_log::{
     observer_server::observe,
     remote_node::{RemoteError, RemoteNode},
 };
+pub use mirror::metrics::MirrorMetrics;
 pub use node::{BoundListeners, ControllerLocation, HasPart, NodeContext};
 pub use replication::partitions::{Partitions, ReplicaMetrics};
 pub(crate) use storage::cold_reads::ColdRead;

@@ -26,6 +26,8 @@ use crate::{
             MetadataLog, backends::Backends, generations, image_file, private_files, record,
             running_backends::RunningBackends, succession::Succession,
         },
+        mirror::Mirrors,
+        mirror_source::MirrorSources,
         node::{BoundListeners, ControllerLocation, NodeContext},
         replication::Replication,
         security::Security,
@@ -133,6 +135,13 @@ impl Constructed {
         Self { is_recovery: true, ..self }
     }
 
+    /// Defines the sources of mirrors. Without them, the node connects to no other cluster.
+    #[must_use]
+    pub fn with_mirror_sources(self, sources: Arc<dyn MirrorSources>) -> Self {
+        self.broker.mirror_sources.set(sources);
+        self
+    }
+
     /// The broker, for accept loops.
     #[must_use]
     pub fn broker(&self) -> &Arc<Broker> {
@@ -174,9 +183,17 @@ impl Bound {
             ControllerClient::new(&storage, &controller_server, listeners.endpoints, &broker.lifecycle);
         let replication = Replication::new(&storage, &controller_client, &broker.partitions);
         let coordinators = Coordinators::new(&replication, &broker.groups, &broker.transaction_shards);
+        let mirrors = Mirrors::new(&replication, &broker.groups);
 
-        let parts =
-            Parts { storage, metadata_log, controller_server, controller_client, replication, coordinators };
+        let parts = Parts {
+            storage,
+            metadata_log,
+            controller_server,
+            controller_client,
+            replication,
+            coordinators,
+            mirrors,
+        };
         let parts = broker.parts.get_or_init(|| parts);
         spawn(&broker, parts, opened);
         Ok(Started { storage: parts.storage.clone(), metadata_log: parts.metadata_log.clone(), broker })
@@ -224,6 +241,7 @@ fn spawn(broker: &Broker, parts: &Parts, opened: OpenedDirectories) {
         tasks.spawn(lost_topics::adopt_internal_topics(parts.replication.clone()));
         tasks.spawn(producer_id_blocks::run(parts.controller_client.clone(), broker.producer_ids.clone()));
         parts.coordinators.spawn(broker.producer_ids.clone());
+        parts.mirrors.spawn();
     }
 }
 

@@ -10,6 +10,7 @@ mod authorization_test;
 mod authorized_operations;
 mod auto_creation;
 mod broker_loggers;
+mod check_mirror;
 mod connection;
 mod connection_quotas;
 mod connection_timeouts;
@@ -23,6 +24,7 @@ mod describe_configs;
 mod describe_delegation_token;
 mod describe_generation;
 mod describe_log_dirs;
+mod describe_mirrors;
 mod describe_producers;
 mod describe_quorum;
 mod describe_status;
@@ -92,6 +94,7 @@ pub use request::ConnectionContext;
 const LOCAL_APIS: &[Declaration<Handler>] = &[
     alter_replica_log_dirs::API,
     api_versions::API,
+    check_mirror::API,
     delete_records::API,
     describe_acls::API,
     describe_client_quotas::API,
@@ -100,6 +103,7 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     describe_delegation_token::API,
     describe_generation::API,
     describe_log_dirs::API,
+    describe_mirrors::API,
     describe_producers::API,
     describe_quorum::API,
     describe_status::API,

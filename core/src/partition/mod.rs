@@ -21,6 +21,7 @@ pub mod follower_contacts;
 pub mod isr;
 pub mod last_request;
 pub mod leader;
+pub(crate) mod mirror;
 pub(crate) mod outages;
 pub mod removed_tombstones;
 pub mod replica;
