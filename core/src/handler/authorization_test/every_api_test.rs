@@ -360,7 +360,6 @@ fn node_cases(secured: &Secured) -> Vec<Case> {
         node BrokerHeartbeatRequest {},
         node BrokerRegistrationRequest {},
         node EnvelopeRequest {},
-        node ReportMirrorRequest {},
         [cluster(Alter)] DescribeClusterRequest { endpoint_type = 2 },
     };
     // UnregisterController has the fields of UnregisterBroker.
@@ -368,6 +367,7 @@ fn node_cases(secured: &Secured) -> Vec<Case> {
     let refusal = |body: Bytes, _| denial(&HelloResponse::decode(&body).unwrap());
     cases.extend([
         Case { key: ApiKey::UNREGISTER_CONTROLLER, ..unregister },
+        Case::of(&ReportMirrorRequest::default(), &node),
         Case::new(ApiKey::HELLO, &node, 0..=0, |body, _| hello.encode(body), refusal),
         Case::new(ApiKey::OBSERVE, &node, 0..=0, |body, _| observe.encode(body), |_, _| None),
     ]);
