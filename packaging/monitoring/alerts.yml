@@ -285,3 +285,47 @@ groups:
         annotations:
           summary: "The audit log of {{ $labels.instance }} is incomplete"
           runbook: docs/runbooks.md#quorateauditeventsomitted
+
+      - alert: QuorateMirrorHalted
+        expr: max by (job, mirror) (quorate_mirror_halted_partitions{job=~"quorate.*"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} has halted partitions"
+          runbook: docs/runbooks.md#quoratemirrorhalted
+
+      - alert: QuorateMirrorLagging
+        expr: max by (job, mirror) (quorate_mirror_lag_seconds{job=~"quorate.*"}) > 60
+          or max by (job, mirror) (quorate_mirror_offset_import_age_seconds{job=~"quorate.*"}) > 60
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} is more than a minute behind its source, or cannot reach it"
+          runbook: docs/runbooks.md#quoratemirrorlagging
+
+      - alert: QuorateMirrorSourceWritten
+        expr: max by (job, mirror) (quorate_mirror_notices{job=~"quorate.*",kind="source_written"}) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The source of {{ $labels.mirror }} has records that were written after the promotion"
+          runbook: docs/runbooks.md#quoratemirrorsourcewritten
+
+      - alert: QuorateMirrorSkippedRecords
+        expr: sum by (job, mirror) (increase(quorate_mirror_skipped_offsets_total{job=~"quorate.*"}[1h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The source of {{ $labels.mirror }} has deleted records before they were copied"
+          runbook: docs/runbooks.md#quoratemirrorskippedrecords
+
+      - alert: QuorateMirrorConflict
+        expr: max by (job, mirror) (quorate_mirror_notices{job=~"quorate.*",kind="conflict"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} cannot copy a topic of its source"
+          runbook: docs/runbooks.md#quoratemirrorconflict

@@ -72,6 +72,7 @@ impl Exporter {
             node: broker.node(),
             groups,
             blocked: BlockedPartitions::read(broker),
+            mirrors: broker.mirror_metrics(),
             image: broker.image_arc(),
             leader,
             status: broker.consensus().map(|consensus| consensus.status()),

@@ -11,6 +11,7 @@ mod generation;
 mod groups;
 mod latency;
 mod logins;
+mod mirrors;
 mod process;
 mod requests;
 mod summary;
@@ -26,7 +27,7 @@ use quorate_consensus::{
     ids::{LogIndex, NodeId},
 };
 use quorate_core::{
-    broker::{CleanerStatus, GroupMetrics, ReplicaMetrics, TransactionMetrics},
+    broker::{CleanerStatus, GroupMetrics, MirrorMetrics, ReplicaMetrics, TransactionMetrics},
     handler::HandlerMetrics,
     metadata::{Image, settings},
     metrics::HistogramSnapshot,
@@ -53,6 +54,7 @@ struct Sample {
     groups: GroupMetrics,
     transactions: TransactionMetrics,
     blocked: BlockedPartitions,
+    mirrors: Vec<MirrorMetrics>,
     image: Arc<Image>,
     leader: LeaderStatus,
     /// The status of the consensus backend; `None` before its start.
@@ -154,6 +156,7 @@ impl Collector for Page {
         groups::encode(&mut encoder, &self.sample.groups)?;
         transactions::encode(&mut encoder, &self.sample.transactions, &self.sample.latencies)?;
         self.sample.blocked.encode(&mut encoder)?;
+        mirrors::encode(&mut encoder, &self.sample.mirrors, &self.sample.image)?;
         generation::encode(&mut encoder, &self.sample.image)?;
         self.encode_consensus(&mut encoder)
     }

@@ -105,9 +105,17 @@ fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() 
     // A secured cluster with etcd has the metrics of all others, and those of certificates and the external store.
     let etcd = EtcdServer::start();
     let configs = "offsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1\n";
-    let mut cluster = Cluster::start_secured(3, &Backend::etcd(&etcd.address()), configs);
+    let (mut source, sources) = (Cluster::start(1, &Backend::Raftrs), tempfile::tempdir().unwrap());
+    let configs = format!("{configs}quorate.mirror.sources.dir={}\n", sources.path().display());
+    let mut cluster = Cluster::start_secured(3, &Backend::etcd(&etcd.address()), &configs);
     cluster.wait_ready();
     cluster.create_topic("orders", 1, 3);
+    source.wait_ready();
+    source.create_topic("mirrored", 1, 1);
+    let definition = format!("bootstrap.servers={}\n", source.bootstrap());
+    fs::write(sources.path().join("source.properties"), definition).unwrap();
+    let created = cluster.quorate(&["mirror", "create", "source", "--topics", "mirrored"], "");
+    assert!(created.ok, "{created:?}");
     transact(&cluster, "open", "orders", &["record"]);
     let ports = [1, 2, 3].map(|id| cluster.node(id).http_port());
     let runbooks = read("docs/runbooks.md");
