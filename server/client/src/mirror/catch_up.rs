@@ -58,6 +58,21 @@ pub async fn wait(
     }
 }
 
+/// Waits for a complete import of the groups' offsets that begins now. After the client's timeout, the status has the error.
+pub async fn offsets(session: &mut Session<'_>) -> Result<MirrorStatus, String> {
+    let wait = session.wait(Some(session.cluster.timeout));
+    loop {
+        let status = session.import_offsets().await?;
+        let is_complete = status.groups.error.is_none() && !status.misses_groups;
+        if is_complete || status.copies().next().is_none() {
+            return Ok(status);
+        }
+        if session.pause(wait, "the import of the groups' offsets").await.is_err() {
+            return Ok(status);
+        }
+    }
+}
+
 /// Returns the first reason why a partition is not copied now.
 pub fn problem(status: &MirrorStatus) -> Option<String> {
     let of_broker = status.errors.iter().chain(&status.absent_brokers).next();

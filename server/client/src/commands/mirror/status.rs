@@ -38,7 +38,8 @@ pub(super) async fn run(args: &MirrorStatusArgs, cluster: &mut ClusterClient) ->
     for mirror in overview.mirrors.iter_mut().filter(|_| args.wait) {
         mirror.spec.name.clone_into(&mut session.name);
         outcome = outcome.and(catch_up::wait(&mut session, &[], args.wait_timeout).await.map(drop));
-        *mirror = session.status().await?;
+        *mirror =
+            if outcome.is_ok() { catch_up::offsets(&mut session).await? } else { session.status().await? };
     }
     drop(session);
     drop(terminal);
