@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use quorate_client::{AttemptError, ClusterClient, mirror::status};
+use quorate_metadata::configs::keys;
 
 use super::summary;
 use crate::{
@@ -46,7 +47,7 @@ fn empty(source: Option<&String>, base: &Command) -> Markup {
         @if source.is_none() {
             p {
                 "First define a source: put the file " code { "SOURCE.properties" } " with its " code { "bootstrap.servers" }
-                " into " code { "quorate.mirror.sources.dir" } " on each node, or start "
+                " into " code { (keys::QUORATE_MIRROR_SOURCES_DIR.key.name) } " on each node, or start "
                 code { "quorate dev --mirror HOST:PORT" } "."
             }
         }
