@@ -33,6 +33,7 @@ use crate::{
     metadata::mirror::{
         Halt, HaltReason, MirrorSpec, MirrorState, OffsetRange,
         action::{MirrorAction, MirrorRequest, SetState, TopicEnds, TopicIds},
+        events::MirrorEvent,
         report::PartitionProgress,
     },
     partition::replica::{Acks, FetchQuery, Reader},
@@ -229,6 +230,7 @@ async fn a_mirror_follows_the_leaders_of_both_sides_and_idle_partitions_stay_dor
         pair.target.clock.sleep(5 * SECOND).await;
     }
     pair.target.kill(pair.target.leader().await.0);
+    pair.target.leader().await;
     pair.source.write("after our leader").await;
     assert!(pair.copied().await < SECOND);
 }
@@ -304,6 +306,42 @@ async fn a_promoted_copy_that_follows_again_halts_at_the_end_of_the_promotion() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_topic_that_follows_keeps_its_earlier_records_until_the_source_deletes_some() {
+    let pair = Pair::start(0).await;
+    pair.source.write("second").await;
+    pair.copied().await;
+    pair.set_state(MirrorState::Stopped, Vec::new()).await;
+    let ends = pair.progress().await.iter().map(|one| (one.leader_epoch, one.log_end)).collect();
+    pair.set_state(MirrorState::Promoted, ends).await;
+    let (_, source) = pair.source.leader().await;
+    source.delete_records(Some(Offset(1))).unwrap();
+    pair.alter(MirrorAction::Follow(TopicIds::new(vec![pair.target.partition().topic.0.into()]))).await;
+    pair.source.write("third").await;
+    pair.target.clock.sleep(5 * SECOND).await;
+    assert_eq!(pair.progress().await.first().map(|one| (one.log_start, one.log_end)), Some((0, 3)));
+    source.delete_records(Some(Offset(2))).unwrap();
+    pair.copied().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_may_lack_tombstones_continues_and_keeps_its_halt() {
+    let pair = Pair::start(0).await;
+    let broker = pair.target.broker(pair.target.leader().await.0);
+    let fetcher = broker.parts.get().unwrap().mirrors.fetchers.lock()["source"].clone();
+    let partition = fetcher.partitions.lock()[&pair.target.partition()].clone();
+    fetcher.report(partition, MirrorEvent::Halted(Halt::new(HaltReason::MissedTombstones, "", None)));
+    pair.halted().await;
+    pair.source.write("second").await;
+    pair.copied().await;
+    let index = broker.image().index;
+    pair.path.damages.store(usize::MAX, Relaxed);
+    pair.source.write(FRAGILE).await;
+    pair.target.clock.sleep(5 * SECOND).await;
+    assert!(pair.progress().await[0].error.as_ref().is_some_and(|error| error.contains("is damaged")));
+    assert_eq!((pair.halted().await.reason(), broker.image().index), (HaltReason::MissedTombstones, index));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_throttle_limits_the_rate_and_deleted_records_are_reported_as_skipped() {
     let pair = Pair::start(100_000).await;
     let (_, source) = pair.source.leader().await;
@@ -344,15 +382,19 @@ async fn a_damaged_batch_is_fetched_once_more_before_it_halts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_does_not_run_ahead_of_followers_that_are_cut_off() {
-    let pair = Pair::start(0).await;
+async fn a_leader_does_not_run_ahead_of_followers_that_are_stopped() {
+    let mut pair = Pair::start(0).await;
     let (leader, copy) = pair.target.leader().await;
-    pair.target.cut(leader);
+    let followers = (1..=3).filter(|node| *node != leader);
+    followers.clone().for_each(|node| pair.target.kill(node));
     pair.source.write("uncommitted").await;
     pair.target.clock.sleep(3 * SECOND).await;
     pair.source.write("held back").await;
     pair.target.clock.sleep(SECOND).await;
-    assert!(copy.progress().log_end <= Offset(2));
-    pair.target.network.heal_all();
+    assert_eq!(copy.progress().log_end, Offset(2));
+    for node in followers {
+        pair.target.start(node).await;
+        pair.target.broker(node).mirror_sources.set(Arc::new(pair.path.clone()));
+    }
     pair.copied().await;
 }
