@@ -1,4 +1,4 @@
-//! Copies the broker's source and plants the bugs of `bugs.diff` into the copy, each behind a switch.
+//! Copies the source of the broker and of the client library, and plants the bugs of `bugs.diff` into the copy, each behind a switch.
 
 use std::{
     collections::BTreeMap,
@@ -12,6 +12,9 @@ const BUGS: &str = "bugs.diff";
 const CORE: &str = "../../core";
 /// The crates below `core` that have a bug or depend on one that has. Each becomes the module as which the broker exports it.
 const CRATES: [&str; 5] = ["controller", "coordinator", "metadata", "security", "telemetry"];
+/// The client library, relative to `core`. It becomes the module `client`, and keeps the crates below it: only bytes pass between
+/// it and the broker.
+const CLIENT: &str = "../server/client/src";
 const ANY: &str = "ANY";
 
 struct Bug<'a> {
@@ -42,16 +45,19 @@ type Edits = BTreeMap<PathBuf, BTreeMap<usize, Edit>>;
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed={BUGS}");
     println!("cargo::rerun-if-changed={CORE}");
+    println!("cargo::rerun-if-changed={CORE}/{CLIENT}");
     let text = fs::read_to_string(BUGS)?;
     let bugs = parse(&text);
     let mut edits = Edits::new();
     let problems: Vec<String> = bugs.iter().flat_map(|bug| plan(bug, &mut edits)).collect();
     assert!(problems.is_empty(), "{BUGS}: {}", problems.join("\n"));
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));
-    copy(&Path::new(CORE).join("src"), &out.join("core"), "crate::", &edits)?;
+    copy(&Path::new(CORE).join("src"), &out.join("core"), &|text| as_module(text, "crate::"), &edits)?;
     for name in CRATES {
-        copy(&Path::new(CORE).join(name).join("src"), &out.join(name), &format!("crate::{name}::"), &edits)?;
+        let rewrite = |text: &str| as_module(text, &format!("crate::{name}::"));
+        copy(&Path::new(CORE).join(name).join("src"), &out.join(name), &rewrite, &edits)?;
     }
+    copy(&Path::new(CORE).join(CLIENT), &out.join("client"), &as_client, &edits)?;
     fs::write(out.join("bugs.rs"), list(&bugs))?;
     fs::write(out.join("core.rs"), root(&out)?)
 }
@@ -120,8 +126,8 @@ fn insert(bug: &str, mut at: usize, lines: &[(char, &str)], edits: &mut BTreeMap
 }
 
 /// Copies a folder with the edits, and removes what the copy has beyond it. Unchanged files keep their modification time, so
-/// that cargo does not compile them again. `prefix` replaces `crate::`.
-fn copy(from: &Path, to: &Path, prefix: &str, edits: &Edits) -> io::Result<()> {
+/// that cargo does not compile them again.
+fn copy(from: &Path, to: &Path, rewrite: &dyn Fn(&str) -> String, edits: &Edits) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(to)? {
         let entry = entry?;
@@ -135,10 +141,10 @@ fn copy(from: &Path, to: &Path, prefix: &str, edits: &Edits) -> io::Result<()> {
         let entry = entry?;
         let (source, target) = (entry.path(), to.join(entry.file_name()));
         if source.is_dir() {
-            copy(&source, &target, prefix, edits)?;
+            copy(&source, &target, rewrite, edits)?;
             continue;
         }
-        let text = as_module(&fs::read_to_string(&source)?, prefix);
+        let text = rewrite(&fs::read_to_string(&source)?);
         let text = edits.get(&source).map_or(text.clone(), |edits| edited(&text, edits));
         if fs::read_to_string(&target).ok().as_ref() != Some(&text) {
             fs::write(&target, text)?;
@@ -147,12 +153,33 @@ fn copy(from: &Path, to: &Path, prefix: &str, edits: &Edits) -> io::Result<()> {
     Ok(())
 }
 
-/// Rewrites the paths of a file for the copy, and turns its tests off. Lines keep their numbers.
-fn as_module(text: &str, prefix: &str) -> String {
-    let text = text
-        .replace("#[cfg(test)]", "#[cfg(any())]")
+/// Replaces `crate::` with `prefix`, and turns the tests of a file off. Lines keep their numbers.
+fn relocate(text: &str, prefix: &str) -> String {
+    text.replace("#[cfg(test)]", "#[cfg(any())]")
         .replace(r#"#[cfg(any(test, feature = "testing"))]"#, "#[cfg(any())]")
-        .replace("crate::", prefix);
+        .replace("crate::", prefix)
+}
+
+/// Leaves out the commands, and makes all modules but `mirror` private, so that no code is generated for what it does not use.
+fn as_client(text: &str) -> String {
+    // Other modules cannot name an exported macro of an included file.
+    let text = text.replace("#[macro_export]", "").replace("crate::errorln!", "tracing::warn!");
+    let text = relocate(&text, "crate::client::");
+    if !text.contains("pub mod commands;") {
+        return text;
+    }
+    text.replace(
+        "#![forbid(unsafe_code)]",
+        r#"#![allow(unused, unreachable_pub, reason = "for the commands")]"#,
+    )
+    .replace("pub mod commands;", "")
+    .replace("pub mod ", "mod ")
+    .replace("mod mirror;", "pub mod mirror;")
+}
+
+/// Rewrites the paths of a file of the broker.
+fn as_module(text: &str, prefix: &str) -> String {
+    let text = relocate(text, prefix);
     CRATES
         .iter()
         .fold(text, |text, name| text.replace(&format!("quorate_{name}::"), &format!("crate::{name}::")))
@@ -184,7 +211,7 @@ fn list(bugs: &[Bug<'_>]) -> String {
     )
 }
 
-/// The broker's `lib.rs`, its modules by path.
+/// The broker's `lib.rs`, its modules by path, and the client.
 fn root(out: &Path) -> io::Result<String> {
     let core = out.join("core");
     let text = CRATES.iter().fold(fs::read_to_string(core.join("lib.rs"))?, |text, name| {
@@ -201,5 +228,6 @@ fn root(out: &Path) -> io::Result<String> {
             Some(module) => format!("#[path = {:?}]\n{line}\n", file_of(module)),
             None => format!("{line}\n"),
         });
-    Ok(items.collect())
+    let client = format!("#[path = {:?}]\npub mod client;\n", out.join("client/lib.rs"));
+    Ok(items.chain([client]).collect())
 }

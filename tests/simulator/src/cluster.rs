@@ -36,19 +36,33 @@ pub(super) struct SimulatedCluster {
     pub(super) hits: Vec<Aim>,
 }
 
-impl SimulatedCluster {
-    pub(super) fn new(options: Options) -> Self {
+impl Shared {
+    /// Returns the surroundings of a cluster of three nodes, of which `first` has the lowest id.
+    pub(super) fn new(options: Options, first: NodeId) -> Self {
         let Options { seed, has_transactions, .. } = options;
         let clock = Clock::simulated(WALL_MS).0;
         let tasks = TaskScope::single_threaded();
         let network = SimulatedNetwork::new(clock.clone(), Rng::seeded(seed ^ 0x0E70), tasks.clone());
         network.set_delay(Duration::ZERO..Duration::from_millis(3));
+        let nodes = (first.0..first.0 + 3).map(NodeId);
         let voters: BTreeMap<_, _> =
-            (1..=3).map(NodeId).map(|node| (node, format!("{}:{CONTROLLER_PORT}", name(node)))).collect();
+            nodes.map(|node| (node, format!("{}:{CONTROLLER_PORT}", name(node)))).collect();
         let logs = Arc::new(MetadataLogs::new(clock.clone(), tasks.clone(), options, voters.clone()));
-        let shared = Shared { clock, network, logs, seed, has_transactions, voters, tasks };
-        let machines = shared.voters.keys().map(|&node| (node, Machine::new(&shared, node))).collect();
+        Self { clock, network, logs, seed, has_transactions, voters, tasks, site: None }
+    }
+}
+
+impl SimulatedCluster {
+    pub(super) fn new(options: Options) -> Self {
+        let shared = Shared::new(options, NodeId(1));
         let history = client::start(&shared, options.scenario, &topics::of_run(options));
+        Self::of(shared, history)
+    }
+
+    /// Returns a cluster whose clients record their requests in `history`.
+    pub(super) fn of(shared: Shared, history: SharedHistory) -> Self {
+        let machines = shared.voters.keys().map(|&node| (node, Machine::new(&shared, node))).collect();
+        let seed = shared.seed;
         Self {
             shared,
             machines,

@@ -22,6 +22,8 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         protocol: SecurityProtocol::Plaintext,
         purpose: *purpose,
     };
+    // A mirror's outage outlasts the shorter time.
+    let transaction_timeout_ms = if shared.site.is_some() { 3000 } else { TRANSACTION_AGE_MAX.as_millis() };
     let file = [
         ("min.insync.replicas", "2"),
         ("default.replication.factor", "3"),
@@ -57,7 +59,7 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         ("group.coordinator.threads", if shared.seed % 7 < 4 { "3" } else { "1" }),
         ("offsets.topic.num.partitions", "1"),
         ("transaction.state.log.num.partitions", "1"),
-        ("transaction.max.timeout.ms", &TRANSACTION_AGE_MAX.as_millis().to_string()),
+        ("transaction.max.timeout.ms", &transaction_timeout_ms.to_string()),
         ("group.initial.rebalance.delay.ms", "100"),
         ("group.consumer.assignment.interval.ms", "100"),
         ("group.consumer.session.timeout.ms", "1000"),
@@ -66,6 +68,8 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         ("group.consumer.min.heartbeat.interval.ms", "100"),
         ("group.min.session.timeout.ms", "500"),
     ];
+    let mut file = Vec::from(file);
+    shared.site.iter().for_each(|site| file.extend(site.configs()));
     BrokerConfig {
         node,
         roles: ProcessRoles { broker: true, controller: true },

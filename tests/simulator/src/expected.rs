@@ -39,6 +39,8 @@ pub(super) struct ExpectedMetadata {
     unclean: BTreeSet<PartitionId>,
     /// Partitions of which all replicas were damaged at once. Any unclean election may lose their records.
     damaged: BTreeSet<PartitionId>,
+    /// Partitions of a mirror that a resync has truncated, or that have skipped records which the source has deleted.
+    repositioned: BTreeSet<PartitionId>,
 }
 
 /// Two successive images.
@@ -54,9 +56,23 @@ impl ExpectedMetadata {
         self.images.get(&index)
     }
 
-    /// Returns whether the partition may have lost records by an unclean election.
+    /// Returns whether the partition may have lost records by an unclean election, or is repositioned.
     pub(super) fn is_unclean(&self, id: PartitionId) -> bool {
-        self.unclean.contains(&id)
+        self.unclean.contains(&id) || self.is_repositioned(id)
+    }
+
+    /// Returns the partitions that may have lost records by an unclean election.
+    pub(super) fn lossy(&self) -> &BTreeSet<PartitionId> {
+        &self.unclean
+    }
+
+    /// Returns whether a mirror has truncated the partition, or has skipped a range of it.
+    pub(super) fn is_repositioned(&self, id: PartitionId) -> bool {
+        self.repositioned.contains(&id)
+    }
+
+    pub(super) fn permit_skips(&mut self, ids: impl IntoIterator<Item = PartitionId>) {
+        self.repositioned.extend(ids);
     }
 
     /// Records that all replicas of a partition are damaged.
@@ -124,6 +140,9 @@ impl ExpectedMetadata {
         for (id, partition) in partitions(next).filter(|(_, partition)| partition.has_leader()) {
             self.leaders.entry((id, partition.leader_epoch)).or_insert(partition.leader);
             let before = image.partition(id);
+            if is_resync(next, id) {
+                self.repositioned.insert(id);
+            }
             if before.is_some_and(|before| {
                 is_unclean_election(before, partition)
                     && (may_lose_records(next, id, before) || self.damaged.contains(&id))
@@ -167,7 +186,12 @@ pub(super) fn is_leader_reassigned(before: &Partition, after: &Partition) -> boo
 
 /// Returns whether a replica outside of ISR and ELR may lead: none is in them, or [`may_lose_records`] holds.
 pub(super) fn permits_unclean_election(after: &Image, id: PartitionId, before: &Partition) -> bool {
-    has_only_former_members(before) || may_lose_records(after, id, before)
+    has_only_former_members(before) || may_lose_records(after, id, before) || is_resync(after, id)
+}
+
+/// Returns whether a resync of a mirror truncates the partition, which it does like an unclean election.
+pub(super) fn is_resync(image: &Image, id: PartitionId) -> bool {
+    image.mirrors.partition(id).is_some_and(|partition| partition.truncate_to.is_some())
 }
 
 /// Returns whether an unclean election may lose acknowledged records: the topic permits it, no replica has a log, or all

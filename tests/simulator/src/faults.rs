@@ -115,7 +115,7 @@ pub(super) async fn advance_until(
     Ok(false)
 }
 
-async fn inject(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+pub(super) async fn inject(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     let node = cluster.any_node();
     match cluster.rng.below(23) {
         0 => cluster.crash(node, Crash::Process).await,
@@ -185,7 +185,7 @@ pub(super) async fn stop(cluster: &mut SimulatedCluster, node: NodeId) -> Result
 }
 
 /// Restarts most of the nodes that are down.
-async fn restart_nodes(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+pub(super) async fn restart_nodes(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     let finishing = cluster.history.lock().finishing;
     for node in cluster.nodes() {
         let down = cluster.machines.get(&node).is_some_and(|machine| machine.process.is_none());

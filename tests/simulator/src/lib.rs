@@ -3,7 +3,7 @@
 //! Three nodes run the production code of log, partition, broker, controller and handlers with a simulated clock, disk
 //! and network, and with a `memory` consensus backend for each generation of the metadata log. The seed chooses faults,
 //! and sometimes a [`Scenario`], while clients produce and consume. The [`invariants`] are checked continuously,
-//! and once more after all faults have been healed.
+//! and once more after all faults have been healed. A run with a [`Migration`] has two such clusters, and a mirror between them.
 
 mod client;
 mod cluster;
@@ -15,13 +15,15 @@ pub mod invariants;
 mod log_damage;
 mod logs;
 mod machine_faults;
+mod mirrors;
 mod node;
 mod scenarios;
 mod topics;
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 pub use invariants::Violation;
+pub use mirrors::Migration;
 pub use quorate_core::planted::{BUGS, Bug};
 pub use scenarios::{Aim, Mistake, Scenario};
 
@@ -36,6 +38,8 @@ pub struct Options {
     pub has_transactions: bool,
     /// Sequence of faults that alternates with the random ones.
     pub scenario: Option<Scenario>,
+    /// Runs two clusters with a mirror, which ignore the three options above.
+    pub migration: Option<Migration>,
     /// Bug to activate, which the run must find.
     pub planted: Option<Bug>,
     /// Asserts one invariant only.
@@ -48,7 +52,21 @@ impl Options {
         // No other choice has this modulus, so transactions meet all of them.
         let has_transactions = seed % 7 < 3;
         let scenario = Scenario::of_seed(seed);
-        Self { seed, faulty_ms: 10_000, has_transactions, scenario, planted: None, only: None }
+        Self {
+            seed,
+            faulty_ms: 10_000,
+            has_transactions,
+            scenario,
+            migration: None,
+            planted: None,
+            only: None,
+        }
+    }
+
+    /// Options of a run with a mirror.
+    #[must_use]
+    pub fn of_mirror(seed: u64) -> Self {
+        Self { migration: Some(Migration::of_seed(seed)), ..Self::of(seed) }
     }
 
     /// Options of a default run with a planted bug. It has transactions if the bug violates one of their invariants.
@@ -56,7 +74,8 @@ impl Options {
     pub fn with(seed: u64, bug: Bug) -> Self {
         let has_transactions =
             invariants::OF_TRANSACTIONS.into_iter().any(|number| BUGS.contains(&(bug, number)));
-        Self { planted: Some(bug), has_transactions, scenario: Scenario::revealing(bug), ..Self::of(seed) }
+        let (scenario, migration) = (Scenario::revealing(bug), Migration::revealing(bug));
+        Self { planted: Some(bug), has_transactions, scenario, migration, ..Self::of(seed) }
     }
 }
 
@@ -73,6 +92,8 @@ pub struct Report {
     pub faults: Vec<(u64, String)>,
     /// The faults that have occurred at their steps of a switch.
     pub hits: Vec<Aim>,
+    /// The states, halts and interruptions that have occurred in a run with a mirror.
+    pub mirror_events: BTreeSet<String>,
 }
 
 /// Number of events in a run.
@@ -154,12 +175,17 @@ pub fn run(options: Options) -> Report {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_time().start_paused(true).build().expect("a runtime");
     invariants::assert_only(options.only);
+    invariants::expect_mirrors(options.migration.is_some());
     quorate_core::planted::plant(options.planted);
     let report = runtime.block_on(async {
+        if let Some(migration) = options.migration {
+            return Box::pin(mirrors::run(options.seed, migration)).await;
+        }
         let mut cluster = cluster::SimulatedCluster::new(options);
         let violation = faults::run(&mut cluster, options).await.err();
         let (trace, counts) = (cluster.trace(), cluster.counts());
-        Report { seed: options.seed, trace, violation, counts, faults: cluster.faults, hits: cluster.hits }
+        let (faults, hits, mirror_events) = (cluster.faults, cluster.hits, BTreeSet::new());
+        Report { seed: options.seed, trace, violation, counts, faults, hits, mirror_events }
     });
     quorate_core::planted::plant(None);
     invariants::assert_only(None);

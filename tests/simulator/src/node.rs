@@ -15,7 +15,7 @@ use quorate_consensus::{
     NodeId,
     ids::DirectoryId,
     runtime::{
-        Clock, Listener, Rng, Runtime, TaskScope,
+        Clock, Listener, Network, Rng, Runtime, TaskScope,
         simulated::{Crash, SimulatedDisk, SimulatedNetwork},
     },
 };
@@ -28,7 +28,7 @@ use quorate_core::{
         storage::{generation_file, log_dirs, meta_properties::MetaProperties},
     },
     controller::MissingDirectories,
-    handler::{Handlers, serve},
+    handler::{ConnectionContext, Handlers, serve, serve_with_context},
     metadata::{command::SecurityProtocol, image::Endpoint},
 };
 use tokio::sync::oneshot;
@@ -37,6 +37,7 @@ use uuid::Uuid;
 use crate::{
     config::config,
     logs::{Location, MetadataLogs, NodeBackends},
+    mirrors::{Site, network},
 };
 
 /// Port of the inter-broker listener on every machine.
@@ -122,6 +123,15 @@ pub(super) struct Shared {
     pub(super) voters: BTreeMap<NodeId, String>,
     /// Tasks of the network and the clients.
     pub(super) tasks: TaskScope,
+    /// Set in a run with a mirror.
+    pub(super) site: Option<Site>,
+}
+
+impl Shared {
+    /// Returns the network interface of a client's machine.
+    pub(super) fn client_network(&self, machine: &str) -> Arc<dyn Network> {
+        self.site.as_ref().map_or_else(|| self.network.machine(machine), |site| site.network(machine))
+    }
 }
 
 /// Returns the machine's host name.
@@ -250,12 +260,13 @@ impl Machine {
                 .map_err(|error| error.to_string())?;
         }
         let backends = Arc::new(NodeBackends { logs: shared.logs.clone(), node: self.node });
-        let mut constructed = Constructed::with_backends(
-            config(self.node, shared),
-            Security::default(),
-            runtime.clone(),
-            backends,
-        );
+        let config = config(self.node, shared);
+        let security =
+            shared.site.as_ref().map_or_else(|| Ok(Security::default()), |site| site.security(&config))?;
+        let mut constructed = Constructed::with_backends(config, security, runtime.clone(), backends);
+        if let Some(site) = &shared.site {
+            constructed = constructed.with_mirror_sources(site.sources(self.node));
+        }
         if std::mem::take(&mut self.starts_for_recovery) {
             constructed = constructed.for_recovery();
         }
@@ -265,8 +276,10 @@ impl Machine {
         for listener in &broker.config.listeners {
             let address = SocketAddr::from(([0, 0, 0, 0], port(listener.purpose)));
             let bound = runtime.network.listen(address).map_err(|error| error.to_string())?;
-            tasks.spawn(accept(bound, listener.clone(), handlers.clone(), tasks.clone()));
+            let has_login = shared.site.is_some() && listener.purpose == ListenerPurpose::Client;
+            tasks.spawn(accept(bound, listener.clone(), has_login, handlers.clone(), tasks.clone()));
         }
+        shared.site.iter().for_each(|site| site.process_started(&broker));
         let started = constructed.bound(listeners(&name)).start(self.storage_state(&dirs)).await;
         match started {
             Ok(started) => {
@@ -278,6 +291,7 @@ impl Machine {
                 Ok(())
             }
             Err(error) => {
+                shared.site.iter().for_each(|site| site.process_ends(self.node));
                 tasks.kill();
                 shared.network.kill(&name);
                 Err(error.to_string())
@@ -289,6 +303,7 @@ impl Machine {
     pub(super) fn kill(&mut self, shared: &Shared) {
         let Some(process) = self.process.take() else { return };
         self.cluster = self.cluster.or(process.broker.image().bootstrap.map(|bootstrap| bootstrap.cluster));
+        shared.site.iter().for_each(|site| site.process_ends(self.node));
         process.tasks.kill();
         process.shutdown_tasks.kill();
         shared.network.kill(&name(self.node));
@@ -347,15 +362,33 @@ fn listeners(host: &str) -> BoundListeners {
     }
 }
 
-async fn accept(mut bound: Listener, listener: ListenerConfig, handlers: Arc<Handlers>, tasks: TaskScope) {
+async fn accept(
+    mut bound: Listener,
+    listener: ListenerConfig,
+    has_login: bool,
+    handlers: Arc<Handlers>,
+    tasks: TaskScope,
+) {
     let listener = Arc::new(listener);
     loop {
         let accepted = tokio::select! { biased;
             () = tasks.stopping() => return,
             accepted = bound.accept() => accepted,
         };
-        let Ok((connection, peer)) = accepted else { return };
+        let Ok((mut connection, peer)) = accepted else { return };
         let (handlers, scope, listener) = (handlers.clone(), tasks.clone(), listener.clone());
-        tasks.spawn(async move { serve(handlers, scope, connection, peer, &listener).await });
+        tasks.spawn(async move {
+            if !has_login {
+                return serve(handlers, scope, connection, peer, &listener).await;
+            }
+            let principal = tokio::select! { biased;
+                () = scope.stopping() => return,
+                principal = network::read_login(&mut connection) => principal,
+            };
+            let Some(principal) = principal else { return };
+            let context = Arc::new(ConnectionContext::new(&listener, peer));
+            context.set_principal(principal);
+            serve_with_context(handlers, scope, connection, context, &listener).await;
+        });
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct Topic {
 /// A `synced` topic. The admin client changes its `min.insync.replicas`.
 pub(super) const ORDERS: Topic = Topic { name: "orders", partitions: 2, configs: &[] };
 /// A `replicated` topic.
-const FAST: Topic =
+pub(super) const FAST: Topic =
     Topic { name: "fast", partitions: 1, configs: &[("flush.messages", "9223372036854775807")] };
 /// May lose records by unclean elections. The admin client enables and disables them.
 pub(super) const LOOSE: Topic = Topic {
@@ -71,7 +71,7 @@ const KEY_LIFETIME: u64 = 15;
 
 /// Returns key and value of the record that a producer identifies by `value`. Some records of [`LATEST`] are tombstones.
 pub(super) fn record<'a>(topic: &Topic, value: &'a str) -> (Option<String>, Option<&'a str>) {
-    if *topic != LATEST {
+    if topic.name != LATEST.name {
         return (None, Some(value));
     }
     let number = value.split(['-', '@']).nth(1).and_then(|number| number.parse::<u64>().ok()).unwrap_or(0);

@@ -11,6 +11,8 @@ use quorate_simulator::{BUGS, Bug, Options, run};
 /// The most seeds that are tried for a bug. Any change of timing in the broker changes which seeds find it. A bug that
 /// needs more than a few belongs in `Scenario::revealing`.
 const SEEDS: u64 = 1000;
+/// The same for a bug of mirrors, whose runs are longer.
+const MIRROR_SEEDS: u64 = 150;
 
 /// Lines of a bug and the seed that is tried first. `UPDATE_SCENARIOS=1` writes the seeds that have found the bugs.
 const KNOWN_SEEDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/planted-seeds.txt");
@@ -29,7 +31,8 @@ fn wanted(bug: Bug) -> bool {
 
 /// Returns the first run in which a bug violates its invariant.
 fn find(bug: Bug, invariant: u32, known: Option<u64>) -> Option<Options> {
-    let seeds = known.into_iter().chain((0..SEEDS).filter(|seed| Some(*seed) != known));
+    let count = if Options::with(0, bug).migration.is_some() { MIRROR_SEEDS } else { SEEDS };
+    let seeds = known.into_iter().chain((0..count).filter(|seed| Some(*seed) != known));
     let found = seeds.map(|seed| Options::with(seed, bug)).find(|options| {
         let violation = run(Options { only: Some(invariant), ..*options }).violation;
         violation.is_some_and(|violation| violation.invariant == invariant)
@@ -56,7 +59,7 @@ fn each_planted_bug_is_found_by_its_own_invariant() {
         let lines: Vec<String> = seeds.iter().map(|(bug, seed)| format!("{bug} {seed}\n")).collect();
         fs::write(KNOWN_SEEDS, lines.concat()).expect(KNOWN_SEEDS);
     }
-    assert!(missed.is_empty(), "not found in {SEEDS} seeds: {missed:?}");
+    assert!(missed.is_empty(), "not found in {SEEDS} seeds, or {MIRROR_SEEDS} with a mirror: {missed:?}");
 
     // A violation that the same run has without the bug proves nothing.
     for (control, report) in parallel::map(controls.into_iter(), |control| (control, run(control))) {

@@ -3,7 +3,9 @@
 
 mod parallel;
 
-use quorate_simulator::{Aim, Counts, Options, Scenario, run};
+use std::collections::BTreeSet;
+
+use quorate_simulator::{Aim, Counts, Migration, Options, Scenario, run};
 
 /// Returns the seeds in a variable such as `SIMULATION_SEEDS=FIRST+COUNT`; `17+1` is seed 17 alone. With `SIMULATION_LOG`, the log lines
 /// of all nodes are printed.
@@ -28,6 +30,57 @@ fn no_invariant_is_violated_in_a_hundred_seeds() {
     });
     let broken: Vec<u64> = reports.iter().filter(|one| one.violation.is_some()).map(|one| one.seed).collect();
     assert_eq!(broken, [0; 0], "REPRODUCE: SIMULATION_SEEDS=<seed>+1");
+}
+
+/// A run with a mirror is long, so these take a quarter of `SIMULATION_SEEDS`. `MIRROR_SEEDS=FIRST+COUNT` names them exactly.
+#[test]
+fn no_invariant_of_mirrors_is_violated() {
+    let all = seeds("SIMULATION_SEEDS", "0+32");
+    let seeds = seeds("MIRROR_SEEDS", &format!("{}+{}", all.start, (all.end - all.start).div_ceil(4)));
+    let reports = parallel::map(seeds, |seed| {
+        let report = run(Options::of_mirror(seed));
+        println!("{:?} with {report}", Options::of_mirror(seed).migration);
+        report
+    });
+    let broken: Vec<u64> = reports.iter().filter(|one| one.violation.is_some()).map(|one| one.seed).collect();
+    assert_eq!(broken, [0; 0], "REPRODUCE: MIRROR_SEEDS=<seed>+1");
+    if reports.len() >= Migration::ALL.len() {
+        let events: BTreeSet<&str> =
+            reports.iter().flat_map(|one| &one.mirror_events).map(String::as_str).collect();
+        let missing: Vec<_> = MIRROR_EVENTS.iter().filter(|event| !events.contains(*event)).collect();
+        assert!(missing.is_empty(), "no run has {missing:?}");
+    }
+}
+
+/// The states, halts and other events that a run of each migration has in all.
+const MIRROR_EVENTS: [&str; 18] = [
+    "mirroring",
+    "stopped",
+    "failing over",
+    "promoted",
+    "returning",
+    "returned",
+    "Diverged",
+    "OtherCluster",
+    "TopicRecreated",
+    "TopicDeleted",
+    "OldFormat",
+    "Damaged",
+    "MissedTombstones",
+    "skipped",
+    "raised epoch",
+    "reused producer id",
+    "copied ACLs",
+    "killed operator",
+];
+
+#[test]
+fn a_run_with_a_mirror_is_repeatable_by_its_seed() {
+    // A failover with a failback, and a return, take all procedures.
+    let mut reports =
+        parallel::map([1001, 1001, 1002, 1002].into_iter(), |seed| run(Options::of_mirror(seed)));
+    reports.sort_by_key(|report| report.seed);
+    reports.chunks(2).for_each(|pair| assert!(pair[0] == pair[1], "{}\n{}", pair[0], pair[1]));
 }
 
 #[test]

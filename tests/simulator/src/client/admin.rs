@@ -15,7 +15,7 @@ use crate::topics::{AGAIN, BRIEF, LOOSE, ORDERS, Topic, is_internal};
 /// Kafka's resource type of a topic.
 const TOPIC: i8 = 2;
 
-const UNCLEAN: &str = "unclean.leader.election.enable";
+pub(super) const UNCLEAN: &str = "unclean.leader.election.enable";
 
 pub(super) struct Admin {
     topics: Vec<Topic>,
@@ -26,6 +26,10 @@ pub(super) struct Admin {
 impl Admin {
     pub(super) fn new(topics: Vec<Topic>, client: ClusterClient, history: SharedHistory) -> Self {
         Self { topics, client, history }
+    }
+
+    pub(super) fn into_client(self) -> ClusterClient {
+        self.client
     }
 
     pub(super) async fn run(mut self) {
@@ -83,7 +87,7 @@ impl Admin {
         let _ = client.call(&request, super::REQUEST_TIMEOUT).await;
     }
 
-    async fn delete(&mut self, topic: &str) {
+    pub(super) async fn delete(&mut self, topic: &str) {
         let Some(client) = self.client.any_broker().await else { return };
         let named = DeleteTopicState::default().with_name(Some(topic_name(topic)));
         let request = DeleteTopicsRequest::default().with_topics(vec![named]).with_timeout_ms(1000);

@@ -7,6 +7,7 @@ mod consumer;
 mod creator;
 mod group_member;
 mod history;
+pub(super) mod mirrors;
 mod operator;
 mod producer;
 mod read_committed;
@@ -150,6 +151,8 @@ pub(super) struct ClusterClient {
     pub(super) rng: Rng,
     runtime: Runtime,
     bootstrap: Vec<String>,
+    /// Multiplies the pauses. A run with a mirror is long, and its checks read whole logs.
+    slowness: u64,
     connections: BTreeMap<String, Client>,
     topics: BTreeMap<&'static str, TopicMetadata>,
 }
@@ -170,16 +173,18 @@ impl ClusterClient {
             clock: shared.clock.clone(),
             rng: rng.clone(),
             disk: Arc::new(SimulatedDisk::new(shared.clock.clone(), rng.clone())),
-            network: shared.network.machine(machine),
+            network: shared.client_network(machine),
             tasks: shared.tasks.clone(),
         };
         let bootstrap = shared.voters.keys().map(|&node| format!("{}:9092", name(node))).collect();
         let clock = shared.clock.clone();
-        Self { clock, rng, runtime, bootstrap, connections: BTreeMap::new(), topics: BTreeMap::new() }
+        let slowness = if shared.site.is_some() { 4 } else { 1 };
+        let (connections, topics) = Default::default();
+        Self { clock, rng, runtime, bootstrap, slowness, connections, topics }
     }
 
     pub(super) async fn pause(&self) {
-        self.clock.sleep(Duration::from_millis(10 + self.rng.below(90))).await;
+        self.clock.sleep(Duration::from_millis(self.slowness * (10 + self.rng.below(90)))).await;
     }
 
     /// Sends a request in the background, after a delay between a round trip and several transactions.

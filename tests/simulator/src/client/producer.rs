@@ -84,7 +84,7 @@ impl Producer {
     pub(super) async fn run(mut self) {
         // A run acknowledges at least one record, whatever the faults are.
         while !self.history.lock().is_done() {
-            let pause = 5 + self.client.rng.below(120);
+            let pause = self.client.slowness * (5 + self.client.rng.below(120));
             self.client.clock.sleep(Duration::from_millis(pause)).await;
             let Some(identity) = self.identity().await else { continue };
             let topic = self.any_topic();

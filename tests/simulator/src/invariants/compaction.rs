@@ -69,6 +69,8 @@ pub(super) fn check(
     }
     // The log cleaner uses the wall clock.
     let is_clock_steady = !cluster.faults.iter().any(|(_, fault)| fault.contains("wall clock"));
+    // A copied tombstone may have begun to age in the source.
+    let knows_ages = is_clock_steady && cluster.expected.newest().mirrors.state(id.topic).is_none();
     for (node, scan) in scans.iter().filter(|(node, _)| partition.isr.contains(node)) {
         let Some(keyed) = &scan.keyed else { continue };
         let last: BTreeMap<&String, i64> = keyed.iter().map(|record| (&record.key, record.offset)).collect();
@@ -76,7 +78,7 @@ pub(super) fn check(
         for ((_, key), newest) in newest {
             let found = last.get(key).copied();
             let age = now.since(newest.found_at);
-            let is_expired = !newest.has_value && (!is_clock_steady || age + SCAN_DELAY >= DELETE_RETENTION);
+            let is_expired = !newest.has_value && (!knows_ages || age + SCAN_DELAY >= DELETE_RETENTION);
             let is_right = match found {
                 Some(offset) => offset >= newest.offset,
                 None => is_expired,

@@ -6,6 +6,9 @@
 //!
 //! The history may fork in a run of [`Scenario::TiredOperator`](crate::Scenario), which asserts only 47 to 49, 51 and 52 after its first fault.
 //!
+//! Only runs with a [`Migration`](crate::Migration) assert 53 to 60. They do not assert 25 and 32, because their logs have the
+//! batches of another cluster. A partition that a mirror has truncated or restarted counts as one with an unclean election.
+//!
 //! | nr | invariant | asserted in | planted bugs that it finds |
 //! |---|---|---|---|
 //! | 1 | the leader has every acknowledged record | `records`, consumers | `ElectsAnybody` |
@@ -61,11 +64,20 @@
 //! | 50 | a repair destroys no acknowledged record that has an intact copy on some disk | `repairs` | `DeletesKeptSegments` |
 //! | 51 | of two rivals that reach each other or one registry, at most one serves | `succession` | `IgnoresRivals` |
 //! | 52 | after any commands, an operator who follows the messages restores the cluster | `tired_operator` | |
+//! | 53 | each replica of a mirror equals one history of the source, byte for byte, apart from compaction | `mirrors::history` | `OmitsLastEpoch`, `AppendsRecreated`, `ResetsOutOfRange` |
+//! | 54 | no epoch in a batch or commit exceeds the leader's, and no epoch has writers in both clusters | `mirrors::epochs` | `AppendsBeforeEntry`, `ReturnsEpochs` |
+//! | 55 | both clusters return the same with `read_committed`, and the same last value of each key | `mirrors::content` | `AbortsCopiedTransactions`, `MissesTombstones`, `ExpiresCopies` |
+//! | 56 | after a promotion, every acknowledged record and commit of the source is in the target | `mirrors::promotion` | `ReadsEndsEarly`, `PromotesUncommitted`, `MissesPartitions` |
+//! | 57 | every record acknowledged after a promotion is stored once, and no copied transaction stays open | `mirrors::producers` | `KeepsCopiedProducers`, `FollowersKeepProducers`, `RestoresProducers`, `AppendsLateResponse` |
+//! | 58 | no group skips a record, and no import replaces a local commit | `mirrors::offsets` | `ImportsUnclamped`, `ImportsAfterPromotion`, `ReplacesLocalCommits` |
+//! | 59 | the target grants no more than the source; a name of a source is never a path | `mirrors::access` | `DeletesUnlistedDeny`, `OpensAnyName` |
+//! | 60 | a mirror halts only with a cause, and every procedure succeeds after faults end | `mirrors`, `migration` | |
 
 mod compaction;
 pub(super) mod convergence;
 mod generations;
 pub(super) mod metadata;
+pub(super) mod mirrors;
 mod reassignment;
 pub(super) mod records;
 pub(super) mod repairs;
@@ -82,6 +94,9 @@ use super::{client::SuspectedViolation, cluster::SimulatedCluster};
 
 /// The invariants that only runs with transactions can violate.
 pub(super) const OF_TRANSACTIONS: RangeInclusive<u32> = 29..=32;
+
+/// The invariants that only runs with a mirror can violate.
+pub(super) const OF_MIRRORS: RangeInclusive<u32> = 53..=60;
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,6 +120,7 @@ impl fmt::Display for Violation {
 
 thread_local! {
     static ONLY: Cell<Option<u32>> = const { Cell::new(None) };
+    static HAS_MIRRORS: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Restricts the assertions in this thread to one invariant; `None` asserts all.
@@ -112,9 +128,14 @@ pub(super) fn assert_only(invariant: Option<u32>) {
     ONLY.set(invariant);
 }
 
+/// Declares whether the logs in this thread may have the batches of another cluster.
+pub(super) fn expect_mirrors(has_mirrors: bool) {
+    HAS_MIRRORS.set(has_mirrors);
+}
+
 /// Returns whether an invariant is asserted.
 pub(super) fn asserts(invariant: u32) -> bool {
-    ONLY.get().is_none_or(|only| only == invariant)
+    ONLY.get().is_none_or(|only| only == invariant) && !(HAS_MIRRORS.get() && matches!(invariant, 25 | 32))
 }
 
 /// Returns a violation unless the condition holds.
@@ -142,11 +163,14 @@ pub(super) struct CheckerState {
 
 /// Number of checks for each scan of all logs.
 const CHECKS_PER_SCAN: u64 = 25;
+/// The same in a run with a mirror, which is longer.
+const MIRROR_CHECKS_PER_SCAN: u64 = 100;
 
 pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     reassignment::forget_removed_logs(&mut cluster.checker);
     generations::forget_stray_logs(cluster);
     metadata::follow(cluster)?;
+    mirrors::exchange(cluster);
     generations::check(cluster)?;
     metadata::check_nodes(cluster)?;
     let suspected = std::mem::take(&mut cluster.history.lock().suspected);
@@ -157,7 +181,8 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     records::check_progress(cluster)?;
     repairs::forget_removed(cluster);
     cluster.checker.checks += 1;
-    if cluster.checker.checks.is_multiple_of(CHECKS_PER_SCAN) {
+    let checks_per_scan = if HAS_MIRRORS.get() { MIRROR_CHECKS_PER_SCAN } else { CHECKS_PER_SCAN };
+    if cluster.checker.checks.is_multiple_of(checks_per_scan) {
         records::scan(cluster)?;
         repairs::check(cluster)?;
     }

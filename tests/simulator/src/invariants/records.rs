@@ -213,7 +213,7 @@ fn check_partition(
         let (start, end) = (leader.progress.log_start, one.progress.log_end);
         ensure!(
             34,
-            start <= end,
+            start <= end || cluster.expected.is_repositioned(id),
             "{id}: the log of leader {} starts at {start}, and that of {}, in ISR or ELR, ends at {end}: deleted records were not visible",
             leader.node,
             one.node
@@ -300,7 +300,10 @@ pub(super) fn scan(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
         };
         let unclean = cluster.expected.is_unclean(id);
         if !unclean {
-            cluster.checker.records.compare_with_last(one, &scan)?;
+            cluster
+                .checker
+                .records
+                .compare_with_last(one, &scan, |committed| kept_end(cluster, id, committed))?;
         }
         let from_first = !unclean && scan.progress.log_start == Offset(0);
         scan.check_sequences(&format!("{id} on node {}", one.node), from_first)?;
@@ -372,10 +375,18 @@ pub(crate) fn record_final_logs(cluster: &mut SimulatedCluster, node: NodeId, cr
         cluster.checker.records.note_synced(node, &one.replica);
         // Inconsistent logs are reported by the regular checks.
         if let Ok(Some(scan)) = LogScan::of(&one.replica) {
-            logs.push((one.replica.partition, scan));
+            let id = one.replica.partition;
+            logs.push((id, scan, kept_end(cluster, id, cluster.checker.records.max_high_watermark(id))));
         }
     }
     cluster.checker.restarts.process_ended(node, crash, logs);
+}
+
+/// Returns the offset below which a replica keeps the records that become visible. A copy may drop those that it had beyond
+/// the `committed` end: the next leader fetches equal ones from the source, and commits them without this replica.
+fn kept_end(cluster: &SimulatedCluster, id: PartitionId, committed: Offset) -> i64 {
+    let is_copy = cluster.expected.newest().mirrors.state(id.topic).is_some_and(|state| state.is_copy());
+    if is_copy { committed.0 } else { i64::MAX }
 }
 
 impl Observed {
@@ -402,7 +413,12 @@ impl Observed {
     }
 
     /// A leader's log only grows. A follower that has truncated its log has lost no visible record.
-    fn compare_with_last(&self, one: &RunningReplica, scan: &LogScan) -> Result<(), Violation> {
+    fn compare_with_last(
+        &self,
+        one: &RunningReplica,
+        scan: &LogScan,
+        kept_end: impl Fn(Offset) -> i64,
+    ) -> Result<(), Violation> {
         let id = one.replica.partition;
         let Some((process_number, last)) = self
             .scans
@@ -423,7 +439,7 @@ impl Observed {
             "{id}: leader {} truncated its log: {changed:?}",
             one.node
         );
-        let lost = self.lost(id, last, now.log_end, i64::MAX);
+        let lost = self.lost(id, last, now.log_end, kept_end(then.high_watermark));
         let (node, end) = (one.node, now.log_end);
         ensure!(
             18,

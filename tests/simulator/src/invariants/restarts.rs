@@ -40,10 +40,16 @@ struct StoppedLog {
 }
 
 impl Observed {
-    /// Records the logs of a process that has ended, and the offset up to which they survive `crash`.
-    pub(super) fn process_ended(&mut self, node: NodeId, crash: Crash, logs: Vec<(PartitionId, LogScan)>) {
-        for (id, scan) in logs {
-            let kept = scan.progress.log_end.0;
+    /// Records the logs of a process that has ended, and the offset up to which they survive `crash`: at most the limit
+    /// that each has.
+    pub(super) fn process_ended(
+        &mut self,
+        node: NodeId,
+        crash: Crash,
+        logs: Vec<(PartitionId, LogScan, i64)>,
+    ) {
+        for (id, scan, limit) in logs {
+            let kept = scan.progress.log_end.0.min(limit);
             self.stopped.insert((node, id), StoppedLog { scan, kept });
         }
         for (_, stopped) in

@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use quorate_consensus::ids::{LeaderEpoch, Offset, ProducerId};
 use quorate_core::{
-    log::{EpochEntry, ReadRequest, producer_states::ProducerState},
+    log::{EpochEntry, Log, ReadRequest, producer_states::ProducerState},
+    metadata::mirror::EPOCH_DISTANCE_MIN,
     partition::replica::{Progress, Replica},
     protocol::{
         batch::{Batch, BatchHeader, Batches, NO_SEQUENCE},
@@ -12,7 +13,7 @@ use quorate_core::{
     },
 };
 
-use super::{Violation, ensure, transaction_scan::TransactionScan};
+use super::{HAS_MIRRORS, Violation, ensure, transaction_scan::TransactionScan};
 use crate::topics::{self, TRANSACTIONS};
 
 /// Offset, leader epoch and value of a record.
@@ -50,17 +51,7 @@ impl LogScan {
         let suffix = topics::value_suffix(replica.partition.topic);
         let progress = replica.progress();
         let read = replica.with_log(|log, producers| {
-            let mut bytes = Vec::new();
-            let mut from = log.start_offset();
-            while from < log.end_offset() {
-                let request =
-                    ReadRequest { from, below: log.end_offset(), max_bytes: 1 << 30, at_least_one: true };
-                let region = log.read(request).ok()?.region?;
-                let part = region.read().ok()?;
-                let last = Batches::of(&part).map_while(Result::ok).last()?;
-                from = last.header().next_offset();
-                bytes.extend_from_slice(&part);
-            }
+            let bytes = read_from(log, log.start_offset())?;
             let last_offset = |(id, producer): (ProducerId, &ProducerState)| {
                 producer.batches().last().map(|batch| (id, batch.last_offset))
             };
@@ -96,6 +87,10 @@ impl LogScan {
         ensure!(38, batch.check_crc().is_ok(), "{name}: a wrong checksum at offset {}", header.base_offset);
         for record in Records::of(batch.payload(), header.count).map_while(Result::ok) {
             let offset = header.base_offset.0 + i64::from(record.offset_delta);
+            // DeleteRecords may cut a batch.
+            if offset < self.progress.log_start.0 {
+                continue;
+            }
             let value = String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned();
             let is_marker = header.attributes.is_control();
             let is_tombstone = self.keyed.is_some() && record.value.is_none();
@@ -135,7 +130,7 @@ impl LogScan {
             let this = batch.leader_epoch;
             ensure!(9, this >= epoch, "{name}: epoch {this} at {base} follows {epoch}");
             if this > epoch {
-                boundaries.push(EpochEntry { epoch: this, start: base });
+                boundaries.push(EpochEntry { epoch: this, start: base.max(self.progress.log_start) });
             }
             (next, epoch) = (Some(batch.next_offset()), this);
         }
@@ -162,10 +157,16 @@ impl LogScan {
 
     /// Checks that batches of each producer are in sequence, and that producer epochs never decrease. `from_first` is
     /// false if earlier batches may be deleted or lost.
-    pub(super) fn check_sequences(&self, name: &str, from_first: bool) -> Result<(), Violation> {
+    pub(super) fn check_sequences(&self, name: &str, mut from_first: bool) -> Result<(), Violation> {
         let mut last = BTreeMap::new();
         let mut epochs = BTreeMap::new();
+        let mut leader_epoch = self.batches.first().map_or(0, |batch| batch.leader_epoch.0);
         for batch in self.batches.iter().filter(|batch| batch.has_producer()) {
+            // After a promotion, other producers may have the same ids.
+            let step = batch.leader_epoch.0 - std::mem::replace(&mut leader_epoch, batch.leader_epoch.0);
+            if HAS_MIRRORS.get() && step >= EPOCH_DISTANCE_MIN / 2 {
+                (last, epochs, from_first) = (BTreeMap::new(), BTreeMap::new(), false);
+            }
             let producer = (batch.producer_id, batch.producer_epoch);
             let (sequence, base) = (batch.base_sequence, batch.base_offset);
             let newest = *epochs.get(&producer.0).unwrap_or(&producer.1);
@@ -254,6 +255,20 @@ impl LogScan {
         let at = self.batches.partition_point(|batch| batch.base_offset < start);
         self.batches.get(at..).unwrap_or_default()
     }
+}
+
+/// Returns the batches of a log from an offset on; `None` if it is out of service.
+pub(super) fn read_from(log: &mut Log, mut from: Offset) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    while from < log.end_offset() {
+        let request = ReadRequest { from, below: log.end_offset(), max_bytes: 1 << 30, at_least_one: true };
+        let region = log.read(request).ok()?.region?;
+        let part = region.read().ok()?;
+        let last = Batches::of(&part).map_while(Result::ok).last()?;
+        from = last.header().next_offset();
+        bytes.extend_from_slice(&part);
+    }
+    Some(bytes)
 }
 
 /// Reads producer id and epoch, which follow the version in a value of `__transaction_state`.

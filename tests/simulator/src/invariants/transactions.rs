@@ -49,6 +49,7 @@ pub(super) fn check_age(cluster: &SimulatedCluster, leader: &RunningReplica) -> 
         30,
         hanging.is_none()
             || cluster.expected.is_unclean(id)
+            || cluster.expected.newest().mirrors.state(id.topic).is_some_and(|state| state.is_copy())
             || intact_partition(cluster, &TRANSACTIONS).is_none(),
         "{topic}-{} has the hanging transaction {hanging:?}",
         id.index

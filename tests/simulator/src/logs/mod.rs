@@ -207,7 +207,9 @@ impl MetadataLogs {
             ..MemoryConfig::timed(0, Duration::from_millis(timeout_ms))
         };
         let config = match record.number {
-            1 if erasures == 0 => timed(500),
+            1 if erasures == 0 && record.voters.contains_key(&NodeId(1)) => timed(500),
+            // The id of the first log is that of the cluster, and the second cluster of a run needs another.
+            1 if erasures == 0 => MemoryConfig { log_id: LogId(rng.uuid().into_bytes()), ..timed(500) },
             _ => MemoryConfig {
                 log_id: LogId(rng.uuid().into_bytes()),
                 max_entry_bytes: ENTRY_BYTES_MAX,

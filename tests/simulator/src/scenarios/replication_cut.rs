@@ -64,7 +64,7 @@ pub(crate) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Resu
     Ok(())
 }
 
-pub(super) fn cut_followers(cluster: &mut SimulatedCluster, leader: NodeId) {
+pub(crate) fn cut_followers(cluster: &mut SimulatedCluster, leader: NodeId) {
     for other in cluster.nodes().into_iter().filter(|other| *other != leader) {
         cluster.shared.network.cut_port(&name(other), &name(leader), INTER_BROKER_PORT);
     }

@@ -1,0 +1,102 @@
+//! Invariant 55: both clusters return the same with `read_committed`, and the same last value of each key.
+
+use std::collections::BTreeMap;
+
+use quorate_consensus::ids::Offset;
+
+use super::{Pair, history::Chains, pairs};
+use crate::{
+    Violation,
+    invariants::{ensure, scan::LogScan},
+    mirrors::{Side, State},
+};
+
+/// A copy deletes only what its source has deleted.
+pub(super) fn check_log_start(
+    name: &str,
+    chains: &mut Chains,
+    start: Offset,
+    is_copy: bool,
+) -> Result<(), Violation> {
+    let deleted = chains.log_start;
+    ensure!(55, !is_copy || start <= deleted, "{name} starts at {start}, and the source at {deleted}");
+    chains.log_start = deleted.max(start);
+    Ok(())
+}
+
+/// Compares a copy with its source if both end with the same batch.
+pub(super) fn check_caught_up(state: &mut State, pair: &Pair) -> Result<(), Violation> {
+    let mirrors = &state.clusters.of(pair.side).image.mirrors;
+    let is_copy = mirrors.state(pair.id.topic).is_some_and(|state| state.is_copy());
+    let is_halted = mirrors.partition(pair.id).is_some_and(|partition| partition.halt.is_some());
+    let Some(other) = pair.other.as_ref().filter(|_| is_copy && !is_halted) else { return Ok(()) };
+    if is_settled(&pair.scan) && is_settled(other) && pair.scan.batches.last() == other.batches.last() {
+        compare(55, &pair.name, &pair.scan, other)?;
+    }
+    Ok(())
+}
+
+/// Compares all partitions of the mirror in `side` after a promotion or a return, before producers continue. Returns false if
+/// a leader is not ready for that.
+pub(crate) fn check_moved(state: &State, side: Side) -> Result<bool, Violation> {
+    let (own, other) = (state.clusters.of(side), state.clusters.of(side.other()));
+    let pairs = pairs(state, side)?;
+    for pair in pairs.iter().filter(|pair| !pair.is_lossy && !pair.is_other_lossy) {
+        match pair.other.as_ref().filter(|other| is_settled(other)) {
+            Some(other) if is_settled(&pair.scan) => {
+                compare(56, &pair.name, &pair.scan, other)?;
+                compare(55, &pair.name, &pair.scan, other)?;
+            }
+            None if pair.scan.batches.is_empty() => {}
+            _ => return Ok(false),
+        }
+    }
+    // A dormant partition has no leader to compare.
+    let mut written = state.observed.history.high_watermarks.iter().filter(|(_, end)| end.0 > 0);
+    Ok(written.all(|(id, _)| {
+        let is_moved =
+            own.image.mirrors.topics.contains_key(&id.topic) && other.image.partition(*id).is_none();
+        !is_moved || own.lossy.contains(id) || pairs.iter().any(|pair| pair.id == *id)
+    }))
+}
+
+fn is_settled(scan: &LogScan) -> bool {
+    scan.progress.high_watermark == scan.progress.log_end
+}
+
+fn compare(invariant: u32, name: &str, own: &LogScan, other: &LogScan) -> Result<(), Violation> {
+    let start = own.progress.log_start.max(other.progress.log_start);
+    let (own, other) = (returned(own, start), returned(other, start));
+    let offset = own.keys().chain(other.keys()).find(|offset| own.get(*offset) != other.get(*offset));
+    let values = offset.map(|offset| (offset, own.get(offset), other.get(offset)));
+    ensure!(
+        invariant,
+        values.is_none(),
+        "{name}: offset, own record and that of the other cluster are {values:?}"
+    );
+    Ok(())
+}
+
+/// Returns the committed values by offset; of a compacted log only the last of each key, unless it is a tombstone.
+fn returned(scan: &LogScan, start: Offset) -> BTreeMap<i64, &str> {
+    let mut values = committed(scan, start);
+    if let Some(keyed) = &scan.keyed {
+        let visible = keyed.iter().filter(|record| record.is_visible);
+        let last: BTreeMap<_, _> = visible.map(|record| (&record.key, record)).collect();
+        let live = last.values().filter(|record| record.has_value);
+        values = live.filter_map(|record| Some((record.offset, *values.get(&record.offset)?))).collect();
+    }
+    values
+}
+
+/// Returns the values from `start` on that are visible with `read_committed` once earlier transactions have ended.
+pub(super) fn committed(scan: &LogScan, start: Offset) -> BTreeMap<i64, &str> {
+    let mut batches = scan.batches.iter().peekable();
+    let records = scan.records.iter().filter(|(offset, ..)| *offset >= start.0).filter(|(offset, ..)| {
+        while batches.next_if(|batch| batch.last_offset().0 < *offset).is_some() {}
+        let data = batches.peek().filter(|batch| !batch.attributes.is_control());
+        let commit = data.and_then(|batch| scan.transactions.commit_offset(batch));
+        commit.is_some_and(|commit| commit < scan.progress.high_watermark)
+    });
+    records.map(|(offset, _, value)| (*offset, value.as_str())).collect()
+}

@@ -1,0 +1,284 @@
+//! The steps of each [`Migration`].
+
+use quorate_core::metadata::{
+    Image,
+    mirror::{EPOCH_DISTANCE, HaltReason},
+};
+
+use super::{
+    Migration,
+    Side::{self, East, West},
+    State,
+    faults::AimedFault,
+    network::{Route, User},
+    operator::Operator,
+    procedures::Procedure,
+    topics::{self, ADDED},
+};
+use crate::{
+    Violation,
+    invariants::mirrors::{self, content, halts},
+    topics::{AGAIN, ORDERS, is_internal},
+};
+
+/// The most repetitions of a fault whose effect depends on the state that it meets.
+const ATTEMPTS_MAX: usize = 4;
+
+pub(super) async fn play(mut operator: Operator, migration: Migration) -> Result<(), Violation> {
+    let operator = &mut operator;
+    begin(operator, migration).await?;
+    let side = match migration {
+        Migration::Planned => plan(operator).await.map(|()| West),
+        Migration::Failback => fail_over(operator).await.map(|()| East),
+        Migration::Return => go_back(operator).await.map(|()| West),
+        Migration::UncleanElection => diverge(operator).await.map(|()| West),
+        Migration::RecreatedTopic => recreate(operator).await.map(|()| West),
+        Migration::Outage => outlast_retention(operator).await.map(|()| West),
+        Migration::EpochJump => raise_epochs(operator).await.map(|()| West),
+        Migration::BadSource => misroute(operator).await.map(|()| West),
+    }?;
+    promote(operator, side).await?;
+    run_application(operator, side).await?;
+    operator.clients.remove(&(side, User::Application));
+    operator.until("all transactions have ended", &|state| Ok(is_stable(state, side))).await?;
+    mirrors::scan(&mut operator.sites.observe())
+}
+
+async fn begin(operator: &mut Operator, migration: Migration) -> Result<(), Violation> {
+    Side::BOTH.into_iter().for_each(|side| operator.clients(side, User::Administrator).administer());
+    let clients = operator.clients(East, User::Application);
+    clients.start_application();
+    clients.start_local_groups();
+    if migration == Migration::Outage {
+        operator.sites.lock().observed.caused_halts.insert(HaltReason::MissedTombstones);
+    }
+    let mut topics = topics::of_producers(migration);
+    topics.extend(topics::of_writers(migration));
+    let exist = |state: &mut State| {
+        topics.iter().all(|topic| state.clusters.of(East).image.topic(topic.name).is_some())
+    };
+    operator.until("the east has its topics", &|state| Ok(exist(state))).await?;
+    operator.linger(0, 4000).await;
+    operator.perform(West, Procedure::Create).await?;
+    let clients = operator.clients(East, User::Application);
+    clients.add_topic();
+    clients.add_partition();
+    if !matches!(migration, Migration::Failback | Migration::Return) {
+        operator.clients(West, User::Administrator).move_group_early();
+    }
+    operator.linger(2000, 6000).await;
+    let copies_access = operator.sites.copies_access;
+    let has_access =
+        |state: &State| !copies_access || !state.clusters.of(West).image.security.acls.is_empty();
+    operator
+        .until("the west has all topics", &|state| Ok(has_all_topics(state, West) && has_access(state)))
+        .await
+}
+
+async fn plan(operator: &mut Operator) -> Result<(), Violation> {
+    let _ = operator.attempt(West, Procedure::OpenPath, &mut 0).await;
+    if operator.rng.below(2) == 0 {
+        operator.begin_fault(West, AimedFault::MissingReplica);
+    }
+    prepare_promotion(operator, West).await;
+    let mut interruptions = operator.rng.below(4);
+    if operator.attempt(West, Procedure::Promote, &mut interruptions).await.is_err() {
+        let _ = operator.attempt(West, Procedure::Abort, &mut 1).await;
+        operator.linger(0, 2000).await;
+    }
+    Ok(())
+}
+
+/// Fails over, and makes the east follow the west.
+async fn fail_over(operator: &mut Operator) -> Result<(), Violation> {
+    if operator.rng.below(3) > 0 {
+        operator.sites.set_route(East, Route::Refused);
+    }
+    operator.perform(West, Procedure::Failover).await?;
+    operator.sites.set_route(East, Route::Intact);
+    run_application(operator, West).await?;
+    leave(operator, East)?;
+    operator.perform(East, Procedure::Create).await?;
+    resync(operator, East).await
+}
+
+/// Promotes and returns, and makes the west follow the east again.
+async fn go_back(operator: &mut Operator) -> Result<(), Violation> {
+    promote(operator, West).await?;
+    run_application(operator, West).await?;
+    operator.sites.lock().observed.planned = None;
+    operator.perform(West, Procedure::Return).await?;
+    check_move(operator, West, East).await?;
+    run_application(operator, East).await?;
+    resync(operator, West).await
+}
+
+async fn diverge(operator: &Operator) -> Result<(), Violation> {
+    for _ in 0..ATTEMPTS_MAX {
+        operator.inject(East, AimedFault::UncleanElection).await;
+        operator.linger(1000, 3000).await;
+        if is_halted(&operator.sites.observe(), HaltReason::Diverged) {
+            return operator.perform(West, Procedure::ResyncHalted).await;
+        }
+    }
+    Ok(())
+}
+
+async fn recreate(operator: &Operator) -> Result<(), Violation> {
+    let (sites, causes) = (&operator.sites, [HaltReason::TopicRecreated, HaltReason::TopicDeleted]);
+    sites.lock().observed.caused_halts.extend(causes);
+    for reason in causes {
+        // The mirror misses the time without the topic, and the new log grows beyond the copy.
+        let is_hidden = reason == HaltReason::TopicRecreated;
+        if is_hidden {
+            sites.set_route(East, Route::Refused);
+        }
+        let end = end_of_again(&sites.observe(), West);
+        sites.lock().deletes_topic = true;
+        operator
+            .until("the topic is deleted", &|state| {
+                Ok(state.clusters.of(East).image.topic(AGAIN.name).is_none())
+            })
+            .await?;
+        if !is_hidden {
+            await_halt(operator, reason).await?;
+        }
+        sites.lock().deletes_topic = false;
+        let end = end.filter(|_| is_hidden).unwrap_or(0);
+        operator
+            .until("the new topic has records", &|state| Ok(end_of_again(state, East) > Some(end)))
+            .await?;
+        sites.set_route(East, Route::Intact);
+        await_halt(operator, reason).await?;
+        operator.perform(West, Procedure::ResyncHalted).await?;
+    }
+    Ok(())
+}
+
+async fn outlast_retention(operator: &Operator) -> Result<(), Violation> {
+    let has_open_transaction = |state: &mut State| Ok(!is_stable(state, West));
+    operator.until("the copy has an open transaction", &has_open_transaction).await?;
+    operator.sites.set_route(East, Route::Refused);
+    operator.linger(1000, 4000).await;
+    operator.sites.clock.sleep(topics::OUTAGE).await;
+    operator.sites.set_route(East, Route::Intact);
+    operator.linger(2000, 4000).await;
+    Ok(())
+}
+
+async fn raise_epochs(operator: &Operator) -> Result<(), Violation> {
+    let has_jumped = |state: &State, side: Side| {
+        let partition = state.clusters.of(side).image.topic(ORDERS.name).and_then(|topic| topic.partition(0));
+        partition.is_some_and(|partition| partition.leader_epoch.0 > 2 * EPOCH_DISTANCE)
+    };
+    for _ in 0..ATTEMPTS_MAX {
+        operator.inject(East, AimedFault::Recovery).await;
+        if has_jumped(&operator.sites.observe(), East) {
+            operator.linger(1000, 4000).await;
+            operator.until("the west has raised its epoch", &|state| Ok(has_jumped(state, West))).await?;
+            operator.sites.lock().observed.record_event("raised epoch");
+            break;
+        }
+    }
+    Ok(())
+}
+
+async fn misroute(operator: &Operator) -> Result<(), Violation> {
+    for (route, reason) in [
+        (Route::OtherCluster, HaltReason::OtherCluster),
+        (Route::Damaging, HaltReason::Damaged),
+        (Route::Downconverting, HaltReason::OldFormat),
+    ] {
+        operator.sites.lock().observed.caused_halts.insert(reason);
+        operator.sites.set_route(East, route);
+        operator.linger(0, 1500).await;
+        await_halt(operator, reason).await?;
+        operator.sites.set_route(East, Route::Intact);
+        operator.perform(West, Procedure::ResyncHalted).await?;
+    }
+    Ok(())
+}
+
+async fn resync(operator: &Operator, side: Side) -> Result<(), Violation> {
+    operator.sites.lock().observed.caused_halts.insert(HaltReason::Diverged);
+    operator.perform(side, Procedure::Resync).await?;
+    operator.linger(500, 3000).await;
+    Ok(())
+}
+
+async fn promote(operator: &mut Operator, side: Side) -> Result<(), Violation> {
+    prepare_promotion(operator, side).await;
+    operator.perform(side, Procedure::Promote).await?;
+    check_move(operator, side, side).await
+}
+
+/// Gives the source a partition with records that the periodic refresh may not find in time.
+async fn prepare_promotion(operator: &mut Operator, side: Side) {
+    operator.clients(side.other(), User::Application).add_partition();
+    operator.linger(500, 1200).await;
+    operator.sites.lock().observed.planned = Some(side);
+}
+
+/// Checks that `to` has all records and commits, and stops the application in the other cluster.
+async fn check_move(operator: &mut Operator, mirror: Side, to: Side) -> Result<(), Violation> {
+    operator.sites.lock().observed.offsets.require_moved(to);
+    operator.until("the logs are compared", &|state| content::check_moved(state, mirror)).await?;
+    operator
+        .until("the commits are compared", &|state| Ok(state.observed.offsets.inspections.contains(&to)))
+        .await?;
+    leave(operator, to.other())
+}
+
+/// Stops the application in a cluster. A resync may then drop its records and commits.
+fn leave(operator: &mut Operator, side: Side) -> Result<(), Violation> {
+    operator.clients.remove(&(side, User::Application));
+    let mut state = operator.sites.observe();
+    mirrors::scan(&mut state)?;
+    state.observed.offsets.forget(side);
+    state.clusters.of(side).history.lock().outcomes.clear();
+    Ok(())
+}
+
+/// Starts the application, and waits until each kind of its clients has succeeded.
+async fn run_application(operator: &mut Operator, side: Side) -> Result<(), Violation> {
+    let successes = |state: &State| {
+        let history = state.clusters.of(side).history.lock();
+        [history.acked() as u64, history.transactions.committed() as u64, history.commits]
+    };
+    let before = successes(&operator.sites.lock());
+    operator.clients(side, User::Application).start_application();
+    operator.linger(3000, 7000).await;
+    let has_succeeded =
+        |state: &mut State| Ok(successes(state).iter().zip(before).all(|(now, before)| *now > before));
+    operator.until(&format!("the application runs in the {side}"), &has_succeeded).await
+}
+
+async fn await_halt(operator: &Operator, reason: HaltReason) -> Result<(), Violation> {
+    operator
+        .until(&format!("a partition is halted: {reason:?}"), &|state| Ok(is_halted(state, reason)))
+        .await?;
+    operator.sites.lock().observed.record_event(&format!("{reason:?}"));
+    Ok(())
+}
+
+fn is_halted(state: &State, reason: HaltReason) -> bool {
+    halts(&state.clusters.of(West).image).any(|(.., halt)| halt.reason() == reason)
+}
+
+fn has_all_topics(state: &State, side: Side) -> bool {
+    let (own, other): (&Image, &Image) =
+        (&state.clusters.of(side).image, &state.clusters.of(side.other()).image);
+    own.topic(ADDED.name).is_some()
+        && other.names.keys().all(|name| is_internal(name) || own.topic(name).is_some())
+}
+
+fn end_of_again(state: &State, side: Side) -> Option<i64> {
+    let cluster = state.clusters.of(side);
+    Some(cluster.leader(cluster.partition_id(AGAIN.name, 0)?)?.progress().log_end.0)
+}
+
+/// Returns whether no replica of a cluster has an open transaction.
+fn is_stable(state: &State, side: Side) -> bool {
+    let mut replicas = state.clusters.of(side).brokers.values().flat_map(|broker| broker.partitions.all());
+    replicas.all(|replica| is_internal(&replica.topic) || replica.progress().open_transactions == 0)
+}
