@@ -34,28 +34,47 @@ pub fn copies_access(image: &Image, mirror: &Mirror) -> bool {
 #[must_use]
 pub fn plan_acls(image: &Image, mirror: &Mirror, listed: &[AclCreation]) -> (Vec<MirrorChange>, Vec<Notice>) {
     let scope = Scope::of(image, mirror);
-    let (mut wanted, mut notices) = (BTreeSet::new(), Vec::new());
+    let (mut wanted, mut of_promoted, mut notices) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for entry in listed {
         let (copied, error) = match acl(entry) {
             Ok(acl) => (Some(acl), None),
             Err(error) => (substitute(entry), Some(error.message)),
         };
-        let Some(copied) = copied.filter(|acl| scope.includes(acl) && !scope.is_fence(acl)) else { continue };
+        let Some(copied) = copied.filter(|acl| !scope.is_fence(acl)) else { continue };
+        if !scope.includes(&copied) {
+            of_promoted.extend(scope.concerns_promoted(&copied).then_some(copied));
+            continue;
+        }
         let text = error.map(|error| format!("an ACL of the source is replaced by '{copied}': {error}"));
         notices.extend(text.map(|text| Notice::new(NoticeKind::Access, "", text)));
         wanted.insert(copied);
     }
     let is_missing = |acl: &&Acl| !mirror.acls.contains(*acl) && !image.is_local_acl(acl);
     let mut created: Vec<&Acl> = wanted.iter().filter(is_missing).collect();
+    // An ACL with a prefix reaches promoted topics too, whose own ACLs no longer follow the source.
+    let limits_created = |deny: &&Acl| created.iter().any(|allow| overrides(deny, allow));
+    created.extend(Vec::from_iter(of_promoted.iter().filter(is_missing).filter(limits_created)));
     created.sort_by_key(|acl| acl.permission != PermissionType::Deny);
     let mut deleted: Vec<&Acl> =
         mirror.acls.iter().filter(|acl| !wanted.contains(*acl) && scope.includes(acl)).collect();
+    let is_outdated = |acl: &&Acl| !scope.includes(acl) && !of_promoted.contains(*acl);
+    let outdated: Vec<&Acl> = mirror.acls.iter().filter(is_outdated).collect();
+    deleted.retain(|deny| !outdated.iter().any(|allow| overrides(deny, allow)));
     deleted.sort_by_key(|acl| acl.permission == PermissionType::Deny);
     let list = |acls: &[&Acl]| acls.iter().copied().collect::<AclList>();
     let change = |created, deleted| MirrorChange::access(mirror.fence_changes, created, deleted, Vec::new());
     let creations = created.chunks(ITEMS_PER_ENTRY).map(|acls| change(list(acls), AclList::default()));
     let deletions = deleted.chunks(ITEMS_PER_ENTRY).map(|acls| change(AclList::default(), list(acls)));
     (creations.chain(deletions).collect(), notices)
+}
+
+/// Returns whether a DENY and an ALLOW have a principal and a resource in common.
+fn overrides(deny: &Acl, allow: &Acl) -> bool {
+    let is_for_all = |acl: &Acl| acl.principal == WILDCARD_PRINCIPAL;
+    (deny.permission, allow.permission) == (PermissionType::Deny, PermissionType::Allow)
+        && deny.resource_type == allow.resource_type
+        && (deny.principal == allow.principal || is_for_all(deny) || is_for_all(allow))
+        && (deny.matches_name(&allow.name) || allow.matches_name(&deny.name))
 }
 
 /// Returns a DENY for an ACL that cannot be stored. It denies at least as much, and like any ACL it closes its resource under
@@ -96,6 +115,7 @@ struct Scope<'a> {
     mirror: &'a Mirror,
     /// The names of the topics that are not promoted.
     copies: BTreeSet<&'a str>,
+    promoted: BTreeSet<&'a str>,
     patterns: Vec<&'a str>,
 }
 
@@ -103,9 +123,12 @@ impl<'a> Scope<'a> {
     fn of(image: &'a Image, mirror: &'a Mirror) -> Self {
         let topics = image.mirrors.topics_of(&mirror.spec.name);
         let copies = topics.filter(|(_, topic)| topic.state().is_copy() && !topic.may_be_promoted());
+        let promoted =
+            image.mirrors.topics_of(&mirror.spec.name).filter(|(_, topic)| !topic.state().is_copy());
         Self {
             image,
             mirror,
+            promoted: promoted.filter_map(|(id, _)| Some(&*image.topics.get(&id)?.name)).collect(),
             patterns: open_patterns(image, &mirror.spec).collect(),
             copies: copies.filter_map(|(id, _)| Some(&*image.topics.get(&id)?.name)).collect(),
         }
@@ -128,6 +151,13 @@ impl<'a> Scope<'a> {
                     || self.patterns.iter().any(may_match)
             }
         }
+    }
+
+    fn concerns_promoted(&self, acl: &Acl) -> bool {
+        self.promoted
+            .range(acl.prefix().unwrap_or(&acl.name)..)
+            .next()
+            .is_some_and(|name| acl.matches_name(name))
     }
 
     fn is_fence(&self, acl: &Acl) -> bool {

@@ -189,6 +189,28 @@ fn fences_and_the_acls_of_other_topics_are_left_alone() {
 }
 
 #[test]
+fn a_wildcard_does_not_open_a_promoted_topic_that_the_source_denies() {
+    use PermissionType::{Allow, Deny};
+    for (before, after, expected) in [
+        (&[][..], &[(Deny, "a"), (Allow, "*")][..], &["* User:*", "a User:*"][..]),
+        (&[], &[(Deny, "a")], &[]),
+        (&[(Deny, "*"), (Allow, "a")], &[], &["* User:*", "a User:*"]),
+        (&[(Deny, "*"), (Allow, "a")], &[(Allow, "a")], &["a User:*"]),
+    ] {
+        let listing = |acls: &[(PermissionType, &str)]| {
+            Vec::from_iter(acls.iter().map(|(kind, name)| acl(*kind, Operation::Read, name)))
+        };
+        let mut metadata = mirrored();
+        copy(&mut metadata, &listing(before));
+        for state in [MirrorState::Stopped, MirrorState::Promoted] {
+            metadata.set_mirror_state("a", state, 0).unwrap();
+        }
+        copy(&mut metadata, &listing(after));
+        assert_eq!(stored(&metadata), expected, "{before:?}, {after:?}");
+    }
+}
+
+#[test]
 fn an_acl_that_cannot_be_stored_is_replaced_by_a_denial() {
     let mut metadata = mirrored();
     let listed = [(PermissionType::Deny, "a"), (PermissionType::Allow, "an")];
