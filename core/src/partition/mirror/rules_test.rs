@@ -165,6 +165,20 @@ fn a_log_restarts_only_at_its_first_start_or_after_a_report() {
 }
 
 #[test]
+fn a_topic_that_existed_here_continues_only_a_source_with_its_history() {
+    for (own, source, expected) in [
+        ("11", "1111", "from 2"),
+        ("11", "1_22", "from 2"),
+        ("11", "a_aa", "Diverged None"),
+        ("122", "1__13", "Diverged Some(1)"),
+        ("..", "aaaa", "Diverged None"),
+        ("..", "..11", "from 2"),
+    ] {
+        assert_eq!(verdict(own, source, |facts, _| facts.followed_ms = Some(99)), expected, "{source}");
+    }
+}
+
+#[test]
 fn only_the_partition_with_the_oversized_batch_halts() {
     for (source, expected) in [("11!", "Oversized None"), ("111!", "from 2"), ("11", "from 2")] {
         assert_eq!(verdict("11", source, |facts, _| facts.may_be_oversized = true), expected);
@@ -254,9 +268,10 @@ fn a_gap_halts_a_copy_that_was_behind_for_longer_than_tombstones_last() {
     let lag = |catch_up: CatchUp, durable| catch_up.lag(durable, (at(100), 100_000)).as_secs();
     let mut catch_up = CatchUp::default();
     assert_eq!(
-        (lag(catch_up, [Some(70_000), Some(5)]), lag(catch_up, [None, Some(100_001)])),
+        (lag(catch_up, [Some(70_000), Some(5)]), lag(catch_up, [None, Some(3_700_001)])),
         (30, u64::MAX)
     );
+    assert_eq!(lag(catch_up, [None, Some(400_000)]), 300, "this node's clock is behind");
     // The copy is never at the end, and passes the earlier ends.
     for (end, source_end, seconds, expected) in
         [(0, 10, 10, 100), (9, 20, 20, 100), (15, 30, 30, 90), (30, 30, 40, 60)]
