@@ -3,7 +3,6 @@
 //! `CLIENTS` has the names of the clients, or `all`. Without it, the test takes those that `make deps` installs.
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
-mod drivers;
 mod expiration;
 mod failover;
 mod groups;
@@ -15,26 +14,11 @@ mod transactions;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use drivers::{DRIVERS, Driver};
 use process::{Process, TIMEOUT};
-use quorate_tests::cluster::{Backend, Cluster, Node, wait_for};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Feature {
-    Produce,
-    Codec(&'static str),
-    Idempotence,
-    Headers,
-    Tombstones,
-    Timestamps,
-    Compaction,
-    Assignment,
-    Group(&'static str),
-    MixedGroup,
-    Transactions,
-    Admin,
-    Failover,
-}
+use quorate_tests::{
+    cluster::{Backend, Cluster, Node, wait_for},
+    drivers::{Driver, Feature, selected_drivers, selection},
+};
 
 /// The columns of the table. `Failover` is last, because it kills a node.
 const FEATURES: [Feature; 17] = [
@@ -63,16 +47,6 @@ const CONFIGS: &str = "log.retention.ms=-1\nlog.cleaner.backoff.ms=200\n\
                        transaction.state.log.num.partitions=5\n";
 const CLIENTS_PER_THREAD: usize = 3;
 const FAILED: &str = "**fails**";
-
-impl Feature {
-    fn name(self) -> String {
-        match self {
-            Self::Codec(name) | Self::Group(name) => name.to_owned(),
-            Self::MixedGroup => "mixed".to_owned(),
-            _ => format!("{self:?}").to_lowercase(),
-        }
-    }
-}
 
 /// One cell of the table, with its own topic.
 struct Case<'a> {
@@ -139,19 +113,6 @@ fn row(driver: &Driver, features: &[Feature]) -> String {
         });
     }
     page::row(driver, &cells)
-}
-
-#[expect(clippy::disallowed_methods, reason = "an environment variable selects the clients")]
-fn selection() -> Option<String> {
-    std::env::var("CLIENTS").ok()
-}
-
-fn selected_drivers() -> Vec<&'static Driver> {
-    let is_selected = |driver: &&Driver| match selection() {
-        Some(names) => names.split(' ').any(|name| name == "all" || name == driver.name),
-        None => driver.is_always_installed,
-    };
-    DRIVERS.iter().filter(is_selected).collect()
 }
 
 #[test]

@@ -3,9 +3,7 @@
 use std::{borrow::Borrow, fs, path::Path};
 
 use parking_lot::Mutex;
-use quorate_tests::generated::assert_current;
-
-use super::drivers::Driver;
+use quorate_tests::{drivers::Driver, generated::assert_current};
 
 const PAGE: &str = "docs/clients.md";
 

@@ -1,8 +1,7 @@
 //! The programs of `tests/clients/applications`, with exactly-once processing, while brokers and programs are killed.
 
-mod pipeline;
+pub(crate) mod pipeline;
 mod postgres;
-mod process;
 
 use std::process::Command;
 
@@ -14,7 +13,7 @@ use quorate_tests::{
 };
 
 /// The class path has the application's sources too, for their configuration files.
-fn java(application: &str, class: &str) -> Command {
+pub(crate) fn java(application: &str, class: &str) -> Command {
     let directory = format!("applications/{application}");
     let path = format!("{0}:{0}/*:{1}", installed(&directory).display(), script(&directory).display());
     let mut java = program("java");

@@ -15,9 +15,10 @@ use std::{
 use quorate_tests::{
     clients::{Client, kcat_produce},
     cluster::{quorate, run, wait_for},
+    process::Process,
 };
 
-use super::{postgres::Postgres, process::Process};
+use super::postgres::Postgres;
 use crate::brokers::Brokers;
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
@@ -35,12 +36,12 @@ const END: &str = "end";
 
 /// The input of an application: the topic or the table `input`.
 #[derive(Clone, Copy)]
-pub(super) enum Source<'a> {
+pub(crate) enum Source<'a> {
     Topic,
     Table(&'a Postgres),
 }
 
-pub(super) struct Pipeline<'a> {
+pub(crate) struct Pipeline<'a> {
     instances: BTreeMap<&'static str, Process>,
     source: Source<'a>,
     writer: Process,
@@ -58,26 +59,22 @@ pub(super) struct Pipeline<'a> {
 
 impl<'a> Pipeline<'a> {
     pub(super) fn new(application: &str, source: Source<'a>) -> Self {
+        Self::on(Brokers::start(""), application, source)
+    }
+
+    pub(crate) fn on(brokers: Brokers, application: &str, source: Source<'a>) -> Self {
         let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("applications").join(application);
         let _ = fs::remove_dir_all(&directory);
         println!("logs in {}", directory.display());
-        let brokers = Brokers::start("");
         create_topic(&brokers, "input");
         create_topic(&brokers, "output");
-        let mut writer = match source {
-            Source::Topic => kcat(&brokers.bootstrap(), "-P -E -t input -K , -X enable.idempotence=true"),
-            Source::Table(postgres) => postgres.program("psql"),
-        };
-        let mut reader = kcat(
-            &brokers.bootstrap(),
-            r"-C -E -t output -q -u -f %k,%s,%o\n -X isolation.level=read_committed",
-        );
+        let (writer, reader) = start_clients(&brokers, source, &directory);
         Self {
             instances: BTreeMap::new(),
             source,
-            writer: Process::start(&mut writer, directory.join("writer")),
+            writer,
             rounds_written: 0,
-            reader: Process::start(&mut reader, directory.join("reader")),
+            reader,
             checked_bytes: 0,
             values: [0; KEYS],
             end_offsets: Vec::new(),
@@ -87,12 +84,12 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Starts an instance of the application. It keeps its working directory across restarts.
-    pub(super) fn start(&mut self, instance: &'static str, program: &mut Command) {
+    pub(crate) fn start(&mut self, instance: &'static str, program: &mut Command) {
         program.env("BROKERS", self.brokers.bootstrap());
         self.instances.insert(instance, Process::start(program, self.directory.join(instance)));
     }
 
-    pub(super) fn kill(&mut self, instance: &str) {
+    pub(crate) fn kill(&mut self, instance: &str) {
         self.instances.remove(instance).unwrap();
     }
 
@@ -112,11 +109,29 @@ impl<'a> Pipeline<'a> {
         }
     }
 
+    /// Ends the input, and waits until it is written.
+    pub(crate) fn close_input(&mut self) {
+        self.writer.close_stdin();
+        assert!(wait_for("the end of the input", TIMEOUT, || self.writer.has_succeeded()));
+    }
+
+    pub(crate) fn await_last_round(&mut self) {
+        self.read_until("the last round", |pipeline| pipeline.rounds_read() == pipeline.rounds_written);
+    }
+
+    /// Continues a closed input on other brokers, and checks their output from its start. Returns the previous brokers.
+    pub(crate) fn move_to(&mut self, brokers: Brokers) -> Brokers {
+        fs::remove_dir_all(self.directory.join("reader")).unwrap();
+        (self.writer, self.reader) = start_clients(&brokers, self.source, &self.directory);
+        (self.checked_bytes, self.values) = (0, [0; KEYS]);
+        std::mem::replace(&mut self.brokers, brokers)
+    }
+
     /// Ends the input, and checks that the output is complete and has no open transaction.
-    pub(super) fn finish(mut self) {
+    pub(crate) fn finish(mut self) {
         self.await_progress("after the kill of the application");
         self.writer.close_stdin();
-        self.read_until("the last round", |pipeline| pipeline.rounds_read() == pipeline.rounds_written);
+        self.await_last_round();
         for partition in 0..PARTITIONS {
             kcat_produce(&self.brokers.bootstrap(), "output", partition, &[], &format!("{END}:0\n"));
         }
@@ -145,7 +160,7 @@ impl<'a> Pipeline<'a> {
         });
     }
 
-    fn await_progress(&mut self, phase: &str) {
+    pub(crate) fn await_progress(&mut self, phase: &str) {
         let round = self.rounds_written + PROGRESS_ROUNDS;
         self.feed_until(&format!("output {phase}"), |pipeline| pipeline.rounds_read() >= round);
     }
@@ -194,6 +209,20 @@ impl<'a> Pipeline<'a> {
         let mut isrs = metadata.stdout.lines().filter_map(|line| Some(line.split_once("isrs: ")?.1));
         metadata.ok && isrs.all(|isr| isr.len() == "1,2,3".len())
     }
+}
+
+/// Starts the writer of the input and the reader of the output.
+fn start_clients(brokers: &Brokers, source: Source<'_>, directory: &Path) -> (Process, Process) {
+    let mut writer = match source {
+        Source::Topic => kcat(&brokers.bootstrap(), "-P -E -t input -K , -X enable.idempotence=true"),
+        Source::Table(postgres) => postgres.program("psql"),
+    };
+    let mut reader =
+        kcat(&brokers.bootstrap(), r"-C -E -t output -q -u -f %k,%s,%o\n -X isolation.level=read_committed");
+    (
+        Process::start(&mut writer, directory.join("writer")),
+        Process::start(&mut reader, directory.join("reader")),
+    )
 }
 
 /// Returns when every broker has the topic, because kcat exits on an unknown one.

@@ -15,7 +15,7 @@ const UNPRIVILEGED_ID: u32 = 65_534;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The server is stopped on drop.
-pub(super) struct Postgres {
+pub(crate) struct Postgres {
     directory: TempDir,
     port: String,
     user: Option<u32>,

@@ -1,45 +1,68 @@
 //! A program in the background, with its output in files.
+#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     fs::{self, File},
     io::Write as _,
     path::PathBuf,
     process::{Command, Stdio},
+    time::Duration,
 };
 
-use quorate_tests::command::Background;
+use crate::{cluster::wait_for, command::Background};
 
 /// The process is killed on drop.
-pub(super) struct Process {
+pub struct Process {
     child: Background,
     directory: PathBuf,
 }
 
 impl Process {
     /// Runs `command` in `directory`, and appends to the files `stdout` and `stderr` there.
-    pub(super) fn start(command: &mut Command, directory: PathBuf) -> Self {
+    pub fn start(command: &mut Command, directory: PathBuf) -> Self {
         fs::create_dir_all(&directory).unwrap();
         let file = |name| File::options().create(true).append(true).open(directory.join(name)).unwrap();
         command.current_dir(&directory).stdin(Stdio::piped()).stdout(file("stdout")).stderr(file("stderr"));
         Self { child: Background(command.spawn().unwrap()), directory }
     }
 
-    pub(super) fn write(&mut self, text: &str) {
+    pub fn write(&mut self, text: &str) {
         self.child.0.stdin.as_mut().unwrap().write_all(text.as_bytes()).unwrap();
     }
 
-    pub(super) fn close_stdin(&mut self) {
+    pub fn close_stdin(&mut self) {
         self.child.0.stdin = None;
     }
 
     /// The complete lines so far.
-    pub(super) fn stdout(&self) -> String {
+    #[must_use]
+    pub fn stdout(&self) -> String {
         let mut text = fs::read_to_string(self.directory.join("stdout")).unwrap();
         text.truncate(text.rfind('\n').map_or(0, |end| end + 1));
         text
     }
 
-    pub(super) fn assert_running(&mut self) {
+    /// Returns `None` while the program runs, and then whether it has succeeded.
+    pub fn has_succeeded(&mut self) -> Option<bool> {
+        self.child.0.try_wait().unwrap().map(|status| status.success())
+    }
+
+    /// Closes standard input, waits until the program has succeeded, and returns its output.
+    #[must_use]
+    pub fn finish(mut self) -> String {
+        self.close_stdin();
+        let name = format!("the exit of the program in {}", self.directory.display());
+        let has_succeeded = wait_for(&name, Duration::from_secs(180), || self.has_succeeded());
+        assert!(has_succeeded, "{}", self.stderr());
+        self.stdout()
+    }
+
+    #[must_use]
+    pub fn stderr(&self) -> String {
+        fs::read_to_string(self.directory.join("stderr")).unwrap()
+    }
+
+    pub fn assert_running(&mut self) {
         let status = self.child.0.try_wait().unwrap();
         assert_eq!(status, None, "a program has exited: see {}", self.directory.display());
     }

@@ -1,22 +1,49 @@
 //! The clients of the matrix. `tests/clients/README.md` has the commands of their drivers.
+#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
-use std::{fs, process::Command};
+use std::{fs, process::Command, time::Duration};
 
-use quorate_tests::{
+use self::Feature::{Admin, Assignment, Codec, Group, Idempotence, MixedGroup, Timestamps, Transactions};
+use crate::{
     clients::{Client, python, script},
     cluster::{installed, program, run},
 };
 
-use super::{
-    Feature::{self, Admin, Assignment, Codec, Group, Idempotence, MixedGroup, Timestamps, Transactions},
-    TIMEOUT,
-};
+const TIMEOUT: Duration = Duration::from_secs(90);
 
-pub(super) struct Driver {
-    pub(super) name: &'static str,
-    pub(super) command: fn() -> Command,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    Produce,
+    Codec(&'static str),
+    Idempotence,
+    Headers,
+    Tombstones,
+    Timestamps,
+    Compaction,
+    Assignment,
+    Group(&'static str),
+    MixedGroup,
+    Transactions,
+    Admin,
+    Failover,
+}
+
+impl Feature {
+    #[must_use]
+    pub fn name(self) -> String {
+        match self {
+            Self::Codec(name) | Self::Group(name) => name.to_owned(),
+            Self::MixedGroup => "mixed".to_owned(),
+            _ => format!("{self:?}").to_lowercase(),
+        }
+    }
+}
+
+pub struct Driver {
+    pub name: &'static str,
+    pub command: fn() -> Command,
     /// False if only `tests/install.sh clients` installs it.
-    pub(super) is_always_installed: bool,
+    is_always_installed: bool,
     version: Version,
     /// The features that the client itself does not implement.
     lacks: &'static [Feature],
@@ -29,7 +56,7 @@ enum Version {
     OfKcat,
 }
 
-pub(super) const DRIVERS: [Driver; 13] = [
+const DRIVERS: [Driver; 13] = [
     Driver {
         name: "kcat",
         command: || python("kcat_driver.py"),
@@ -124,14 +151,16 @@ pub(super) const DRIVERS: [Driver; 13] = [
 ];
 
 impl Driver {
-    pub(super) fn has(&self, feature: Feature) -> bool {
+    #[must_use]
+    pub fn has(&self, feature: Feature) -> bool {
         match feature {
             MixedGroup => self.has(Group("classic")) && self.has(Group("consumer")),
             _ => !self.lacks.contains(&feature),
         }
     }
 
-    pub(super) fn version(&self) -> String {
+    #[must_use]
+    pub fn version(&self) -> String {
         let (text, before) = match self.version {
             Version::Pinned(file, before) => (fs::read_to_string(script(file)).unwrap(), before),
             Version::OfKcat => (run(program("kcat").arg("-V"), "", TIMEOUT).stdout, "Version"),
@@ -151,4 +180,19 @@ fn node(file: &str) -> Command {
 fn with_librdkafka(mut command: Command) -> Command {
     command.env("LD_LIBRARY_PATH", installed("librdkafka-shared/usr/lib"));
     command
+}
+
+#[expect(clippy::disallowed_methods, reason = "an environment variable selects the clients")]
+#[must_use]
+pub fn selection() -> Option<String> {
+    std::env::var("CLIENTS").ok()
+}
+
+#[must_use]
+pub fn selected_drivers() -> Vec<&'static Driver> {
+    let is_selected = |driver: &&Driver| match selection() {
+        Some(names) => names.split(' ').any(|name| name == "all" || name == driver.name),
+        None => driver.is_always_installed,
+    };
+    DRIVERS.iter().filter(is_selected).collect()
 }
