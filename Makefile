@@ -154,6 +154,13 @@ applications: ## exactly-once applications under kills (APPLICATIONS="streams fl
 	tests/install.sh applications $(APPLICATIONS)
 	$(ECOSYSTEM) $(addprefix applications::,$(APPLICATIONS))
 
+.PHONY: migration
+migration: ## mirrors from Kafka 2.8, 3.9, 4.4 and Quorate, and back (NAME=streams selects tests, CLIENTS=all adds clients)
+	tests/install.sh migration
+	tests/install.sh applications streams flink
+	$(if $(CLIENTS),tests/install.sh clients)
+	$(ECOSYSTEM) $(or $(NAME),migration::)
+
 .PHONY: upgrade
 LAST_RELEASE = ff88fa7
 upgrade: deps ## a rolling upgrade under load from the last release, built from git unless LAST_RELEASE_BINARY names it

@@ -27,6 +27,7 @@ mod interface;
 mod kafka_configuration;
 mod limits;
 mod matrix;
+mod migration;
 mod monitoring;
 mod odd_values;
 mod outage;

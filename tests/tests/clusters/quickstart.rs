@@ -14,7 +14,7 @@ const PAGE: &str = include_str!("../../../docs/quickstart.md");
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Replaces the default port, which may be in use on this machine.
-const PRELUDE: &str = r#"
+pub(crate) const PRELUDE: &str = r#"
 quorate() {
     case $1 in
     dev) exec "$BINARY" "$@" --port "$PORT" ;;

@@ -1,10 +1,12 @@
-//! Programs of other projects on clusters of three nodes: `make applications`, `make certificates`, `make librdkafka` and `make tools`.
+//! Programs of other projects on clusters of three nodes: `make applications`, `make certificates`, `make librdkafka`,
+//! `make migration` and `make tools`.
 #![expect(clippy::disallowed_methods, reason = "environment variables select the broker and the cases")]
 #![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 mod applications;
 mod brokers;
 mod certificates;
+mod migration;
 
 use std::{env, fs, path::Path, process::Command};
 
