@@ -14,6 +14,7 @@ mod durability;
 mod generator;
 mod groups;
 mod machine;
+mod migration;
 mod options;
 mod report;
 mod security;
@@ -46,7 +47,7 @@ const REPEATS: usize = 5;
 const RDKAFKA_FLAGS: [&str; 3] = ["-q", "-T", "0"];
 
 /// The steps that only print their figures.
-const STEPS: [(&str, fn()); 22] = [
+const STEPS: [(&str, fn()); 23] = [
     ("start", start),
     ("dev", dev),
     ("memory", memory),
@@ -69,6 +70,7 @@ const STEPS: [(&str, fn()); 22] = [
     ("transaction-failover", transactions::failover),
     ("transaction-state", transactions::reads_and_memory),
     ("console", console::table),
+    ("migration", migration::table),
 ];
 
 fn main() -> ExitCode {

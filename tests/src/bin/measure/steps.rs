@@ -42,7 +42,10 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Box<dyn Erro
         report.save()?;
     }
     for (name, step) in STEPS {
-        if options.has(name) || options.has("details") || (is_full_run && name == "console") {
+        if options.has(name)
+            || options.has("details")
+            || (is_full_run && ["console", "migration"].contains(&name))
+        {
             step();
         }
     }

@@ -1,0 +1,92 @@
+"""Measures how long a change of the source takes to arrive in its copy.
+
+mirror_lag.py records SOURCE TARGET TOPIC SECONDS   produces 10 MB/s; prints the p99 and the maximum in ms
+mirror_lag.py commits SOURCE TARGET TOPIC COUNT     prints the maximum in ms
+mirror_lag.py topics  SOURCE TARGET PREFIX COUNT    prints the maximum in ms
+mirror_lag.py groups  SOURCE TARGET TOPIC COUNT     writes to ten partitions for each of COUNT groups, and commits their offsets
+"""
+
+import statistics
+import sys
+import threading
+import time
+from collections.abc import Callable
+
+from confluent_kafka import OFFSET_END, Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+
+RATE = 1000
+LEAD_IN_SECONDS = 2
+
+mode, source, target, topic = sys.argv[1:5]
+count = int(sys.argv[5])
+
+
+def produce() -> None:
+    producer = Producer({"bootstrap.servers": source, "linger.ms": 0, "socket.nagle.disable": True})
+    begun = time.monotonic()
+    for number in range((count + LEAD_IN_SECONDS) * RATE):
+        time.sleep(max(0, begun + number / RATE - time.monotonic()))
+        producer.produce(topic, b"x" * 10_000, f"{number} {time.monotonic()}", partition=0)
+        producer.poll(0)
+    producer.flush()
+
+
+def records() -> None:
+    configs = {"fetch.error.backoff.ms": 20, "topic.metadata.refresh.fast.interval.ms": 20, "retry.backoff.max.ms": 100}
+    consumer = Consumer({"bootstrap.servers": target, "group.id": "lag", "enable.auto.commit": False, **configs})
+    consumer.assign([TopicPartition(topic, 0, OFFSET_END)])
+    threading.Thread(target=produce).start()
+    lags: list[float] = []
+    while len(lags) < count * RATE:
+        record = consumer.poll(30)
+        if record is None:
+            sys.exit("no record has arrived")
+        number, sent = record.key().split()
+        if int(number) >= LEAD_IN_SECONDS * RATE:
+            lags.append((time.monotonic() - float(sent)) * 1e3)
+    print(statistics.quantiles(lags, n=100)[98], max(lags))
+
+
+def longest(change: Callable[[int], object], has_arrived: Callable[[int], bool]) -> None:
+    times = []
+    for number in range(1, count + 1):
+        change(number)
+        begun = time.monotonic()
+        while not has_arrived(number):
+            time.sleep(0.01)
+        times.append((time.monotonic() - begun) * 1e3)
+    print(max(times))
+
+
+def commit(admin: AdminClient, group: str, partitions: range, offset: int) -> None:
+    offsets = ConsumerGroupTopicPartitions(group, [TopicPartition(topic, index, offset) for index in partitions])
+    admin.alter_consumer_group_offsets([offsets])[group].result()
+
+
+def commits() -> None:
+    admin, reader = AdminClient({"bootstrap.servers": source}), Consumer({"bootstrap.servers": target, "group.id": "commits"})
+    longest(
+        lambda number: commit(admin, "commits", range(1), number),
+        lambda number: reader.committed([TopicPartition(topic, 0)])[0].offset == number,
+    )
+
+
+def topics() -> None:
+    admin, copy = (AdminClient({"bootstrap.servers": side}) for side in (source, target))
+    longest(
+        lambda number: admin.create_topics([NewTopic(f"{topic}{number}", 1)])[f"{topic}{number}"].result(),
+        lambda number: f"{topic}{number}" in copy.list_topics().topics,
+    )
+
+
+def groups() -> None:
+    admin, producer = AdminClient({"bootstrap.servers": source}), Producer({"bootstrap.servers": source})
+    for index in range(10 * count):
+        producer.produce(topic, b"x", partition=index)
+    producer.flush()
+    for number in range(count):
+        commit(admin, f"{topic}-{number}", range(10 * number, 10 * number + 10), 1)
+
+
+{"records": records, "commits": commits, "topics": topics, "groups": groups}[mode]()
