@@ -70,7 +70,7 @@ fn append(fetcher: &MirrorFetcher, received: &Received) -> Result<Option<Append>
         let is_current =
             |now: &MirrorPosition| (now.leader_epoch, now.log_end) == (partition.leadership.epoch, end);
         let position = replica.mirror_position().filter(is_current).ok_or_else(stale)?;
-        if last.is_none() {
+        if last.is_none() && !partition.leadership.may_lack_tombstones {
             check_tombstones(fetcher, received, &replica, &position).map_err(Failure::Halt)?;
         }
         let size = BatchHeader::parse(rest).map_or(0, |first| first.size_bytes).max(STEP_BYTES);

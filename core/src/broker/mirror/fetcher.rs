@@ -187,6 +187,9 @@ impl MirrorFetcher {
 
     pub(super) fn report(&self, partition: Arc<LedPartition>, event: MirrorEvent) {
         let cause = match &event {
+            MirrorEvent::Halted(halt) if partition.leadership.may_lack_tombstones => {
+                return self.retry(partition, &halt.text);
+            }
             MirrorEvent::Halted(halt) => halt.text.as_str(),
             MirrorEvent::Skipped(_) => "the source has deleted the next records",
             _ => "the source's leader epoch is close to ours",

@@ -18,7 +18,7 @@ use crate::{
         Image,
         diff::{self, TopicChange},
         image::Topic,
-        mirror::{MirrorState, MirroredTopic},
+        mirror::{Halt, HaltReason, MirrorState, MirroredTopic},
     },
     runtime::TaskScope,
 };
@@ -117,13 +117,17 @@ fn update_partition(fetcher: &MirrorFetcher, topic: &Topic, mirrored: &MirroredT
     let Some(state) = topic.partition(index).filter(|state| state.leader == fetcher.node.id()) else {
         return end(fetcher, id);
     };
-    let is_halted = mirrored.partitions.get(&index).is_some_and(|partition| partition.halt.is_some());
+    let halt =
+        mirrored.partitions.get(&index).and_then(|partition| partition.halt.as_ref()).map(Halt::reason);
+    let may_lack_tombstones = halt == Some(HaltReason::MissedTombstones);
+    let is_halted = halt.is_some() && !may_lack_tombstones;
     let leadership = Leadership {
         epoch: state.leader_epoch,
         source_id: mirrored.source_id.map(|id| TopicId(id.into())),
         created_ms: (!mirrored.had_records).then_some(mirrored.since_ms),
         followed_ms: mirrored.had_records.then_some(mirrored.since_ms),
         fetches: mirrored.state() == MirrorState::Mirroring && !is_halted && !state.recovering,
+        may_lack_tombstones,
     };
     let previous = fetcher.partitions.lock().get(&id).cloned();
     if previous.as_ref().is_some_and(|previous| previous.leadership == leadership) {

@@ -304,14 +304,18 @@ impl Link {
         let (leader_epoch, high_watermark) = (member.leader.epoch, fetched.high_watermark);
         let scanned = batches::scan(&records, Fetched { offset, leader_epoch, high_watermark, is_first });
         let scanned = scanned.map_err(|halt| Failure::Invalid(offset, halt))?;
+        let mut status = partition.status.lock();
+        // A topic that existed here may have the only records from before the source's first one, if that began with `--from`.
+        // It keeps them until the source deletes records.
+        let keeps_start = partition.leadership.followed_ms.is_some()
+            && fetched.log_start <= *status.first_source_start.get_or_insert(fetched.log_start);
         // A log start offset beyond the fetch offset comes with an error.
-        let source_start = fetched.log_start.min(offset);
+        let source_start = if keeps_start { member.log_start } else { fetched.log_start.min(offset) };
         let has_work = scanned.is_some() || source_start > member.log_start;
         member.log_start = member.log_start.max(source_start);
 
         let source_end =
             scanned.map_or(high_watermark, |scanned| high_watermark.max(scanned.last.next_offset()));
-        let mut status = partition.status.lock();
         let gained = status
             .settle()
             .source_end

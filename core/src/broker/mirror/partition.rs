@@ -34,8 +34,10 @@ pub(super) struct Leadership {
     pub(super) created_ms: Option<i64>,
     /// Otherwise, the time at which the topic began to follow the source.
     pub(super) followed_ms: Option<i64>,
-    /// The topic is mirroring, and the partition is neither halted nor recovering.
+    /// The topic is mirroring, and the partition is neither recovering nor halted for another reason than tombstones.
     pub(super) fetches: bool,
+    /// The image has the halt [`HaltReason::MissedTombstones`], and takes no other.
+    pub(super) may_lack_tombstones: bool,
 }
 
 /// The last fetch of a session that has succeeded. It counts for the partitions that its response omits.
@@ -51,6 +53,8 @@ pub(super) struct Status {
     /// The timestamp of the last batch.
     pub(super) timestamp_ms: Option<i64>,
     pub(super) source_end: Option<Offset>,
+    /// The source's log start offset in its first response.
+    pub(super) first_source_start: Option<Offset>,
     /// This and `catch_up` need [`Status::settle`].
     pub(super) responded_at: Option<Moment>,
     pub(super) catch_up: CatchUp,

@@ -185,6 +185,10 @@ impl Verification {
             self.omits_epoch = true;
             return self.ask(Query::OwnBatch(self.end));
         };
+        if (found.epoch, found.end) == (epoch, self.facts.log_end) {
+            // The log of another topic does not end at exactly this offset.
+            self.facts.followed_ms = None;
+        }
         let missing_from = self.start_above(found.epoch.min(epoch));
         self.end = self.end.min(found.end);
         if found.epoch < epoch && self.end == self.facts.log_end {
@@ -234,7 +238,8 @@ impl Verification {
                 self.diverged(None, &format!("it has another batch at offset {offset}"))
             }
             (Stage::MissingEpochs(start), Some(source))
-                if !source.is_ok_and(|source| source.base_offset >= self.end) =>
+                if self.facts.followed_ms.is_some()
+                    || !source.is_ok_and(|source| source.base_offset >= self.end) =>
             {
                 self.end = start;
                 self.find_common_epoch()
@@ -253,11 +258,14 @@ impl Verification {
                 self.offset = self.offset.max(start);
                 if self.facts.from_ms > 0 { self.ask(Query::Latest) } else { self.finish() }
             }
-            Stage::Compare(own) if start > log_end && Some(own.max_timestamp) < self.facts.followed_ms => {
+            Stage::Compare(_) if start > log_end && self.may_be_unrelated() => {
                 self.diverged(None, &format!("it starts at offset {start}, so the logs cannot be compared"))
             }
             _ if self.end == log_end && start > log_end => self.skip_to(start),
             Stage::Empty if start == log_end && self.facts.from_ms <= 0 => self.finish(),
+            Stage::Empty if self.facts.followed_ms.is_some() && self.facts.from_ms <= 0 => {
+                self.diverged(None, &format!("it has records from offset {start} on, and this log has none"))
+            }
             Stage::Empty => self.fetch(log_end, 0, false),
             Stage::Compare(own) if start > own.last_offset() => {
                 self.cannot_compare("the source has deleted it")
@@ -277,16 +285,17 @@ impl Verification {
         }
     }
 
-    /// The batch before our end need not be compared if the epochs agree. That before a divergence must.
+    /// Returns whether the compared batch is from before the topic began to follow the source. Its epoch proves nothing then.
+    fn may_be_unrelated(&self) -> bool {
+        matches!(self.stage, Stage::Compare(own) if Some(own.max_timestamp) < self.facts.followed_ms)
+    }
+
+    /// A copied batch before our end need not be compared if the epochs agree. Every other one must.
     fn cannot_compare(&mut self, reason: &str) -> Step {
-        if self.end == self.facts.log_end {
+        if self.end == self.facts.log_end && !self.may_be_unrelated() {
             return self.finish();
         }
-        let text = format!(
-            "their epochs differ from offset {}, and the batch before cannot be compared: {reason}",
-            self.end
-        );
-        self.diverged(None, &text)
+        self.diverged(None, &format!("the batch before offset {} cannot be compared: {reason}", self.end))
     }
 
     fn skip_to(&mut self, start: Offset) -> Step {

@@ -23,7 +23,7 @@ struct Round {
 }
 
 /// Waits until the matching topics have all records that the source had at the call, and are close behind it. Returns the
-/// last status. Fails if a partition is halted.
+/// last status. Fails if a halted partition is not copied.
 pub async fn wait(
     session: &mut Session<'_>,
     patterns: &[String],
@@ -36,6 +36,8 @@ pub async fn wait(
         let status = session.status().await?;
         let mut selected = status.clone();
         selected.topics = selection::in_states(&status, patterns, |state| state == MirrorState::Mirroring);
+        let partitions = selected.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+        partitions.filter(|one| one.awaits_verification()).for_each(|one| one.mirrored.halt = None);
         session.check_halts(&selected.topics)?;
         let behind = round.behind(&selected.topics, elapsed);
         if behind.is_empty() {

@@ -33,6 +33,7 @@ const DEBUGGING_REPLICA: i32 = -2;
 #[non_exhaustive]
 pub enum Bound {
     LogStart,
+    LastStable,
     HighWatermark,
     /// Includes the records that only the leader has.
     LogEnd,
@@ -213,7 +214,9 @@ pub async fn offsets(
     let mut offsets = BTreeMap::new();
     for (leader, partitions) in &led {
         for partitions in partitions.chunks(PARTITIONS_PER_REQUEST) {
-            let request = list_request(partitions).with_replica_id(replica.into());
+            let request = list_request(partitions)
+                .with_replica_id(replica.into())
+                .with_isolation_level(i8::from(bound == Bound::LastStable));
             let response = cluster.send_to(*leader, &request).await?;
             let listed = response
                 .topics

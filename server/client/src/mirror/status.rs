@@ -9,7 +9,7 @@ use quorate_consensus::ids::TopicId;
 use quorate_metadata::{
     command::Id,
     mirror::{
-        Fence, Halt, MirrorSpec, MirrorState, MirroredPartition, Notice, ReturnRecord,
+        Fence, Halt, HaltReason, MirrorSpec, MirrorState, MirroredPartition, Notice, ReturnRecord,
         report::{GroupsReport, MirrorReport, PartitionProgress, TopicReport},
     },
 };
@@ -268,6 +268,12 @@ impl TopicStatus {
 }
 
 impl PartitionStatus {
+    /// Returns whether it has a halt under which it is still copied, and which `verify` ends.
+    pub(super) fn awaits_verification(&self) -> bool {
+        self.mirrored.halt.as_ref().is_some_and(|halt| halt.reason() == HaltReason::MissedTombstones)
+            && self.progress.as_ref().is_none_or(|progress| progress.error.is_none())
+    }
+
     /// Returns the distance of the high watermark from the source's, as the leader has last seen it.
     pub fn lag(&self) -> Option<i64> {
         let progress = self.progress.as_ref()?;

@@ -99,7 +99,12 @@ pub fn remedy(topic: &str, halt: &Halt, command: &dyn Fn(&str, &str) -> String) 
         HaltReason::Diverged if halt.common_end.is_some() => {
             format!("{resync} sets aside the records that the source lacks, and continues")
         }
-        HaltReason::Diverged | HaltReason::TopicRecreated | HaltReason::MissedTombstones => {
+        HaltReason::MissedTombstones => format!(
+            "{} ends the halt if no key differs; otherwise raise delete.retention.ms in the source, and {resync} copies the \
+             topic again",
+            command("verify", &format!("--topics {topic}"))
+        ),
+        HaltReason::Diverged | HaltReason::TopicRecreated => {
             format!("{resync} sets aside the copy, and copies the topic again")
         }
         HaltReason::OtherCluster => {

@@ -6,8 +6,12 @@ mod keys;
 use std::collections::BTreeSet;
 
 use quorate_metadata::{
+    command::Id,
     configs::{keys::topic::CLEANUP_POLICY, resource_type::TOPIC},
-    mirror::MirrorState,
+    mirror::{
+        MirrorState,
+        action::{MirrorAction, Resume},
+    },
 };
 use quorate_protocol::{
     bodies::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource, text},
@@ -29,7 +33,7 @@ use crate::{
 };
 
 /// Compares the matching copies up to their high watermarks. If there are none, compares the promoted topics up to their
-/// promotion. Fails if there is a difference.
+/// promotion. Fails if there is a difference, and otherwise ends the halts for tombstones that may have been missed.
 pub async fn run(session: &mut Session<'_>, patterns: &[String]) -> Result<(), String> {
     let status = session.status().await?;
     let mut topics = selection::select(&status, patterns)?;
@@ -46,6 +50,7 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String]) -> Result<(), S
     let mut source = session.open_source(&status).await?;
     let mut sides = Sides::open(session, &mut source, &selection::names(&topics)).await?;
     let mut differences = other_topics(&sides, &topics);
+    let provable = Box::pin(provable(session, &mut sides, &topics)).await?;
     let ranges = Box::pin(ranges(session, &mut sides, &status, &topics)).await?;
     let Comparison { mismatches, bytes, offsets } = Box::pin(sides.compare(session, ranges)).await?;
     let (by_key, mut is_complete) = (compacted(session.cluster, &mismatches).await?, true);
@@ -81,7 +86,43 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String]) -> Result<(), S
         );
     }
     session.operator.show(&(line + if is_complete { "" } else { "; see the warnings" }));
+    if !provable.is_empty() {
+        let partitions = counted(provable.len(), "partition");
+        session.alter(MirrorAction::Resume(Resume::new(provable))).await?;
+        session.operator.show(&format!("no tombstone was missed, which ends the halt of {partitions}"));
+    }
     Ok(())
+}
+
+/// Returns the partitions whose halt ends if no key differs: those that reach the source's last stable offset. They have passed
+/// all that it has compacted, and no transaction is open for lack of its marker.
+async fn provable(
+    session: &mut Session<'_>,
+    sides: &mut Sides<'_>,
+    topics: &[TopicStatus],
+) -> Result<Vec<(Id, i32, Option<i64>)>, String> {
+    let copies = topics.iter().filter(|topic| topic.state.takes_imports());
+    let all = copies.flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)));
+    let halted = all.filter(|(_, one)| one.awaits_verification());
+    let halted = Vec::from_iter(halted.map(|(topic, one)| (topic.id, (topic.name.clone(), one.index))));
+    if halted.is_empty() {
+        return Ok(Vec::new());
+    }
+    let theirs = sides.theirs.offsets(sides.source, Bound::LastStable).await.map_err(source::failed)?;
+    let wait = session.wait(Some(session.cluster.timeout));
+    loop {
+        let ours = sides.ours.offsets(session.cluster, Bound::LastStable).await?;
+        let (reached, behind): (Vec<_>, Vec<_>) =
+            halted.iter().partition(|(_, partition)| ours.get(partition) >= theirs.get(partition));
+        if !behind.is_empty() {
+            let names = some_of(behind.iter().map(|(_, (topic, index))| format!("{topic}-{index}")));
+            let awaited = format!("the records and transaction markers of {names}");
+            let Err(problem) = session.pause(wait, &awaited).await else { continue };
+            session.check_interrupt()?;
+            session.operator.warn(&format!("{problem}, so the halt remains"));
+        }
+        return Ok(reached.into_iter().map(|(id, (_, index))| (*id, *index, None)).collect());
+    }
 }
 
 /// Compares the last batch of each partition.
