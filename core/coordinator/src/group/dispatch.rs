@@ -52,7 +52,7 @@ impl GroupShard {
             Request::CommitOffsets(request) => self.commit_offsets(id, request, context),
             Request::FetchOffsets(request) => self.fetch_offsets(id, request, context),
             Request::DeleteOffsets(request) => self.delete_offsets(id, &request),
-            Request::ImportOffsets(request) => self.import_offsets(id, request, context),
+            Request::ImportOffsets(request) => self.import_offsets(id, &request, context),
             Request::DescribeGroup(request) => {
                 let mut output = Output::default();
                 output.reads.push((id, self.describe(&request.group).map(Response::DescribeGroup)));

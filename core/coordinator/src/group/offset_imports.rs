@@ -15,7 +15,7 @@ use quorate_metadata::{
 use super::{
     offset_and_metadata::OffsetAndMetadata,
     record::{GroupRecord, OffsetCommitKey, OffsetCommitValue},
-    request::{GroupId, ImportOffsets, ImportedOffsets, OffsetCommit, Response, SourceOffset},
+    request::{HighWatermarks, ImportOffsets, ImportedOffsets, OffsetCommit, Response, SourceOffset},
     scope::Timeout,
     shard::GroupShard,
 };
@@ -32,7 +32,7 @@ enum Import {
     Write(Record),
     /// The offset is stored already, or its partition takes no import.
     Nothing,
-    /// The group has members or a commit in this cluster.
+    /// The group consumes the topic in this cluster, or has a commit here.
     Moved,
     /// The offset differs, and the request lacks the high watermark of the partition's current leader.
     Waiting,
@@ -42,24 +42,36 @@ impl GroupShard {
     pub(super) fn import_offsets(
         &self,
         id: RequestId,
-        mut request: ImportOffsets,
+        request: &ImportOffsets,
         context: &Context<'_>,
     ) -> Output<Response> {
         let mut output = Output { may_split: true, ..Output::default() };
         let mut result = ImportedOffsets::default();
-        for source in std::mem::take(&mut request.offsets) {
-            match self.import(&source, &request, context) {
-                Import::Write(record) => output.records.push(record),
-                Import::Nothing => {}
-                Import::Moved => drop(result.moved.insert(source.group)),
-                Import::Waiting => result.waiting.push(source),
+        let is_same = |one: &SourceOffset, next: &SourceOffset| {
+            one.group == next.group && one.partition.topic == next.partition.topic
+        };
+        for of_topic in request.offsets.chunk_by(is_same) {
+            let is_consumed = of_topic.first().is_some_and(|first| self.is_consumed(first, context.image));
+            for source in of_topic {
+                match self.import(source, is_consumed, &request.high_watermarks, context) {
+                    Import::Write(record) => output.records.push(record),
+                    Import::Nothing => {}
+                    Import::Moved => drop(result.moved.insert(source.group.clone())),
+                    Import::Waiting => result.waiting.push(source.clone()),
+                }
             }
         }
         output.respond(id, Response::ImportOffsets(result));
         output
     }
 
-    fn import(&self, source: &SourceOffset, request: &ImportOffsets, context: &Context<'_>) -> Import {
+    fn import(
+        &self,
+        source: &SourceOffset,
+        is_consumed: bool,
+        ends: &HighWatermarks,
+        context: &Context<'_>,
+    ) -> Import {
         let (image, PartitionId { topic: topic_id, index }) = (context.image, source.partition);
         let Some((topic, mirrored)) = importing_topic(image, source.partition) else {
             return Import::Nothing;
@@ -69,7 +81,7 @@ impl GroupShard {
         let is_local =
             |stored: &OffsetCommitValue| !stored.is_import && stored.image_index >= mirrored.since_index;
         if stored.as_ref().is_some_and(is_local)
-            || self.has_members(&source.group)
+            || is_consumed
             || self.offsets.pending.contains(&source.group, &topic.name, index)
         {
             return Import::Moved;
@@ -77,7 +89,7 @@ impl GroupShard {
         let Some(current_epoch) = topic.partition(index).map(|partition| partition.leader_epoch) else {
             return Import::Waiting;
         };
-        let end = request.high_watermarks.get(&source.partition).filter(|(epoch, _)| *epoch == current_epoch);
+        let end = ends.get(&source.partition).filter(|(epoch, _)| *epoch == current_epoch);
         let (offset, leader_epoch, metadata) = match end {
             // The metadata may describe records relative to its offset.
             Some((_, end)) if source.offset > end.0 => (end.0, NO_EPOCH, ""),
@@ -102,9 +114,12 @@ impl GroupShard {
         Import::Write(GroupRecord::OffsetCommit(key, Some(value)).encode())
     }
 
-    fn has_members(&self, id: &GroupId) -> bool {
-        self.active_classic_groups.get(id).is_some_and(|group| !group.is_unused())
-            || self.consumer_groups.get(id).is_some_and(|group| !group.is_empty())
+    /// Returns whether a member may subscribe to the topic of the offset. The topics of a group may move one after another.
+    fn is_consumed(&self, source: &SourceOffset, image: &Image) -> bool {
+        let Some(topic) = image.topics.get(&source.partition.topic) else { return false };
+        let classic = self.active_classic_groups.get(&source.group).filter(|group| !group.is_unused());
+        classic.is_some_and(|group| group.subscribed_topics().is_none_or(|names| names.contains(&topic.name)))
+            || self.consumer_groups.get(&source.group).is_some_and(|group| group.subscribes_to(&topic.name))
     }
 
     /// Returns the records that lower offsets to their [`limit`]. Otherwise their groups would skip the records that are

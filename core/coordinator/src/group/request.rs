@@ -415,6 +415,6 @@ impl SourceOffset {
 pub struct ImportedOffsets {
     /// The offsets that differ, and were not written for lack of a current high watermark.
     pub waiting: Vec<SourceOffset>,
-    /// The groups of which offsets were skipped, because they have members or commits in this cluster.
+    /// The groups of which offsets were skipped, because they consume the topic in this cluster or have commits here.
     pub moved: BTreeSet<GroupId>,
 }
