@@ -101,10 +101,9 @@ impl Listing {
     }
 }
 
-/// Share groups and streams groups have other state, which is not copied.
+/// A share group has no committed offsets.
 fn is_imported(group: &ListedGroup) -> bool {
-    ["", "classic", "consumer"].iter().any(|name| group.group_type.eq_ignore_ascii_case(name))
-        && !["share", "streams"].contains(&group.protocol_type.as_str())
+    !group.group_type.eq_ignore_ascii_case("share") && group.protocol_type.as_str() != "share"
 }
 
 async fn list(source: &SourceClient, broker: NodeId) -> Result<ListGroupsResponse, SourceError> {
@@ -148,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_listing_has_the_selected_consumer_groups_also_of_a_broker_that_loads() {
+    fn a_listing_has_the_selected_groups_with_offsets_also_of_a_broker_that_loads() {
         let groups = [
             ("a-simple", "", ""),
             ("a-classic", "Classic", "consumer"),
@@ -166,7 +165,12 @@ mod tests {
         let (mut listing, mut spec) = (Listing::default(), MirrorSpec::new("source"));
         spec.groups = vec!["a-*".to_owned()];
         assert!(listing.add(NodeId(1), &response, &spec).unwrap_err().contains("LOAD_IN_PROGRESS"));
-        assert!(listing.coordinators.keys().map(|id| &**id).eq(["a-classic", "a-consumer", "a-simple"]));
+        assert!(listing.coordinators.keys().map(|id| &**id).eq([
+            "a-classic",
+            "a-consumer",
+            "a-simple",
+            "a-streams"
+        ]));
         listing.bytes = LISTING_BYTES_MAX;
         assert!(listing.add(NodeId(1), &response, &spec).unwrap_err().contains("--groups"));
     }
