@@ -149,6 +149,13 @@ fn events_count_in_their_epoch_and_a_source_cannot_exhaust_the_epochs() {
 }
 
 #[test]
+fn copies_of_each_other_halt_instead_of_raising_their_epochs_in_turn() {
+    let mut metadata = with_copy();
+    metadata.report_mirror("a", MirrorEvent::SourceEpoch(2 * EPOCH_DISTANCE));
+    assert_eq!((epochs(&metadata)[0], first(&metadata).halt.unwrap().reason()), (0, HaltReason::Circular));
+}
+
+#[test]
 fn a_truncation_is_an_unclean_election_and_lasts_until_a_leader_has_recovered() {
     let mut metadata = with_copy();
     halt(&mut metadata, Some(40));

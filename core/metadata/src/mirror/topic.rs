@@ -221,6 +221,8 @@ pub enum HaltReason {
     MissedTombstones = 7,
     /// This cluster has lost metadata, in which the topic may have been promoted. A resync resumes it without a truncation.
     MetadataLost = 8,
+    /// The source's topic is a copy of this one.
+    Circular = 9,
 }
 
 impl Halt {

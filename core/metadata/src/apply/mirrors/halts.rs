@@ -26,6 +26,11 @@ pub(super) fn report(draft: &mut Image, change: PartitionEvents) -> Outcome {
         let id = event.partition();
         match event.event {
             Some(MirrorEvent::Halted(found)) => halt(draft, id, found),
+            // The source has derived its epoch from this one. Each would raise its own above the other's until none is left.
+            Some(MirrorEvent::SourceEpoch(source)) if epoch_above(event.leader_epoch) == Ok(source) => {
+                let text = "the source copies this topic from this cluster, so that neither accepts writes";
+                halt(draft, id, Halt::new(HaltReason::Circular, text, None));
+            }
             Some(MirrorEvent::SourceEpoch(source)) => match epoch_above(source) {
                 Ok(epoch) if draft.partition(id).is_some_and(|now| now.leader_epoch.0 >= epoch) => {}
                 Ok(epoch) => renew(draft, id, epoch)?,

@@ -85,6 +85,7 @@ fn reason(reason: HaltReason) -> &'static str {
         HaltReason::Oversized => "oversized",
         HaltReason::MissedTombstones => "missed_tombstones",
         HaltReason::MetadataLost => "metadata_lost",
+        HaltReason::Circular => "circular",
         _ => "other",
     }
 }
