@@ -1,5 +1,6 @@
 //! The client with which a node reads the source of a mirror. It changes nothing there.
 
+mod access;
 mod client;
 mod error;
 mod metadata;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use quorate_protocol::{
     bodies::{
-        DescribeAclsRequest, DescribeClientQuotasRequest,
         alter_client_quotas_request::{EntityData, OpData},
         create_acls_request::AclCreation,
+        describe_acls_response::DescribeAclsResource,
         describe_client_quotas_response::EntryData,
     },
     errors::ErrorCode,
@@ -14,7 +14,7 @@ use quorate_protocol::{
 
 use super::refresh::Refresh;
 use crate::{
-    broker::mirror_source::{SourceClient, SourceError},
+    broker::mirror_source::SourceError,
     controller::mirror,
     metadata::{
         configs::keys,
@@ -24,9 +24,6 @@ use crate::{
     security::quota::wire,
 };
 
-/// The code with which a filter matches every value of an enum.
-const ANY: i8 = 1;
-
 impl Refresh<'_> {
     /// Returns false if the source may have ACLs that are missing here.
     pub(super) async fn copy_access(&mut self) -> bool {
@@ -34,7 +31,7 @@ impl Refresh<'_> {
             return true;
         }
         let has_acls = self.copy_acls().await;
-        match list_quotas(&self.task.source).await {
+        match self.task.source.quotas().await {
             Ok(entries) => {
                 let listed = self.read_quotas(&entries);
                 self.commit_in_order(mirror::plan_quotas(&self.image, &self.mirror, &listed)).await;
@@ -56,7 +53,7 @@ impl Refresh<'_> {
             ));
             return true;
         }
-        match list_acls(&self.task.source).await {
+        match self.task.source.acls().await.map(|resources| creations(&resources)) {
             Ok(listed) => {
                 let (changes, notices) = mirror::plan_acls(&self.image, &self.mirror, &listed);
                 self.notices.extend(notices);
@@ -134,18 +131,8 @@ fn read_entity(entry: &EntryData) -> Result<QuotaEntity, String> {
     Ok(entity)
 }
 
-async fn list_acls(source: &SourceClient) -> Result<Vec<AclCreation>, SourceError> {
-    let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    let response = source.call(&source.any_broker().await?, &request).await?;
-    check(response.error_code)?;
-    let listed = response.resources.iter().flat_map(|resource| {
+fn creations(resources: &[DescribeAclsResource]) -> Vec<AclCreation> {
+    let listed = resources.iter().flat_map(|resource| {
         resource.acls.iter().map(|acl| {
             AclCreation::default()
                 .with_resource_type(resource.resource_type)
@@ -157,15 +144,5 @@ async fn list_acls(source: &SourceClient) -> Result<Vec<AclCreation>, SourceErro
                 .with_permission_type(acl.permission_type)
         })
     });
-    Ok(listed.collect())
-}
-
-async fn list_quotas(source: &SourceClient) -> Result<Vec<EntryData>, SourceError> {
-    let response = source.call(&source.any_broker().await?, &DescribeClientQuotasRequest::default()).await?;
-    check(response.error_code)?;
-    response.entries.ok_or(SourceError::Code(ErrorCode::UNKNOWN_SERVER_ERROR))
-}
-
-fn check(code: i16) -> Result<(), SourceError> {
-    if ErrorCode(code).is_none() { Ok(()) } else { Err(SourceError::Code(ErrorCode(code))) }
+    listed.collect()
 }

@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_protocol::{
-    bodies::{
-        DescribeAclsRequest, DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest,
-        describe_acls_response::DescribeAclsResource,
-    },
+    bodies::{DescribeUserScramCredentialsRequest, describe_acls_response::DescribeAclsResource},
     errors::ErrorCode,
 };
 
@@ -56,55 +53,47 @@ pub(super) async fn check_quotas(
     clusters: &Clusters<'_>,
     findings: &mut Findings,
 ) -> Result<(), SourceError> {
-    let client = clusters.source.any_broker().await?;
-    let error =
-        ErrorCode(clusters.source.call(&client, &DescribeClientQuotasRequest::default()).await?.error_code);
-    if !error.is_none() {
-        let text = format!(
-            "quotas cannot be copied ({error}): allow the node's login DescribeConfigs on the source's cluster"
-        );
-        findings.error("", text);
+    match clusters.source.quotas().await {
+        Err(SourceError::Code(error)) => findings.error(
+            "",
+            format!(
+                "quotas cannot be copied ({error}): allow the node's login DescribeConfigs on the source's cluster"
+            ),
+        ),
+        listed => drop(listed?),
     }
     Ok(())
 }
 
 pub(super) async fn check_acls(clusters: &Clusters<'_>, findings: &mut Findings) -> Result<(), SourceError> {
-    const ANY: i8 = 1;
-    let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    let described = clusters.source.call(&clusters.source.any_broker().await?, &request).await?;
-    match (ErrorCode(described.error_code), clusters.node.security.authorizer()) {
-        (ErrorCode::SECURITY_DISABLED, _) => {
+    match (clusters.source.acls().await, clusters.node.security.authorizer()) {
+        (Err(SourceError::Code(ErrorCode::SECURITY_DISABLED)), _) => {
             findings.warning("", "the source has no authorizer, so there are no ACLs to copy");
         }
-        (ErrorCode::NONE, None) => findings.error(
+        (Ok(_), None) => findings.error(
             "",
             "the source has an authorizer, and this cluster grants everything to everyone: set authorizer.class.name on \
              all nodes, or omit --access",
         ),
-        (ErrorCode::NONE, Some(authorizer)) => {
+        (Ok(listed), Some(authorizer)) => {
             if authorizer.allows_everyone() {
                 findings.warning(
                     "",
                     "this cluster grants everyone all that has no ACL, which may be more than the source does: set \
-                     allow.everyone.if.no.acl.found as it is there",
+                     allow.everyone.if.no.acl.found as it is there. A copied ACL of the cluster closes it for all others: \
+                     first add the nodes and your own login to super.users",
                 );
             }
             let topics: Vec<_> = clusters.metadata.topics.keys().map(String::as_str).collect();
-            for acl in further_grants(&clusters.image.security.acls, &described.resources, &topics) {
+            for acl in further_grants(&clusters.image.security.acls, &listed, &topics) {
                 findings.warning("", format!("this cluster grants more than the source, by the ACL {acl}"));
             }
         }
-        (error, _) => findings.error(
+        (Err(SourceError::Code(error)), _) => findings.error(
             "",
             format!("ACLs cannot be copied ({error}): allow the node's login Describe on the source's cluster"),
         ),
+        (Err(error), _) => return Err(error),
     }
     Ok(())
 }
