@@ -23,6 +23,15 @@ pub(crate) struct Position {
     pub(crate) is_unstable: bool,
 }
 
+impl Position {
+    /// Returns whether members may commit offsets of the topics that `selects` accepts. During a rebalance, only its offsets
+    /// show what a group consumes.
+    pub(crate) fn consumes(&self, selects: &dyn Fn(&String) -> bool) -> bool {
+        let has_offsets = || self.offsets.keys().any(|(topic, _)| selects(topic));
+        self.has_members && (self.assigned.iter().any(selects) || (!self.is_settled && has_offsets()))
+    }
+}
+
 /// Returns the groups that `selects` accepts. Fails unless all of them have a coordinator.
 pub(crate) async fn positions(
     cluster: &mut ClusterClient,

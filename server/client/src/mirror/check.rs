@@ -134,7 +134,12 @@ async fn check_fence(session: &mut Session<'_>, report: &CheckReport) -> Result<
             return Ok(Some("the source has no authorizer, so a promotion cannot fence it: stop its producers first"));
         }
         let remedy = "a promotion cannot fence the source: add --source-config with a login that has Alter on its cluster";
-        Ok((!fence::may_alter(source).await?).then_some(remedy))
+        if !fence::may_alter(source).await? {
+            return Ok(Some(remedy));
+        }
+        let names = Vec::from_iter(report.topics.iter().map(|topic| topic.name.as_str()));
+        let acls = acls::of_topics(source, None).await?;
+        Ok(fence::are_open(source, &names, &acls).await?.is_none().then_some(fence::UNKNOWN_ACCESS))
     });
-    checked.await.map_err(source::failed)?.map_or(Ok(()), |problem| Err(problem.to_owned()))
+    Box::pin(checked).await.map_err(source::failed)?.map_or(Ok(()), |problem| Err(problem.to_owned()))
 }

@@ -7,7 +7,7 @@ use quorate_metadata::mirror::MirrorState;
 use super::{
     fence, promote, selection,
     session::Session,
-    status::TopicStatus,
+    status::{MirrorStatus, TopicStatus},
     stop,
     wording::{counted, extent, short_table, some_of, topic_lag, topics_named},
 };
@@ -32,14 +32,16 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration
         .show(&format!("This makes {names} writable without the source, and aborts open transactions."));
     session.operator.warn("records and offsets that were not copied are missing here, and a transaction may be torn across partitions");
     session.operator.confirm()?;
-    let old_fences = fence::offer_local_removal(session, &topics, &fence::Plan::default()).await?;
+    let old_fences =
+        fence::offer_local_removal(session, &possibly_fenced(&status, &topics), &fence::Plan::default())
+            .await?;
     if !old_fences.is_empty() {
         Box::pin(acls::remove(session.cluster, &old_fences)).await?;
     }
     session.set_state(MirrorState::FailingOver, &topics).await?;
     let wait = session.wait(Some(limit));
-    let remedy =
-        format!("; repeat {}, with --topics for those that have leaders", session.command("failover", ""));
+    let again = session.command("failover", &selection::arguments(patterns, ""));
+    let remedy = format!("; repeat {again}, or select the topics that have leaders with --topics");
     let settled = loop {
         let (_, settled) = stop::settle(session, &topics, wait).await.map_err(|problem| problem + &remedy)?;
         if stop::promote(session, &settled).await? {
@@ -52,6 +54,11 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration
         .operator
         .show(&format!("failed over {}; keep the applications from writing to the source", extent(&settled)));
     promote::finish(session, patterns).await
+}
+
+/// Omits the topics whose DENY Write is a copy of the source's, as this cluster has never been their source.
+fn possibly_fenced(status: &MirrorStatus, topics: &[TopicStatus]) -> Vec<TopicStatus> {
+    topics.iter().filter(|topic| topic.was_resynced || !status.spec.copies_access).cloned().collect()
 }
 
 fn show_lag(session: &mut Session<'_>, topics: &[TopicStatus]) {
@@ -77,5 +84,18 @@ fn show_aborted(session: &mut Session<'_>, topics: &[TopicStatus]) {
     if !rows.is_empty() {
         session.operator.show(&format!("aborted transactions in {}:", counted(rows.len(), "partition")));
         session.show_lines(&short_table(["PARTITION", "PRODUCER IDS"], &rows));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mirror::testing::{mirror, topic};
+
+    #[test]
+    fn a_copied_denial_is_no_old_fence() {
+        let mut status = mirror(["a", "b"].map(|name| topic(name, MirrorState::Mirroring)).into());
+        (status.spec.copies_access, status.topics[1].was_resynced) = (true, true);
+        assert_eq!(selection::names(&possibly_fenced(&status, &status.topics)), ["b"]);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A config cannot serve as a fence. With `max.message.bytes=0`, Kafka drops the markers of acknowledged commits.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_metadata::{
     command::Id,
@@ -13,29 +13,23 @@ use quorate_metadata::{
     },
     security::{Acl, Host, Operation, PatternType, PermissionType, ResourceType, WILDCARD_PRINCIPAL},
 };
-use quorate_protocol::bodies::{
-    DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource, text,
+use quorate_protocol::{
+    bodies::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource, text},
+    errors::ErrorCode,
 };
 
 use super::{session::Session, source, status::TopicStatus, wording::topics_named};
 use crate::{
     acls,
-    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, is_allowed},
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, is_allowed, topics_request},
 };
 
 const ALLOW_EVERYONE: &str = keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.key.name;
 const SUPER_USERS: &str = keys::SUPER_USERS.key.name;
+pub(super) const UNKNOWN_ACCESS: &str = "Kafka hides its value of allow.everyone.if.no.acl.found, on which the fence \
+    depends: a promotion needs --allow-everyone true or --allow-everyone false, as in the configs of its brokers";
 /// Kafka's controller limits the records of one request to 10,000.
 pub(super) const ACLS_PER_REQUEST: usize = 2000;
-
-/// The access of ordinary users to a topic without ACLs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum DefaultAccess {
-    Closed,
-    Open,
-    /// The config is set, and Kafka hides its value. The topics are open, unless the mirror reads them as a super user.
-    ProbablyOpen,
-}
 
 /// The changes that fence some topics.
 #[derive(Debug, Default)]
@@ -48,15 +42,14 @@ pub struct Plan {
     denied: Vec<String>,
     /// The topics that the source's administrators have made read-only.
     read_only: BTreeSet<String>,
-    is_guess: bool,
     has_authorizer: bool,
 }
 
-/// Returns the changes that `topics` still need. Without `may_open`, no topic gets ALLOW All.
+/// Returns the changes that `topics` still need. `allows_everyone` is the operator's value of [`ALLOW_EVERYONE`].
 pub async fn plan(
     source: &mut ClusterClient,
     topics: &[TopicStatus],
-    may_open: bool,
+    allows_everyone: Option<bool>,
 ) -> Result<Plan, String> {
     let planned = source.retry(async |source| {
         if !acls::has_authorizer(source).await? {
@@ -69,9 +62,13 @@ pub async fn plan(
             return Err(AttemptError::Denied("the fence needs Alter on the cluster".to_owned()));
         }
         let acls = acls::of_topics(source, None).await?;
-        let is_needed = may_open && topics.iter().any(|topic| !is_covered(&acls, &topic.name));
-        let default = if is_needed { default_access(source).await? } else { DefaultAccess::Closed };
-        Ok(Plan::new(topics, &acls, default))
+        let names = Vec::from_iter(topics.iter().map(|topic| topic.name.as_str()));
+        let is_open = match allows_everyone {
+            Some(false) => Some(false),
+            _ => are_open(source, &names, &acls).await?.or(allows_everyone),
+        };
+        let is_open = is_open.ok_or_else(|| AttemptError::Fatal(UNKNOWN_ACCESS.to_owned()))?;
+        Ok(Plan::new(topics, &acls, is_open))
     });
     Box::pin(planned).await.map_err(source::failed)
 }
@@ -213,23 +210,12 @@ impl Plan {
             .collect()
     }
 
-    /// Returns the assumption on which ALLOW All rests, if there is one.
-    pub fn caveat(&self) -> Option<String> {
-        (self.is_guess && !self.opened.is_empty()).then(|| {
-            format!("the source hides the value of {ALLOW_EVERYONE}: if it is false, add --no-allow-all")
-        })
-    }
-
-    fn new(topics: &[TopicStatus], acls: &[Acl], default: DefaultAccess) -> Self {
-        let mut plan = Self {
-            is_guess: default == DefaultAccess::ProbablyOpen,
-            has_authorizer: true,
-            ..Self::default()
-        };
+    fn new(topics: &[TopicStatus], acls: &[Acl], is_open: bool) -> Self {
+        let mut plan = Self { has_authorizer: true, ..Self::default() };
         let listed = BTreeSet::from_iter(acls);
         for topic in topics {
             let (name, before) = (&topic.name, topic.fence.unwrap_or_default());
-            let opens = default != DefaultAccess::Closed && !is_covered(acls, name);
+            let opens = is_open && !is_covered(acls, name);
             let denies = !listed.contains(&deny_write(name));
             let is_opened = opens || (before.allows_all && listed.contains(&allow_all(name)));
             let fence = Fence::new(denies || before.denies_write, is_opened);
@@ -254,7 +240,17 @@ fn is_covered(acls: &[Acl], topic: &str) -> bool {
     acls.iter().any(|acl| acl.matches_name(topic))
 }
 
-async fn default_access(source: &mut ClusterClient) -> Result<DefaultAccess, AttemptError> {
+/// Returns whether some of `topics` are open to all for lack of ACLs; `None` if the source does not reveal that.
+pub(super) async fn are_open(
+    source: &mut ClusterClient,
+    topics: &[&str],
+    acls: &[Acl],
+) -> Result<Option<bool>, AttemptError> {
+    let Some(topic) = topics.iter().find(|topic| !is_covered(acls, topic)) else { return Ok(Some(false)) };
+    let described = source.metadata(&topics_request(Some(vec![(*topic).to_owned()]))).await?;
+    if described.iter().any(|(_, found)| matches!(found, Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED))) {
+        return Ok(Some(false));
+    }
     let node = source.brokers().await?.first().copied().unwrap_or_default();
     let resource = DescribeConfigsResource::default()
         .with_resource_type(BROKER)
@@ -262,19 +258,21 @@ async fn default_access(source: &mut ClusterClient) -> Result<DefaultAccess, Att
         .with_configuration_keys(Some(vec![text(ALLOW_EVERYONE), text(SUPER_USERS)]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let result = source.send_to(node, &request).await?.results.pop();
-    // A super user has the permission, so this operator sees a topic without ACLs because it is open.
-    let Some(result) = result.filter(|result| result.error_code == 0) else {
-        return Ok(DefaultAccess::ProbablyOpen);
-    };
-    let value =
-        |key| result.configs.iter().find(|config| config.name.as_str() == key).map(|config| &config.value);
-    Ok(match value(ALLOW_EVERYONE) {
-        Some(Some(value)) if value.trim().eq_ignore_ascii_case("true") => DefaultAccess::Open,
-        Some(Some(_)) | None => DefaultAccess::Closed,
-        // Without super users, the mirror could not read a closed topic.
-        Some(None) if value(SUPER_USERS).is_none() => DefaultAccess::Open,
-        Some(None) => DefaultAccess::ProbablyOpen,
-    })
+    Ok(result.filter(|result| result.error_code == 0).and_then(|result| {
+        let configs = result.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref()));
+        allows_everyone(&configs.collect())
+    }))
+}
+
+/// Decides by the configs of a broker that shows the operator a topic without ACLs. Kafka lists these keys only if they are
+/// set, and without their values.
+fn allows_everyone(configs: &BTreeMap<&str, Option<&str>>) -> Option<bool> {
+    match configs.get(ALLOW_EVERYONE) {
+        None => Some(false),
+        Some(Some(value)) => Some(value.trim().eq_ignore_ascii_case("true")),
+        // A super user sees the topic with either value.
+        Some(None) => (!configs.contains_key(SUPER_USERS)).then_some(true),
+    }
 }
 
 pub(super) fn deny_write(topic: &str) -> Acl {
@@ -305,18 +303,18 @@ mod tests {
         let prefixed =
             Acl { pattern_type: PatternType::Prefixed, principal: "User:a".into(), ..allow_all("t") };
         let (own, both) = (Fence::new(true, false), Fence::new(true, true));
-        for (before, acls, default, after, created) in [
-            (None, vec![], DefaultAccess::Open, both, (1, 1)),
-            (None, vec![], DefaultAccess::Closed, own, (0, 1)),
-            (None, vec![prefixed.clone()], DefaultAccess::Open, own, (0, 1)),
-            (None, vec![allow_all("t1")], DefaultAccess::Open, own, (0, 1)),
-            (None, vec![deny_write("t1")], DefaultAccess::Open, Fence::new(false, false), (0, 0)),
-            (Some(both), vec![allow_all("t1")], DefaultAccess::Open, both, (0, 1)),
-            (Some(both), vec![allow_all("t1"), deny_write("t1")], DefaultAccess::Open, both, (0, 0)),
-            (Some(both), vec![prefixed], DefaultAccess::Open, own, (0, 1)),
+        for (before, acls, is_open, after, created) in [
+            (None, vec![], true, both, (1, 1)),
+            (None, vec![], false, own, (0, 1)),
+            (None, vec![prefixed.clone()], true, own, (0, 1)),
+            (None, vec![allow_all("t1")], true, own, (0, 1)),
+            (None, vec![deny_write("t1")], true, Fence::new(false, false), (0, 0)),
+            (Some(both), vec![allow_all("t1")], true, both, (0, 1)),
+            (Some(both), vec![allow_all("t1"), deny_write("t1")], true, both, (0, 0)),
+            (Some(both), vec![prefixed], true, own, (0, 1)),
         ] {
             let topics = [TopicStatus { fence: before, ..topic("t1", MirrorState::Mirroring) }];
-            let plan = Plan::new(&topics, &acls, default);
+            let plan = Plan::new(&topics, &acls, is_open);
             let recorded = plan.records.first().map_or(before, |(_, fence)| *fence);
             assert_eq!(
                 (recorded, (plan.opened.len(), plan.denied.len())),
@@ -324,5 +322,13 @@ mod tests {
                 "{acls:?}"
             );
         }
+    }
+
+    #[test]
+    fn a_hidden_value_counts_as_true_only_without_super_users() {
+        let of = |configs: &[(&str, Option<&str>)]| allows_everyone(&configs.iter().copied().collect());
+        assert_eq!([of(&[]), of(&[(ALLOW_EVERYONE, Some("false"))])], [Some(false); 2]);
+        assert_eq!(of(&[(ALLOW_EVERYONE, None)]), Some(true));
+        assert_eq!(of(&[(ALLOW_EVERYONE, None), (SUPER_USERS, None)]), None);
     }
 }

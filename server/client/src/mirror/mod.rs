@@ -10,6 +10,7 @@ pub mod delete;
 pub mod failover;
 pub mod fence;
 pub mod migrate;
+mod offset_tables;
 mod operator;
 pub mod promote;
 pub mod reader;

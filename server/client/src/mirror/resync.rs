@@ -98,10 +98,7 @@ async fn follow(
         promoted.iter().find(|topic| topic.is_being_returned() || topic.state == MirrorState::Returning)
     {
         let command = session.command("return", "");
-        return Err(format!(
-            "the return of topic {} is unfinished: repeat {command}, or add --abort",
-            topic.name
-        ));
+        return Err(format!("the return of topic {} is unfinished: {command} completes it", topic.name));
     }
     let targets = local.iter().map(|topic| (&topic.name, Id::from(topic.id.0)));
     let (names, ids): (Vec<_>, Vec<_>) =

@@ -3,9 +3,18 @@
 use quorate_metadata::mirror::{MirrorState, Notice, NoticeKind, matches_any};
 
 use super::status::{MirrorStatus, TopicStatus};
+use crate::terminal::shell::quoted;
 
 pub(super) fn matches(patterns: &[String], name: &str) -> bool {
     patterns.is_empty() || matches_any(patterns, name)
+}
+
+/// Returns the arguments of a suggested command that selects the same topics, followed by `others`.
+pub(super) fn arguments(patterns: &[String], others: &str) -> String {
+    match patterns {
+        [] => others.to_owned(),
+        _ => format!("--topics {} {others}", quoted(patterns.join(","))).trim_end().to_owned(),
+    }
 }
 
 /// Returns the matching topics in any state. A pattern without a topic is an error, as it is probably misspelled.

@@ -65,15 +65,17 @@ fn ends<'a>(topics: impl Iterator<Item = &'a TopicStatus>) -> Vec<TopicEnds> {
     ends.collect()
 }
 
-fn unsettled(topics: &[TopicStatus]) -> Vec<String> {
-    let copies = topics.iter().filter(|topic| topic.state.is_copy());
+/// Names what keeps the log ends of `topics` from being final, each after "waiting for".
+pub(super) fn unsettled(topics: &[TopicStatus]) -> Vec<String> {
+    let topics = topics.iter().filter(|topic| topic.state != MirrorState::Promoted);
     let partitions =
-        copies.flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
+        topics.flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
     let unsettled = partitions.filter_map(|(topic, partition)| {
-        let awaited = match &partition.progress {
+        let awaited = match partition.progress.as_ref().filter(|_| !topic.state.is_writable()) {
             None => "a leader",
-            Some(led) if led.open_transactions > 0 && topic.state == MirrorState::FailingOver => {
-                "the abort of transactions"
+            // A stopped copy gets no marker.
+            Some(led) if led.open_transactions > 0 && topic.state != MirrorState::Stopped => {
+                "the end of the open transactions"
             }
             Some(led) if led.high_watermark < led.log_end => "the in-sync replicas",
             Some(_) => return None,

@@ -27,6 +27,7 @@ pub(super) fn topic(name: &str, state: MirrorState) -> TopicStatus {
         fence: None,
         promoted_ms: 0,
         return_record: None,
+        was_resynced: false,
         partitions,
     }
 }

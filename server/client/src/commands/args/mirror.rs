@@ -143,9 +143,9 @@ pub struct PromotionArgs {
     /// The time for which the source stays fenced while its applications have not stopped
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "120s")]
     pub(crate) wait_timeout: Duration,
-    /// Never add ALLOW All to the fence: the source has allow.everyone.if.no.acl.found=false
-    #[arg(long)]
-    pub(crate) no_allow_all: bool,
+    /// The source's allow.everyone.if.no.acl.found, if it hides that. With true, topics without ACLs get ALLOW All
+    #[arg(long, value_name = "BOOL")]
+    pub(crate) allow_everyone: Option<bool>,
 }
 
 #[derive(Args, Debug)]

@@ -101,6 +101,6 @@ fn options(args: &PromotionArgs, topics: &[String]) -> promote::Options {
     promote::Options {
         topics: topics.to_vec(),
         wait_timeout: args.wait_timeout,
-        keeps_topics_open: !args.no_allow_all,
+        allows_everyone: args.allow_everyone,
     }
 }

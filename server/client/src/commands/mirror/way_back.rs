@@ -30,7 +30,7 @@ pub struct ReturnArgs {
     /// The time to wait for open transactions and consumers, once this cluster refuses writes
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "5m")]
     wait_timeout: Duration,
-    /// Do not ask for confirmation
+    /// Confirm all changes
     #[arg(long)]
     pub(crate) yes: bool,
 }

@@ -1,6 +1,9 @@
 //! The steps of a promotion from the fence on.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use quorate_consensus::runtime::Moment;
 use quorate_metadata::{mirror::MirrorState, security::Acl};
@@ -72,11 +75,16 @@ impl<'a> CutOver<'a> {
     ) -> Result<(), String> {
         fence::create(session, source, &self.plan).await?;
         let wait = session.wait(Some(self.options.wait_timeout));
+        let mut recorded = BTreeSet::new();
         loop {
             let (status, mut topics) = self.status(session).await?;
             if topics.is_empty() {
                 return Err("another command has promoted or deleted the topics".to_owned());
             }
+            if topics.iter().any(|topic| topic.fence.is_none() && recorded.contains(&topic.name)) {
+                return Err("another command has aborted the promotion".to_owned());
+            }
+            recorded.extend(topics.iter().filter_map(|topic| topic.fence.map(|_| topic.name.clone())));
             if topics.iter().any(|topic| topic.state == MirrorState::Stopped) {
                 session.set_state(MirrorState::Mirroring, &topics).await?;
             } else if topics.iter().any(|topic| topic.fence.is_none()) {
@@ -177,6 +185,10 @@ impl<'a> CutOver<'a> {
         }
         if last.ends != summary.source.ends || !last.has_offsets_of(&summary.source) {
             return Ok(Some("the ends and the offsets of the source to stand still".to_owned()));
+        }
+        // A tool that manages the source's ACLs deletes those that it does not know.
+        if self.plan.is_enforced() && !fence::unfenced_brokers(source, &stopped).await?.is_empty() {
+            return Err("the ACL DENY Write has been deleted in the source meanwhile".to_owned());
         }
         session.check_interrupt()?;
         if !self.old_fences.is_empty() {

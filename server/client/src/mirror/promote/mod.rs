@@ -33,13 +33,13 @@ pub struct Options {
     pub topics: Vec<String>,
     /// Limits the time for which the source is fenced without a promotion, and the wait for the copy before it.
     pub wait_timeout: Duration,
-    /// A topic that is open to all because it has no ACL gets ALLOW All with its fence.
-    pub keeps_topics_open: bool,
+    /// The source's `allow.everyone.if.no.acl.found`, for a source that hides it.
+    pub allows_everyone: Option<bool>,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { topics: Vec::new(), wait_timeout: WAIT_TIMEOUT, keeps_topics_open: true }
+        Self { topics: Vec::new(), wait_timeout: WAIT_TIMEOUT, allows_everyone: None }
     }
 }
 
@@ -54,21 +54,22 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
         return Err(format!(
             "topic {} is failing over: repeat {}",
             topic.name,
-            session.command("failover", "")
+            session.command("failover", &format!("--topics {}", topic.name))
         ));
     }
+    let (again, abort) =
+        (selection::arguments(&options.topics, ""), selection::arguments(&options.topics, "--abort"));
     let hint = match selected.iter().any(TopicStatus::is_being_promoted) {
         true => format!(
             "; an earlier promotion is unfinished, and {} undoes it",
-            session.command("promote", "--abort")
+            session.command("promote", &abort)
         ),
         false => String::new(),
     };
     session.check_halts(&selected).map_err(|problem| problem + &hint)?;
-    let mut source = session
-        .open_source(&status)
-        .await
-        .map_err(|problem| format!("{problem}; if it is lost, run {}", session.command("failover", "")))?;
+    let mut source = session.open_source(&status).await.map_err(|problem| {
+        format!("{problem}; if it is lost, run {}", session.command("failover", &again))
+    })?;
     let prepared = Box::pin(prepare(session, &mut source, options)).await;
     let mut cut_over = prepared.map_err(|problem| problem + &hint)?;
     match Box::pin(cut_over.run(session, &mut source)).await {
@@ -76,13 +77,17 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
         Err(problem) => match Box::pin(undo(session, Some(&mut source), &options.topics)).await {
             // The response to the promotion was lost.
             Ok(status) if cut_over.is_promoted(&status) => {}
+            Ok(status) if !follow_again(&selected, &status) => {
+                let command = session.command("status", "");
+                return Err(format!("{problem}. Topics may have been promoted meanwhile: see {command}"));
+            }
             Ok(_) => {
                 return Err(format!(
                     "{problem}. Nothing was promoted: the source is not fenced, and the mirror continues"
                 ));
             }
             Err(other) => {
-                let command = session.command("promote", "");
+                let command = session.command("promote", &again);
                 return Err(format!(
                     "{problem}. The source may still be fenced ({other}): repeat {command}, or add --abort"
                 ));
@@ -91,6 +96,12 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
     }
     cut_over.show(session);
     finish(session, &options.topics).await
+}
+
+/// Returns whether an undo that has found `status` has covered all copies among `topics`.
+fn follow_again(topics: &[TopicStatus], status: &MirrorStatus) -> bool {
+    let is_undone = |now: &TopicStatus| matches!(now.state, MirrorState::Mirroring | MirrorState::Stopped);
+    topics.iter().all(|topic| !topic.state.is_copy() || status.topic(&topic.name).is_some_and(is_undone))
 }
 
 /// Undoes an unfinished promotion of the matching topics.
@@ -193,9 +204,8 @@ async fn confirm(
     topics: &[TopicStatus],
     options: &Options,
 ) -> Result<fence::Plan, String> {
-    let plan = fence::plan(source, topics, options.keeps_topics_open).await?;
+    let plan = fence::plan(source, topics, options.allows_everyone).await?;
     show_changes(session, &plan.describe());
-    plan.caveat().iter().for_each(|caveat| session.operator.warn(caveat));
     if !plan.is_enforced() {
         session
             .operator
@@ -233,4 +243,19 @@ async fn undo(
         None => fence::forget(session, &topics, |topic| !topic.has_fence_acls()).await?,
     }
     Ok(status)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_metadata::mirror::MirrorState::{FailingOver, Mirroring, Promoted, Stopped};
+
+    use super::*;
+    use crate::mirror::testing::{mirror, topic};
+
+    #[test]
+    fn an_undo_does_not_cover_a_topic_that_another_command_has_promoted() {
+        let before = [topic("a", Mirroring), topic("b", Promoted)];
+        let after = [Stopped, FailingOver, Promoted].map(|state| mirror(vec![topic("a", state)]));
+        assert_eq!(after.map(|status| follow_again(&before, &status)), [true, false, false]);
+    }
 }

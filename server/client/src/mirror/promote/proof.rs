@@ -107,9 +107,8 @@ impl Observation {
         let names = BTreeSet::from_iter(topics.iter().map(|topic| &topic.name));
         let (mut active, mut unstable, mut shared) = (Vec::new(), Vec::new(), None);
         for (name, group) in &self.groups {
-            let (own, others): (Vec<_>, Vec<_>) =
-                group.assigned.iter().partition(|topic| names.contains(topic));
-            if group.has_members && !(group.is_settled && own.is_empty()) {
+            if group.consumes(&|topic| names.contains(topic)) {
+                let others = Vec::from_iter(group.assigned.iter().filter(|topic| !names.contains(topic)));
                 active.push(name);
                 shared = shared.or((!others.is_empty()).then_some((name, others)));
             } else if group.is_unstable && !group.has_members {
@@ -245,10 +244,10 @@ mod tests {
         for (assigned, is_settled, expected) in
             [("b", true, ""), ("b", false, ": g"), ("ab", true, "g also reads topic b")]
         {
-            let assigned = assigned.chars().map(String::from).collect();
+            let (assigned, offsets) = (assigned.chars().map(String::from).collect(), source.ends.clone());
             source.groups.insert(
                 "g".into(),
-                Position { has_members: true, assigned, is_settled, ..Position::default() },
+                Position { has_members: true, assigned, is_settled, offsets, ..Position::default() },
             );
             let users = source.users(&topics).concat();
             assert!(users.contains(expected) && users.is_empty() == expected.is_empty(), "{users}");

@@ -7,9 +7,10 @@ use crate::{
     cluster::{endpoint, topics_request},
     groups::Position,
     mirror::{
+        offset_tables::{offset_of, show_ends, show_offsets},
         session::Session,
         status::{PartitionStatus, TopicStatus},
-        wording::{ROWS_MAX, counted, extent, short_table, skipped, some_of},
+        wording::{counted, extent, short_table, skipped, some_of},
     },
 };
 
@@ -22,25 +23,21 @@ pub(super) struct Summary {
     pub(super) moved: Vec<String>,
 }
 
-/// An offset in both clusters, with the name by which rows are summed and its own.
-type Row = (String, String, i64, i64);
-
 impl Summary {
     pub(super) fn show(&self, session: &mut Session<'_>, is_fenced: bool) {
         let ends = partitions(&self.topics).map(|(topic, partition)| {
-            let theirs = self.source.ends.get(&(topic.name.clone(), partition.index)).copied().unwrap_or(-1);
-            let ours = partition.progress.as_ref().map_or(-1, |led| led.high_watermark);
-            (topic.name.clone(), format!("{}-{}", topic.name, partition.index), theirs, ours)
+            let key = (topic.name.clone(), partition.index);
+            let theirs = self.source.ends.get(&key).copied().unwrap_or(-1);
+            (key, theirs, partition.progress.as_ref().map_or(-1, |led| led.high_watermark))
         });
-        show_rows(session, ["TOPIC", "PARTITION", "END"], &Vec::from_iter(ends));
+        show_ends(session, ends);
         let offsets = self.source.groups.iter().flat_map(|(name, group)| {
-            group.offsets.iter().map(move |(key, theirs)| {
-                let ours =
-                    self.groups.get(name).and_then(|group| group.offsets.get(key)).copied().unwrap_or(-1);
-                (name.clone(), format!("{name} {}-{}", key.0, key.1), *theirs, ours)
-            })
+            group
+                .offsets
+                .iter()
+                .map(move |(key, theirs)| (name, key, *theirs, offset_of(&self.groups, name, key)))
         });
-        show_rows(session, ["GROUP", "GROUP AND PARTITION", "OFFSET"], &Vec::from_iter(offsets));
+        show_offsets(session, offsets);
         if !self.moved.is_empty() {
             let groups = some_of(&self.moved);
             session.operator.warn(&format!(
@@ -81,30 +78,4 @@ pub(super) async fn show_address(session: &mut Session<'_>) -> Result<(), String
 
 fn partitions(topics: &[TopicStatus]) -> impl Iterator<Item = (&TopicStatus, &PartitionStatus)> {
     topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
-}
-
-/// Shows each row, or sums if there are many. The names are those of a sum, of a row, and of the value.
-fn show_rows(session: &mut Session<'_>, [summed, single, value]: [&str; 3], rows: &[Row]) {
-    if rows.len() <= ROWS_MAX {
-        let rows = Vec::from_iter(
-            rows.iter().map(|(_, name, theirs, ours)| [name.clone(), theirs.to_string(), ours.to_string()]),
-        );
-        if !rows.is_empty() {
-            session.show_lines(&short_table([single, &format!("{value} IN THE SOURCE"), "HERE"], &rows));
-        }
-        return;
-    }
-    let sums = rows.chunk_by(|one, next| one.0 == next.0).map(|rows| {
-        let sum = |value: fn(&Row) -> i64| {
-            rows.iter().map(|row| i128::from(value(row).max(0))).sum::<i128>().to_string()
-        };
-        [
-            rows.first().map(|row| row.0.clone()).unwrap_or_default(),
-            rows.len().to_string(),
-            sum(|row| row.2),
-            sum(|row| row.3),
-        ]
-    });
-    let header = [summed, "PARTITIONS", &format!("SUM OF {value}S IN THE SOURCE"), "HERE"];
-    session.show_lines(&short_table(header, &Vec::from_iter(sums)));
 }

@@ -168,7 +168,7 @@ impl Copier {
         for (name, count) in &lacking {
             session
                 .operator
-                .show(&format!("Raising the partitions of topic {name} in the source to {count}"));
+                .show(&format!("raising the partitions of topic {name} in the source to {count}"));
             // It also fails if the source's metadata has lagged behind an earlier attempt.
             let added =
                 Box::pin(add_partitions(&mut self.source, name, i32::try_from(*count).unwrap_or(i32::MAX)));

@@ -12,15 +12,15 @@ use super::{
 };
 use crate::{
     cluster::ClusterClient,
+    groups::positions,
     mirror::{
         Session, Wait,
+        offset_tables::{offset_of, show_ends, show_offsets},
         reader::{Bound, Reader},
-        source,
-        status::TopicStatus,
-        wording::{ROWS_MAX, counted, some_of, topics_named},
+        source, stop,
+        wording::{some_of, topics_named},
     },
     offsets::Isolation,
-    terminal::table::table,
 };
 
 /// The writers here stop when a copy takes less than this, so that they wait about as long.
@@ -45,7 +45,7 @@ pub(super) async fn run(
     }
     claim.compare(&session.status().await?)?;
     session.set_state(MirrorState::Returned, &claim.topics).await?;
-    session.operator.show(&format!("This cluster refuses writes to {}", topics_named(&copier.names)));
+    session.operator.show(&format!("this cluster refuses writes to {}", topics_named(&copier.names)));
     let wait = session.wait(Some(wait_timeout));
     while let Some(awaited) = Box::pin(activity(session, claim, &copier.names)).await? {
         session.pause(wait, &awaited).await?;
@@ -53,7 +53,7 @@ pub(super) async fn run(
     let commits = Box::pin(groups::commits(session.cluster, &copier.names, Isolation::ReadCommitted)).await?;
     let ends = Box::pin(copy_rest(session, copier, claim, wait)).await?;
     claim.compare(&session.status().await?)?;
-    show_ends(session, &ends);
+    show_ends(session, ends.iter().map(|(partition, end)| (partition.clone(), *end, *end)));
     Box::pin(commit_offsets(session, copier, spec, &commits, &ends)).await
 }
 
@@ -65,24 +65,14 @@ async fn activity(
 ) -> Result<Option<String>, String> {
     let status = session.status().await?;
     claim.compare(&status)?;
-    if let Some(awaited) = names.iter().filter_map(|name| status.topic(name)).find_map(unsettled) {
-        return Ok(Some(awaited));
+    let topics = Vec::from_iter(names.iter().filter_map(|name| status.topic(name)).cloned());
+    let unsettled = stop::unsettled(&topics);
+    if !unsettled.is_empty() {
+        return Ok(Some(some_of(unsettled)));
     }
     let consuming = session.cluster.retry(async |cluster| groups::consuming(cluster, names).await).await?;
     Ok((!consuming.is_empty())
-        .then(|| format!("the members of these groups to stop: {}", some_of(consuming))))
-}
-
-pub(super) fn unsettled(topic: &TopicStatus) -> Option<String> {
-    topic.partitions.iter().find_map(|partition| {
-        let awaited = match partition.progress.as_ref().filter(|_| topic.state == MirrorState::Returned) {
-            None => "the leader",
-            Some(progress) if progress.open_transactions > 0 => "the end of the open transactions",
-            Some(progress) if progress.high_watermark < progress.log_end => "the followers",
-            Some(_) => return None,
-        };
-        Some(format!("{awaited} of {}-{}", topic.name, partition.index))
-    })
+        .then(|| format!("the members of these groups to stop here: {}", some_of(consuming))))
 }
 
 /// Returns the ends when the log ends here are the log ends and the high watermarks of the source.
@@ -118,7 +108,7 @@ async fn commit_offsets(
     commits: &BTreeMap<String, Commits>,
     ends: &Offsets,
 ) -> Result<(), String> {
-    let (names, mut rows) = (copier.names.clone(), Vec::new());
+    let names = copier.names.clone();
     for (group, ours) in commits {
         session.check_interrupt()?;
         let examined =
@@ -128,42 +118,13 @@ async fn commit_offsets(
             Verdict::Leave(warning) => session.operator.warn(&warning),
             Verdict::Blocked(problem) => return Err(problem),
         }
-        if rows.len() < ROWS_MAX {
-            let theirs = copier
-                .source
-                .retry(async |source| groups::fetch(source, group, &names, Isolation::ReadUncommitted).await);
-            let theirs = theirs.await.map_err(source::failed)?;
-            let sum =
-                |commits: &Commits| sum(ours.keys().filter_map(|partition| Some(commits.get(partition)?.0)));
-            rows.push([group.clone(), ours.len().to_string(), sum(ours), sum(&theirs)]);
-        }
     }
-    if !rows.is_empty() {
-        session.show_lines(&table(["GROUP", "PARTITIONS", "OFFSETS HERE", "IN THE SOURCE"], &rows));
-    }
-    show_rest(session, commits.len(), "group");
-    Ok(())
-}
-
-/// `ends` are those of both sides.
-fn show_ends(session: &mut Session<'_>, ends: &Offsets) {
-    let ends = Vec::from_iter(ends);
-    let topics = || ends.chunk_by(|one, next| one.0.0 == next.0.0);
-    let rows = topics().take(ROWS_MAX).map(|partitions| {
-        let name = partitions.first().map(|((name, _), _)| name.clone()).unwrap_or_default();
-        let ends = sum(partitions.iter().map(|(_, end)| **end));
-        [name, partitions.len().to_string(), ends.clone(), ends]
+    let is_returned = |group: &str| commits.contains_key(group);
+    let theirs = copier.source.retry(async |source| positions(source, &is_returned).await);
+    let theirs = &Box::pin(theirs).await.map_err(source::failed)?;
+    let offsets = commits.iter().flat_map(|(group, ours)| {
+        ours.iter().map(move |(key, (offset, _))| (group, key, offset_of(theirs, group, key), *offset))
     });
-    session.show_lines(&table(["TOPIC", "PARTITIONS", "ENDS HERE", "IN THE SOURCE"], &Vec::from_iter(rows)));
-    show_rest(session, topics().count(), "topic");
-}
-
-fn show_rest(session: &mut Session<'_>, total: usize, noun: &str) {
-    if total > ROWS_MAX {
-        session.operator.show(&format!("and {}", counted(total - ROWS_MAX, &format!("other {noun}"))));
-    }
-}
-
-fn sum(offsets: impl Iterator<Item = i64>) -> String {
-    offsets.map(i128::from).sum::<i128>().to_string()
+    show_offsets(session, offsets);
+    Ok(())
 }

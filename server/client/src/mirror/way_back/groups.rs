@@ -51,24 +51,9 @@ pub(super) async fn consuming(
     cluster: &mut ClusterClient,
     topics: &[String],
 ) -> Result<Vec<String>, AttemptError> {
-    let mut consuming = Vec::new();
-    for (name, listed) in list(cluster).await?.groups {
-        if listed.group_state.as_str() == "Empty" {
-            continue;
-        }
-        let members = describe_group(cluster, &name).await?.map(|group| group.members).unwrap_or_default();
-        let assignments = || members.iter().map(|member| member.assignment.as_ref());
-        let is_assigned =
-            assignments().flatten().flatten().any(|(topic, _)| topics.binary_search(topic).is_ok());
-        // During a rebalance, only its offsets show what a group consumes.
-        let is_unknown = assignments().any(|assignment| assignment.is_none_or(|topics| topics.is_empty()));
-        if is_assigned
-            || (is_unknown && !fetch(cluster, &name, topics, Isolation::ReadUncommitted).await?.is_empty())
-        {
-            consuming.push(name);
-        }
-    }
-    Ok(consuming)
+    let mut groups = Box::pin(groups::positions(cluster, &|_| true)).await?;
+    groups.retain(|_, group| group.consumes(&|topic| topics.binary_search(topic).is_ok()));
+    Ok(groups.into_keys().collect())
 }
 
 /// Looks at a group in the source. `ours` are its offsets in `topics` in this cluster.
@@ -170,7 +155,7 @@ async fn list(cluster: &mut ClusterClient) -> Result<groups::GroupList, AttemptE
 }
 
 /// `topics` is sorted.
-pub(super) async fn fetch(
+async fn fetch(
     cluster: &mut ClusterClient,
     group: &str,
     topics: &[String],

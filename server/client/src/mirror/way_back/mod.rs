@@ -32,7 +32,6 @@ use std::time::Duration;
 use quorate_metadata::mirror::{
     MirrorState,
     action::{MirrorAction, SetState, TopicEnds},
-    matches_any,
 };
 
 use self::{
@@ -43,10 +42,11 @@ use self::{
 };
 use super::{
     Session, fence,
+    promote::show_changes,
+    selection::{arguments, in_states},
     status::{MirrorStatus, TopicStatus},
     wording::topics_named,
 };
-use crate::terminal::shell::quoted;
 
 /// The interval at which `--follow` looks for new records.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
@@ -100,9 +100,12 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
     {
         return Box::pin(give_up(session, &mut copier, &mut claim, problem, options)).await;
     }
-    claim.update(session, |_, record| record.is_complete = true).await?;
+    let again = session.command("return", &arguments(&options.topics, ""));
+    let unfinished =
+        |problem| format!("{problem}. The source has all records, and may still be fenced: repeat {again}");
+    claim.update(session, |_, record| record.is_complete = true).await.map_err(unfinished)?;
     let returned = [claim.topics, selection.completed].concat();
-    Box::pin(fence::remove(session, &mut copier.source, &returned)).await?;
+    Box::pin(fence::remove(session, &mut copier.source, &returned)).await.map_err(unfinished)?;
     show_completion(session, &returned);
     Ok(())
 }
@@ -114,9 +117,7 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
 /// A sentence for the user. This cluster becomes writable also if the source does not respond.
 pub async fn abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(), String> {
     let status = session.status().await?;
-    let mut topics = status.topics.clone();
-    topics.retain(|topic| matches!(topic.state, MirrorState::Returning | MirrorState::Returned));
-    topics.retain(|topic| patterns.is_empty() || matches_any(patterns, &topic.name));
+    let topics = abortable(&status, patterns);
     if topics.is_empty() {
         return Err(format!("no selected topic is returning: see {}", session.command("status", "")));
     }
@@ -137,14 +138,24 @@ pub async fn abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(),
     }
     claim.update(session, |_, record| record.is_complete = false).await?;
     session.set_state(MirrorState::Returning, &claim.topics).await?;
-    session.operator.show(&format!("This cluster accepts writes to {}.", topics_named(&names)));
+    session.operator.show(&format!("this cluster accepts writes to {}", topics_named(&names)));
     let restored = async {
         let mut source = session.open_source(&status).await?;
         claim.await_earlier_run(session).await;
         Box::pin(preparation::suspend(session, &mut source, &mut claim)).await
     };
     let restored = restored.await;
-    restored.map_err(|problem| not_restored(session, &problem))
+    restored.map_err(|problem| not_restored(session, patterns, &problem))
+}
+
+/// An unfinished return is aborted without the complete ones of other topics, whose applications use the source.
+fn abortable(status: &MirrorStatus, patterns: &[String]) -> Vec<TopicStatus> {
+    let mut topics =
+        in_states(status, patterns, |state| matches!(state, MirrorState::Returning | MirrorState::Returned));
+    if !topics.iter().all(is_completed) {
+        topics.retain(|topic| !is_completed(topic));
+    }
+    topics
 }
 
 /// With `follow`, it ends only with an error.
@@ -184,22 +195,15 @@ async fn give_up(
     let status = session.status().await.ok();
     let problem = status.as_ref().and_then(|status| claim.compare(status).err()).unwrap_or(problem);
     if let Err(second) = Box::pin(preparation::suspend(session, &mut copier.source, claim)).await {
-        return Err(format!("{problem}; {}", not_restored(session, &second)));
+        return Err(format!("{problem}; {}", not_restored(session, &options.topics, &second)));
     }
     if claim.is_lost {
         return Err(problem);
     }
-    let selected = if options.topics.is_empty() {
-        String::new()
-    } else {
-        format!("--topics {}", quoted(options.topics.join(",")))
-    };
-    let (again, abort) = (
-        session.command("return", &selected),
-        session.command("return", format!("{selected} --abort").trim_start()),
-    );
+    let [again, abort] =
+        ["", "--abort"].map(|flag| session.command("return", &arguments(&options.topics, flag)));
     if options.follow && session.operator.is_interrupted() {
-        session.operator.show(&format!("Stopped. {again} continues, and cuts over."));
+        session.operator.show(&format!("stopped: {again} continues, and cuts over"));
         return Ok(());
     }
     let is_writable = |status: &MirrorStatus| {
@@ -222,8 +226,7 @@ async fn repeat_completed(
 ) -> Result<(), String> {
     if topics.iter().any(|topic| topic.fence.is_some()) {
         let mut source = session.open_source(status).await?;
-        session.operator.show("This changes the source:");
-        fence::describe_removal(topics).iter().for_each(|line| session.operator.show(&format!("  {line}")));
+        show_changes(session, &fence::describe_removal(topics));
         session.operator.confirm()?;
         fence::remove(session, &mut source, topics).await?;
     }
@@ -231,8 +234,8 @@ async fn repeat_completed(
     Ok(())
 }
 
-fn not_restored(session: &Session<'_>, problem: &str) -> String {
-    let abort = session.command("return", "--abort");
+fn not_restored(session: &Session<'_>, patterns: &[String], problem: &str) -> String {
+    let abort = session.command("return", &arguments(patterns, "--abort"));
     format!(
         "the source may still have temporary configs and a lifted fence, which {abort} restores: {problem}"
     )
@@ -240,7 +243,6 @@ fn not_restored(session: &Session<'_>, problem: &str) -> String {
 
 fn show_completion(session: &mut Session<'_>, topics: &[TopicStatus]) {
     let names = topics_named(topics.iter().map(|topic| &topic.name));
-    session
-        .operator
-        .show(&format!("Returned {names}: start the applications with the address of the source."));
+    session.operator.show(&format!("returned {names}"));
+    session.operator.show("Start the applications with the address of the source");
 }

@@ -22,7 +22,9 @@ use super::{
 use crate::{
     cluster::{AttemptError, ClusterClient},
     mirror::{
-        Session, fence, source,
+        Session, fence,
+        promote::show_changes,
+        source,
         status::MirrorStatus,
         wording::{counted, some_of, topics_named},
     },
@@ -88,8 +90,7 @@ impl Plan {
     }
 
     pub(super) fn show(&self, session: &mut Session<'_>, selection: &Selection, options: &Options) {
-        session.operator.show("This changes the source:");
-        self.changes.iter().for_each(|change| session.operator.show(&format!("  {change}")));
+        show_changes(session, &self.changes);
         if !options.follow {
             session
                 .operator

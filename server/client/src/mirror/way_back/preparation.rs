@@ -85,7 +85,7 @@ pub(super) async fn restore_configs(
         return Ok(());
     }
     let names = topics_named(saved.iter().map(|(topic, _)| topic));
-    session.operator.show(&format!("Restoring the configs of {names} in the source"));
+    session.operator.show(&format!("restoring the configs of {names} in the source"));
     configs::alter(source, &saved).await?;
     claim.update(session, |_, record| record.saved_configs.clear()).await
 }
@@ -101,7 +101,7 @@ pub(super) async fn suspend(
     if !fenced.is_empty() && !fence::unfenced_brokers(source, &fenced).await?.is_empty() {
         let names = topics_named(fenced.iter().map(|topic| &topic.name));
         session.operator.show(&format!(
-            "Restoring the fence, DENY Write for {WILDCARD_PRINCIPAL}, of {names} in the source"
+            "restoring the fence, DENY Write for {WILDCARD_PRINCIPAL}, of {names} in the source"
         ));
         for fenced in fenced.chunks(ACLS_PER_REQUEST) {
             let denials = Vec::from_iter(fenced.iter().map(|topic| deny_write(&topic.name)));
@@ -163,7 +163,7 @@ async fn create_topics(
         if !copied.is_empty() {
             let values =
                 Vec::from_iter(copied.iter().map(|(key, value)| format!("{key}={value}"))).join(", ");
-            session.operator.show(&format!("Setting {values} on topic {topic} in the source"));
+            session.operator.show(&format!("setting {values} on topic {topic} in the source"));
             configs::alter(source, &[(&topic, &copied)]).await?;
             configs::await_applied(source, &[(&topic, &copied)]).await?;
         }

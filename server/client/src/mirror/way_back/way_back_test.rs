@@ -14,15 +14,19 @@ use quorate_protocol::{
 };
 
 use super::{
+    abortable,
     chunk::{Chunk, Content},
     configs::{self, Config, Configs, Overrides},
     cursor::{Cursor, ProducerState, Write},
-    cut_over::unsettled,
     groups::{Commits, Verdict, verdict},
     producer::{RECORDS_PRODUCER, filler, is_own, marker_producer},
     proof::{check_producers, compare},
 };
-use crate::mirror::testing::topic;
+use crate::mirror::{
+    selection::names,
+    stop::unsettled,
+    testing::{mirror, topic},
+};
 
 const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 /// The offsets of a log pass the one at which markers get another producer id.
@@ -273,9 +277,17 @@ fn only_a_group_without_members_in_the_source_gets_our_offsets() {
 
 #[test]
 fn the_cut_over_waits_for_leaders_and_transactions() {
-    let mut returned = topic("t", MirrorState::Returned);
-    assert_eq!(unsettled(&returned), None);
-    assert_eq!(unsettled(&topic("t", MirrorState::Returning)).unwrap(), "the leader of t-0");
-    returned.partitions[0].progress.as_mut().unwrap().open_transactions = 1;
-    assert!(unsettled(&returned).unwrap().contains("transactions"));
+    let mut returned = [topic("t", MirrorState::Returned)];
+    assert!(unsettled(&returned).is_empty());
+    assert_eq!(unsettled(&[topic("t", MirrorState::Returning)]), ["a leader of t-0"]);
+    returned[0].partitions[0].progress.as_mut().unwrap().open_transactions = 1;
+    assert!(unsettled(&returned).concat().contains("transactions"));
+}
+
+#[test]
+fn an_abort_leaves_complete_returns_alone_unless_it_selects_nothing_else() {
+    let mut status = mirror(vec![topic("a", MirrorState::Returned), topic("b", MirrorState::Returned)]);
+    status.topics[0].return_record.get_or_insert_default().is_complete = true;
+    let aborted = |patterns: &[String]| names(&abortable(&status, patterns));
+    assert_eq!([aborted(&[]), aborted(&["a".to_owned()])], [["b"], ["a"]]);
 }
