@@ -352,7 +352,9 @@ async fn a_throttle_limits_the_rate_and_deleted_records_are_reported_as_skipped(
         source.append_as_leader(&batch, Acks::All).unwrap();
     }
     pair.target.clock.sleep(10 * SECOND).await;
-    assert!((45..=55).contains(&pair.progress().await[0].log_end));
+    // The incomplete batch at the end of a response counts too.
+    let copied = pair.progress().await[0].log_end;
+    assert!((38..=51).contains(&copied), "{copied}");
     source.delete_records(Some(Offset(10))).unwrap();
     pair.target.clock.sleep(SECOND).await;
     assert_eq!(pair.progress().await[0].log_start, 10);

@@ -172,7 +172,10 @@ impl Case {
 
     async fn send(&self, secured: &Secured, mut peer: Peer, version: i16, body: &[u8]) -> Option<ErrorCode> {
         let is_observe = self.key == ApiKey::OBSERVE;
-        if is_observe || (self.key.is_of_kafka() && !find_api(self.key).unwrap().advertised) {
+        if is_observe
+            || self.key == ApiKey::REPORT_MIRROR
+            || (self.key.is_of_kafka() && !find_api(self.key).unwrap().advertised)
+        {
             let purpose = if is_observe { ConnectionPurpose::Observe } else { ConnectionPurpose::Controller };
             peer.exchange(ApiKey::HELLO, 0, |body| hello(secured, purpose).encode(body)).await;
         }
