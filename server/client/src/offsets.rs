@@ -19,7 +19,7 @@ pub type TopicPartition = (String, i32);
 pub(crate) type LedPartitions<'a> = BTreeMap<i32, Vec<(&'a str, i32)>>;
 
 /// Far below the limit of elements in a request. A broker serves one on the thread of other connections.
-const PARTITIONS_PER_REQUEST: usize = 2000;
+pub(crate) const PARTITIONS_PER_REQUEST: usize = 2000;
 
 /// The timestamps that stand for the ends of a log.
 pub const EARLIEST: i64 = -2;

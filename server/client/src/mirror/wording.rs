@@ -115,6 +115,9 @@ pub fn remedy(topic: &str, halt: &Halt, command: &dyn Fn(&str, &str) -> String) 
             command("delete", &format!("--topics {topic} --delete-topics"))
         ),
         HaltReason::MetadataLost => format!("run {failover} or {resync}"),
+        HaltReason::Circular => {
+            format!("run {failover} to write here; or fail over in the source, and run {resync}")
+        }
         HaltReason::OldFormat => {
             format!(
                 "start behind the old batches with {}, and run {resync}",
