@@ -62,7 +62,7 @@ pub struct TopicStatus {
     /// The controller's time of the last promotion; 0 without one.
     pub promoted_ms: i64,
     pub return_record: Option<ReturnRecord>,
-    /// A resync has made it a copy, or has replaced it.
+    /// It was a topic of this cluster until a resync.
     pub was_resynced: bool,
     /// All partitions, by index.
     pub partitions: Vec<PartitionStatus>,
@@ -250,7 +250,7 @@ impl TopicStatus {
             fence: report.mirrored.fence,
             promoted_ms: report.mirrored.promoted_ms,
             return_record: report.mirrored.return_record.clone(),
-            was_resynced: report.mirrored.had_records || !report.mirrored.replaced.is_empty(),
+            was_resynced: report.mirrored.had_records,
             partitions: (0..report.partition_count).map(partition).collect(),
         }
     }

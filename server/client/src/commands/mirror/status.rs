@@ -37,7 +37,9 @@ pub(super) async fn run(args: &MirrorStatusArgs, cluster: &mut ClusterClient) ->
     let mut outcome = Ok(());
     for mirror in overview.mirrors.iter_mut().filter(|_| args.wait) {
         mirror.spec.name.clone_into(&mut session.name);
-        outcome = outcome.and(catch_up::wait(&mut session, &[], args.wait_timeout).await.map(drop));
+        let waited = catch_up::wait(&mut session, &[], args.wait_timeout).await;
+        // A partition that is copied under a halt gets no offsets of groups.
+        outcome = outcome.and(waited.and_then(|status| session.check_halts(&status.topics)));
         *mirror =
             if outcome.is_ok() { catch_up::offsets(&mut session).await? } else { session.status().await? };
     }
