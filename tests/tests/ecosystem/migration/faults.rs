@@ -1,6 +1,6 @@
 //! Sources that do not continue the copy. The partition halts and keeps its records until a resync.
 
-use std::{fs, os::unix::fs::FileExt as _, thread, time::Duration};
+use std::{collections::BTreeSet, fs, os::unix::fs::FileExt as _, thread, time::Duration};
 
 use quorate_tests::{
     clients::kcat_produce,
@@ -117,6 +117,30 @@ fn a_damaged_batch_halts_until_the_source_is_repaired() {
     target.quorate("mirror resync source --yes");
     catch_up(&target);
     assert_eq!(target.values("events"), "0=intact 1=damaged");
+}
+
+#[test]
+fn a_compacted_topic_moves_although_its_copy_outlasts_its_tombstones() {
+    let kafka = start_kafka(Release::V4_4, 1, "");
+    let source = Side::open(kafka.bootstrap());
+    let (_cluster, target) = start_target(1, &source);
+    let configs =
+        "cleanup.policy=compact delete.retention.ms=100 segment.ms=100 min.cleanable.dirty.ratio=0.01";
+    source.quorate(&format!(
+        "topic create events --partitions 1 --config {}",
+        configs.replace(' ', " --config ")
+    ));
+    // Each key is written twice in a row, so that every batch has gaps.
+    let record = |number: usize| format!("{}:{}\n", number / 2, "x".repeat(1000));
+    let records: Vec<String> = (0..6000).map(record).collect();
+    kcat_produce(&source.bootstrap, "events", 0, &["-X", "batch.size=100000"], &records.concat());
+    wait_for("the compaction", TIMEOUT, || {
+        kcat_produce(&source.bootstrap, "events", 0, &[], "last:x\n");
+        (source.read("events", "%o").len() < 3500).then_some(())
+    });
+    assert!(target.quorate("migrate source --throttle 1MB --yes").contains("no tombstone was missed"));
+    let keys = |side: &Side| BTreeSet::from_iter(side.read("events", "%k"));
+    assert_eq!(keys(&target), keys(&source));
 }
 
 #[test]
