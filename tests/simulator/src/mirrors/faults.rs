@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_consensus::runtime::simulated::Crash;
+use quorate_consensus::{NodeId, runtime::simulated::Crash};
 
 use super::{
     Site,
@@ -17,9 +17,9 @@ use crate::{
     faults::{self, STEP, advance, heal, restart_nodes, start_node},
     invariants::convergence::allow_unclean_elections,
     machine_faults::{restore_replication, slow_down_syncs},
-    node::name,
+    node::{INTER_BROKER_PORT, name},
     scenarios::replication_cut::cut_followers,
-    topics::LOOSE,
+    topics::{LOOSE, OFFSETS, Topic},
 };
 
 /// The interval at which a calm cluster is repaired.
@@ -31,6 +31,10 @@ pub(crate) enum AimedFault {
     Node,
     /// A node is down for some seconds, in which the high watermarks of `growing` stand still.
     MissingReplica,
+    /// The same for longer than a promotion takes, with a node that runs but cannot fetch.
+    LaggingReplica,
+    /// The leader of the first partition is shut down, and a follower takes its place.
+    NewLeader(Topic),
     /// The leader of `loose` continues alone, and is replaced by a follower.
     UncleanElection,
     Recovery,
@@ -102,17 +106,40 @@ async fn inject_aimed(
             cluster.crash(node, Crash::Process).await;
             advance(cluster, cluster.random_duration(4000, 7000)).await?;
         }
+        (AimedFault::LaggingReplica, _) => stall_replica(cluster).await?,
+        (AimedFault::NewLeader(topic), _) => {
+            restore_replication(cluster).await?;
+            faults::stop(cluster, leader_of(cluster, topic).unwrap_or(node)).await?;
+            advance(cluster, STEP * 10).await?;
+        }
         (AimedFault::UncleanElection, _) => elect_uncleanly(cluster, site).await?,
         (AimedFault::Recovery, _) => Box::pin(Scenario::Recovery.play(cluster)).await?,
     }
     Ok(())
 }
 
+fn leader_of(cluster: &SimulatedCluster, topic: Topic) -> Option<NodeId> {
+    let image = cluster.expected.newest();
+    image.topic(topic.name)?.partition(0).filter(|led| led.has_leader()).map(|led| led.leader)
+}
+
+async fn stall_replica(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+    heal(cluster).await?;
+    client::configure(&cluster.shared, GROWING, ("min.insync.replicas", "3"));
+    advance(cluster, STEP * 10).await?;
+    // The coordinator must reach all leaders to import offsets.
+    let (nodes, spared) = (cluster.nodes(), [OFFSETS, GROWING].map(|topic| leader_of(cluster, topic)));
+    let Some(&node) = nodes.iter().find(|node| !spared.contains(&Some(**node))) else { return Ok(()) };
+    for leader in nodes.into_iter().filter(|leader| *leader != node) {
+        cluster.shared.network.cut_port(&name(node), &name(leader), INTER_BROKER_PORT);
+    }
+    cluster.note(format!("node {node} cannot connect to its leaders"));
+    advance(cluster, cluster.random_duration(10_000, 12_000)).await
+}
+
 async fn elect_uncleanly(cluster: &mut SimulatedCluster, site: &Site) -> Result<(), Violation> {
     restore_replication(cluster).await?;
-    let image = cluster.expected.newest();
-    let partition = image.topic(LOOSE.name).and_then(|topic| topic.partition(0));
-    let Some(leader) = partition.filter(|led| led.has_leader()).map(|led| led.leader) else { return Ok(()) };
+    let Some(leader) = leader_of(cluster, LOOSE) else { return Ok(()) };
     cut_followers(cluster, leader);
     advance(cluster, cluster.random_duration(2000, 3000)).await?;
     // Without a route, the new log grows beyond the end of the copy before the mirror sees it.

@@ -1,5 +1,7 @@
 //! The steps of each [`Migration`].
 
+use std::time::Duration;
+
 use quorate_core::metadata::{
     Image,
     mirror::{EPOCH_DISTANCE, HaltReason},
@@ -13,7 +15,7 @@ use super::{
     network::{Route, User},
     operator::Operator,
     procedures::Procedure,
-    topics::{self, ADDED},
+    topics::{self, ADDED, DOOMED_KEY},
 };
 use crate::{
     Violation,
@@ -39,6 +41,11 @@ pub(super) async fn play(mut operator: Operator, migration: Migration) -> Result
     }?;
     promote(operator, side).await?;
     run_application(operator, side).await?;
+    if migration == Migration::Planned {
+        // The next leader has the producer states that it has built as a follower.
+        operator.inject(side, AimedFault::NewLeader(ORDERS)).await;
+        operator.linger(1500, 2500).await;
+    }
     operator.clients.remove(&(side, User::Application));
     operator.until("all transactions have ended", &|state| Ok(is_stable(state, side))).await?;
     mirrors::scan(&mut operator.sites.observe())
@@ -50,6 +57,8 @@ async fn begin(operator: &mut Operator, migration: Migration) -> Result<(), Viol
     clients.start_application();
     clients.start_local_groups();
     if migration == Migration::Outage {
+        clients.write_doomed_key();
+        operator.clients(West, User::Administrator).start_transaction_coordinator();
         operator.sites.lock().observed.caused_halts.insert(HaltReason::MissedTombstones);
     }
     let mut topics = topics::of_producers(migration);
@@ -77,8 +86,13 @@ async fn begin(operator: &mut Operator, migration: Migration) -> Result<(), Viol
 
 async fn plan(operator: &mut Operator) -> Result<(), Violation> {
     let _ = operator.attempt(West, Procedure::OpenPath, &mut 0).await;
-    if operator.rng.below(2) == 0 {
-        operator.begin_fault(West, AimedFault::MissingReplica);
+    match operator.rng.below(4) {
+        0 => {}
+        1 => operator.begin_fault(West, AimedFault::MissingReplica),
+        _ => {
+            operator.begin_fault(West, AimedFault::LaggingReplica);
+            operator.linger(500, 1000).await;
+        }
     }
     prepare_promotion(operator, West).await;
     let mut interruptions = operator.rng.below(4);
@@ -134,6 +148,7 @@ async fn recreate(operator: &Operator) -> Result<(), Violation> {
             sites.set_route(East, Route::Refused);
         }
         let end = end_of_again(&sites.observe(), West);
+        let epoch = epoch_of_again(&sites.observe());
         sites.lock().deletes_topic = true;
         operator
             .until("the topic is deleted", &|state| {
@@ -144,6 +159,9 @@ async fn recreate(operator: &Operator) -> Result<(), Violation> {
             await_halt(operator, reason).await?;
         }
         sites.lock().deletes_topic = false;
+        if is_hidden {
+            reach_epoch(operator, epoch).await?;
+        }
         let end = end.filter(|_| is_hidden).unwrap_or(0);
         operator
             .until("the new topic has records", &|state| Ok(end_of_again(state, East) > Some(end)))
@@ -155,12 +173,39 @@ async fn recreate(operator: &Operator) -> Result<(), Violation> {
     Ok(())
 }
 
+/// Gives the new topic the leader epoch of the old one, so that a lower epoch does not reveal it.
+async fn reach_epoch(operator: &Operator, epoch: Option<i32>) -> Result<(), Violation> {
+    operator.until("the topic exists again", &|state| Ok(epoch_of_again(state).is_some())).await?;
+    for _ in 0..ATTEMPTS_MAX {
+        if epoch_of_again(&operator.sites.observe()) < epoch {
+            operator.inject(East, AimedFault::NewLeader(AGAIN)).await;
+        }
+    }
+    Ok(())
+}
+
+/// The outage begins within a transaction, and outlasts the tombstone of a copied key.
 async fn outlast_retention(operator: &Operator) -> Result<(), Violation> {
     let has_open_transaction = |state: &mut State| Ok(!is_stable(state, West));
-    operator.until("the copy has an open transaction", &has_open_transaction).await?;
-    operator.sites.set_route(East, Route::Refused);
+    for _ in 0..ATTEMPTS_MAX {
+        operator.sites.set_route(East, Route::Intact);
+        operator.until("the copy has an open transaction", &has_open_transaction).await?;
+        operator.sites.set_route(East, Route::Refused);
+        // The marker may be on its way.
+        operator.sites.clock.sleep(Duration::from_millis(300)).await;
+        let state = operator.sites.observe();
+        if !is_stable(&state, West) && content::has_key(&state, West, DOOMED_KEY)? {
+            break;
+        }
+    }
+    operator.sites.lock().deletes_key = true;
     operator.linger(1000, 4000).await;
     operator.sites.clock.sleep(topics::OUTAGE).await;
+    for _ in 0..ATTEMPTS_MAX {
+        if content::has_key(&operator.sites.observe(), East, DOOMED_KEY)? {
+            operator.sites.clock.sleep(Duration::from_secs(1)).await;
+        }
+    }
     operator.sites.set_route(East, Route::Intact);
     operator.linger(2000, 4000).await;
     Ok(())
@@ -270,6 +315,10 @@ fn has_all_topics(state: &State, side: Side) -> bool {
         (&state.clusters.of(side).image, &state.clusters.of(side.other()).image);
     own.topic(ADDED.name).is_some()
         && other.names.keys().all(|name| is_internal(name) || own.topic(name).is_some())
+}
+
+fn epoch_of_again(state: &State) -> Option<i32> {
+    Some(state.clusters.of(East).image.topic(AGAIN.name)?.partition(0)?.leader_epoch.0)
 }
 
 fn end_of_again(state: &State, side: Side) -> Option<i64> {

@@ -90,6 +90,8 @@ pub(crate) struct State {
     pub(crate) calm_at: Moment,
     /// The topic `again` must not exist in the east.
     pub(crate) deletes_topic: bool,
+    /// The key `doomed` is to be deleted in the east.
+    pub(crate) deletes_key: bool,
     /// The operator's steps, with their time in milliseconds.
     notes: Vec<(u64, String)>,
 }

@@ -10,6 +10,9 @@ pub(crate) const GROWING: Topic = Topic { name: "growing", partitions: 1, config
 /// Created after the mirror.
 pub(crate) const ADDED: Topic = Topic { name: "added", partitions: 1, configs: &[] };
 
+/// A key of [`EXPIRING`] that is deleted at the beginning of an outage.
+pub(crate) const DOOMED_KEY: &str = "doomed";
+
 /// Longer than tombstones of [`EXPIRING`] are retained, and than a leader takes to abort a hanging transaction.
 pub(super) const OUTAGE: Duration = Duration::from_secs(12);
 
@@ -19,7 +22,7 @@ const LASTING: Topic = Topic {
     ..LATEST
 };
 /// [`LATEST`] with tombstones that outlast most faults, but not an outage.
-const EXPIRING: Topic = Topic {
+pub(crate) const EXPIRING: Topic = Topic {
     configs: &[
         ("cleanup.policy", "compact"),
         ("segment.ms", "300"),

@@ -7,11 +7,14 @@ mod writers;
 use std::time::Duration;
 
 use quorate_consensus::runtime::TaskScope;
-use quorate_core::protocol::transaction::TransactionVersion;
+use quorate_core::protocol::{
+    bodies::{FindCoordinatorRequest, text},
+    transaction::TransactionVersion,
+};
 
 use self::{groups::Committer, writers::Writer};
 use super::{
-    ClusterClient, SharedHistory,
+    ClusterClient, REQUEST_TIMEOUT, SharedHistory,
     admin::{Admin, UNCLEAN},
     producer::Producer,
     transactional::TransactionalProducer,
@@ -25,6 +28,9 @@ use crate::{
     node::Shared,
     topics::{BRIEF, ORDERS},
 };
+
+/// Kafka's key type of a transactional id in FindCoordinator.
+const TRANSACTION: i8 = 1;
 
 /// Starts clients in a cluster.
 pub(crate) struct Clients {
@@ -83,9 +89,20 @@ impl Clients {
         self.commit(groups::EARLY, 1);
     }
 
+    /// Makes the cluster create the topic of its transaction coordinators. Without it, no leader looks for hanging transactions.
+    pub(crate) fn start_transaction_coordinator(&mut self) {
+        let client = self.client();
+        self.shared.tasks.spawn(find_transaction_coordinator(client));
+    }
+
     pub(crate) fn add_topic(&mut self) {
         let writer = self.writer();
         self.shared.tasks.spawn(writer.write(ADDED));
+    }
+
+    pub(crate) fn write_doomed_key(&mut self) {
+        let writer = self.writer();
+        self.shared.tasks.spawn(writer.write_doomed_key());
     }
 
     pub(crate) fn add_partition(&mut self) {
@@ -116,6 +133,20 @@ impl Clients {
 impl Drop for Clients {
     fn drop(&mut self) {
         self.shared.tasks.kill();
+    }
+}
+
+async fn find_transaction_coordinator(mut client: ClusterClient) {
+    let request =
+        FindCoordinatorRequest::default().with_key_type(TRANSACTION).with_coordinator_keys(vec![text("any")]);
+    loop {
+        client.pause().await;
+        if let Some(broker) = client.any_broker().await
+            && let Ok(response) = broker.call(&request, REQUEST_TIMEOUT).await
+            && response.coordinators.iter().any(|found| found.error_code == 0)
+        {
+            return;
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Producers that send each batch once: without an id while they change their topics, or with the id of a copied batch.
 
+use std::time::Duration;
+
 use quorate_checker::ProduceResult;
 use quorate_consensus::ids::{PartitionId, ProducerId};
 use quorate_core::protocol::{
@@ -20,7 +22,10 @@ use quorate_core::protocol::{
 use crate::{
     client::{ClusterClient, REQUEST_TIMEOUT, SharedHistory, admin::Admin},
     invariants::mirrors::producers::next_copied_batch,
-    mirrors::{Site, topics::GROWING},
+    mirrors::{
+        Site,
+        topics::{DOOMED_KEY, EXPIRING, GROWING},
+    },
     topics::{self, AGAIN, LEDGER, ORDERS, Topic},
 };
 
@@ -59,7 +64,9 @@ impl Writer {
         let newest = *self.client.metadata(topic).await?.leaders.last_key_value()?.0;
         let index = newest.min(self.client.rng.below(2 * u64::from(newest.unsigned_abs()) + 1) as i32);
         let leader = self.leader(topic, index).await?;
-        let count = 1 + self.client.rng.below(3) as i32;
+        // With single records, a batch of a diverged source begins at the end of the copy, and no overlap reveals it.
+        let is_single = *topic != GROWING && self.client.rng.below(4) > 0;
+        let count = if is_single { 1 } else { 1 + self.client.rng.below(3) as i32 };
         let offset = self.produce(&leader, None, count).await.ok()?;
         if *topic == GROWING && self.client.rng.below(10) == 0 {
             // The new start may be inside of a batch.
@@ -71,6 +78,28 @@ impl Writer {
             leader.1.call(&request.with_timeout_ms(500), REQUEST_TIMEOUT).await.ok()?;
         }
         Some(())
+    }
+
+    /// Writes values of [`DOOMED_KEY`] until its deletion is due, and then a tombstone.
+    pub(super) async fn write_doomed_key(mut self) {
+        loop {
+            self.client.pause().await;
+            let is_due = self.site.sites.lock().deletes_key;
+            if let Some(leader) = self.leader(&EXPIRING, 0).await {
+                let value = Some(topics::value_suffix(leader.0.topic)).filter(|_| !is_due);
+                let batch = BatchBuilder::new(Codec::None.into()).simple(
+                    self.client.clock.wall_ms(),
+                    Some(DOOMED_KEY.as_bytes()),
+                    value.as_deref().map(str::as_bytes),
+                );
+                match send(&leader, batch).await {
+                    Ok(_) if is_due => return,
+                    Ok(_) => self.client.clock.sleep(Duration::from_secs(1)).await,
+                    Err(_) => {}
+                }
+            }
+            self.client.invalidate(&EXPIRING);
+        }
     }
 
     /// Adds a partition to [`GROWING`], unless a fault prevents it.
@@ -129,11 +158,11 @@ impl Writer {
     /// Returns the offset of the batch, and records its acknowledgement.
     async fn produce(
         &mut self,
-        (id, connection): &Leader,
+        leader: &Leader,
         identity: Option<(ProducerId, i16)>,
         count: i32,
     ) -> Result<i64, ErrorCode> {
-        let mut batch = BatchBuilder::new(Codec::None.into());
+        let (id, mut batch) = (leader.0, BatchBuilder::new(Codec::None.into()));
         if let Some((producer, epoch)) = identity {
             batch = batch.producer(producer, epoch, 0);
         }
@@ -143,17 +172,8 @@ impl Writer {
         for number in numbers.clone() {
             batch = batch.simple(self.client.clock.wall_ms(), None, Some(value(number).as_bytes()));
         }
-        let records = Some(batch.build().unwrap_or_default().into());
-        let partition = ProducePartition { topic: TopicRef::Id(id.topic), index: id.index, records };
-        let partitions = [partition].into_iter().collect();
-        let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 1000, partitions };
-        let response = connection.produce(&request, REQUEST_TIMEOUT).await.ok();
-        let produced = response.and_then(|response| response.partitions.into_iter().next());
-        let produced = produced.ok_or(ErrorCode::NETWORK_EXCEPTION)?;
-        if !produced.error.is_none() {
-            return Err(produced.error);
-        }
-        let outcomes = (produced.base_offset.0..).zip(numbers).map(|(offset, number)| ProduceResult {
+        let base_offset = send(leader, batch).await?;
+        let outcomes = (base_offset..).zip(numbers).map(|(offset, number)| ProduceResult {
             producer: self.number as u32,
             number,
             partition: id.index,
@@ -164,6 +184,21 @@ impl Writer {
             error: None,
         });
         self.history.lock().outcomes.entry(id.topic).or_default().extend(outcomes);
-        Ok(produced.base_offset.0)
+        Ok(base_offset)
     }
+}
+
+/// Returns the offset of the batch.
+async fn send((id, connection): &Leader, batch: BatchBuilder) -> Result<i64, ErrorCode> {
+    let records = Some(batch.build().unwrap_or_default().into());
+    let partition = ProducePartition { topic: TopicRef::Id(id.topic), index: id.index, records };
+    let partitions = [partition].into_iter().collect();
+    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 1000, partitions };
+    let response = connection.produce(&request, REQUEST_TIMEOUT).await.ok();
+    let produced = response.and_then(|response| response.partitions.into_iter().next());
+    let produced = produced.ok_or(ErrorCode::NETWORK_EXCEPTION)?;
+    if !produced.error.is_none() {
+        return Err(produced.error);
+    }
+    Ok(produced.base_offset.0)
 }

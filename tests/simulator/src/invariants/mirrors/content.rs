@@ -9,6 +9,7 @@ use crate::{
     Violation,
     invariants::{ensure, scan::LogScan},
     mirrors::{Side, State},
+    topics::LATEST,
 };
 
 /// A copy deletes only what its source has deleted.
@@ -58,6 +59,14 @@ pub(crate) fn check_moved(state: &State, side: Side) -> Result<bool, Violation> 
             own.image.mirrors.topics.contains_key(&id.topic) && other.image.partition(*id).is_none();
         !is_moved || own.lossy.contains(id) || pairs.iter().any(|pair| pair.id == *id)
     }))
+}
+
+/// Returns whether the leader of the compacted topic has a value or a tombstone of `key`.
+pub(crate) fn has_key(state: &State, side: Side, key: &str) -> Result<bool, Violation> {
+    let cluster = state.clusters.of(side);
+    let leader = cluster.partition_id(LATEST.name, 0).and_then(|id| cluster.leader(id));
+    let scan = leader.map_or(Ok(None), |leader| LogScan::of(&leader))?;
+    Ok(scan.and_then(|scan| scan.keyed).is_some_and(|keyed| keyed.iter().any(|record| record.key == key)))
 }
 
 fn is_settled(scan: &LogScan) -> bool {

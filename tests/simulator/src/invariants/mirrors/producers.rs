@@ -1,8 +1,8 @@
 //! Invariant 57: every record that is acknowledged after a promotion is stored once, and no copied transaction stays open.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::ids::{Offset, ProducerId};
+use quorate_consensus::ids::{LeaderEpoch, Offset, ProducerId};
 use quorate_core::protocol::batch::BatchHeader;
 
 use super::{Pair, content::committed, history::Place};
@@ -13,10 +13,14 @@ use crate::{
     topics::BRIEF,
 };
 
+/// Leaves ids for later leaders.
+const REUSES_PER_EPOCH_MAX: usize = 3;
+
 /// State of the check.
 #[derive(Default)]
 pub(crate) struct Observed {
     reused: BTreeSet<(Place, ProducerId)>,
+    reuses: BTreeMap<(Place, LeaderEpoch), usize>,
 }
 
 /// Returns the first batch of a producer of the other cluster, whose id no producer has reused in this promoted partition.
@@ -27,8 +31,15 @@ pub(crate) fn next_copied_batch(
     index: i32,
 ) -> Option<BatchHeader> {
     let cluster = state.clusters.of(side);
-    let end = cluster.image.mirrors.partition(cluster.partition_id(topic, index)?)?.promotion?.end;
+    let id = cluster.partition_id(topic, index)?;
+    let end = cluster.image.mirrors.partition(id)?.promotion?.end;
     let place: Place = (topic.into(), index);
+    let epoch = cluster.image.partition(id)?.leader_epoch;
+    let reuses = state.observed.producers.reuses.entry((place.clone(), epoch)).or_default();
+    *reuses += 1;
+    if *reuses > REUSES_PER_EPOCH_MAX {
+        return None;
+    }
     let copied = state.observed.history.chains.get(&place)?.batches.iter().rev();
     let mut first =
         copied.filter(|one| one.side != side && one.header.base_sequence == 0).map(|one| one.header);
