@@ -26,7 +26,7 @@ OTHER_TOPICS = {
 
 command, bootstrap, config_file, *phase = sys.argv[1:]
 CONFIG = dict(line.split("=", 1) for line in Path(config_file).read_text(encoding="utf-8").splitlines())
-CONFIG |= {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": "500"}
+CONFIG |= {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": "500", "log_level": "2"}
 
 
 def report(event: str, record: Message) -> None:
@@ -102,7 +102,7 @@ def run() -> None:
     check_configs()
     write_large()
     producers = [Producer(CONFIG | {"enable.idempotence": True, "compression.type": codec}) for codec in CODECS]
-    transactional = Producer(CONFIG | {"transactional.id": "payments"})
+    transactional = Producer(CONFIG | {"transactional.id": "payments", "transaction.timeout.ms": 600_000})
     transactional.list_topics("payments")
     transactional.init_transactions()
     # At its close, librdkafka would store the offsets of markers that follow unread records.

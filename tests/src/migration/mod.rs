@@ -15,7 +15,7 @@ use crate::{
 pub const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// For both clusters. Compaction runs during a test, and groups form at once.
-pub const CONFIGS: &str = "group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=3\n\
+const CONFIGS: &str = "group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=3\n\
                            transaction.state.log.num.partitions=3\nlog.cleaner.backoff.ms=500\n\
                            replica.fetch.max.bytes=6000000\n";
 
@@ -26,10 +26,20 @@ pub struct Side {
     pub files: Option<ClientFiles>,
 }
 
+/// The configuration of a source or a target with `count` nodes.
+#[must_use]
+pub fn configs(count: u32) -> String {
+    format!(
+        "{CONFIGS}offsets.topic.replication.factor={count}\ntransaction.state.log.replication.factor={count}\n\
+         transaction.state.log.min.isr={}\n",
+        count.div_ceil(2)
+    )
+}
+
 /// Configures a cluster that reads its sources from the directory of its files.
 #[must_use]
 pub fn prepare_target(count: u32, extra: &str) -> Cluster {
-    let mut cluster = Cluster::prepare_with(count, &Backend::Raftrs, &format!("{CONFIGS}{extra}"));
+    let mut cluster = Cluster::prepare_with(count, &Backend::Raftrs, &(configs(count) + extra));
     let sources = cluster.directory().join("sources");
     fs::create_dir(&sources).unwrap();
     for id in cluster.ids() {

@@ -5,20 +5,19 @@ use std::process::Command;
 use quorate_tests::{
     cluster::{binary, free_ports, run},
     kafka::Kafka,
-    migration::{Applications, CONFIGS, Side, TIMEOUT},
+    migration::{Applications, Side, TIMEOUT, configs},
 };
 
 use crate::quickstart::{PRELUDE, matches, start_cluster};
 
 const PAGE: &str = include_str!("../../../docs/migrating-from-kafka.md");
 
-const KAFKA_CONFIGS: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
-                             allow.everyone.if.no.acl.found=true\n\
-                             transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n";
+const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+                          allow.everyone.if.no.acl.found=true\n";
 
 #[test]
 fn applications_move_in_and_back_by_the_commands_on_the_page() {
-    let mut kafka = Kafka::formatted(1, &format!("{CONFIGS}{KAFKA_CONFIGS}"))
+    let mut kafka = Kafka::formatted(1, &(configs(1) + AUTHORIZER))
         .with_jvm_options(&["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
     kafka.run(1);
     kafka.wait_ready();

@@ -10,7 +10,7 @@ use quorate_tests::{
     process::Process,
 };
 
-use super::{catch_up, start_kafka, start_target};
+use super::{SUPER_USER, catch_up, start_kafka, start_target};
 
 fn assert_halts(target: &Side, topic: &str, kept: &str) {
     target.await_output("mirror status", "halted");
@@ -145,9 +145,7 @@ fn a_compacted_topic_moves_although_its_copy_outlasts_its_tombstones() {
 
 #[test]
 fn a_producer_that_passes_the_fence_prevents_the_promotion() {
-    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
-                      super.users=User:ANONYMOUS\n";
-    let kafka = start_kafka(Release::V4_4, 1, authorizer);
+    let kafka = start_kafka(Release::V4_4, 1, SUPER_USER);
     let source = Side::open(kafka.bootstrap());
     let (cluster, target) = start_target(1, &source);
     source.quorate("topic create events --partitions 1");

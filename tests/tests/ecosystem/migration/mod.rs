@@ -10,8 +10,12 @@ mod standby;
 use quorate_tests::{
     cluster::Cluster,
     kafka::{Kafka, Release},
-    migration::{CONFIGS, Side, define_source, prepare_target, start},
+    migration::{Side, configs, define_source, prepare_target, start},
 };
+
+/// The nodes of a source need this to form a quorum. The operator then passes the fence too.
+const SUPER_USER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+                          super.users=User:ANONYMOUS\n";
 
 /// Starts a source. Its sessions are short, so that a killed broker is replaced soon.
 fn start_kafka(release: Release, count: u16, extra: &str) -> Kafka {
@@ -22,9 +26,10 @@ fn start_kafka(release: Release, count: u16, extra: &str) -> Kafka {
 
 fn kafka_configs(count: u16, extra: &str) -> String {
     format!(
-        "{CONFIGS}broker.session.timeout.ms=4000\nbroker.heartbeat.interval.ms=500\n\
+        "{}broker.session.timeout.ms=4000\nbroker.heartbeat.interval.ms=500\n\
          log.flush.start.offset.checkpoint.interval.ms=200\nlog.flush.offset.checkpoint.interval.ms=200\n\
-         transaction.state.log.replication.factor={count}\ntransaction.state.log.min.isr=1\n{extra}"
+         {extra}",
+        configs(count.into())
     )
 }
 

@@ -9,7 +9,7 @@ use quorate_tests::{
     process::Process,
 };
 
-use super::{start_kafka, start_target};
+use super::{SUPER_USER, start_kafka, start_target};
 use crate::brokers::Brokers;
 
 /// A source that can be fenced, and whose open listener is subject to the fence.
@@ -113,7 +113,7 @@ fn applications_move_from_kafka_3_9_without_an_authorizer_and_back() {
 
 #[test]
 fn applications_move_from_kafka_4_4_and_back() {
-    round_trip(Brokers::Kafka(start_kafka(Release::V4_4, 3, AUTHORIZER)));
+    round_trip(Brokers::Kafka(start_kafka(Release::V4_4, 3, SUPER_USER)));
 }
 
 #[test]

@@ -23,8 +23,6 @@ const ACLS: [&str; 7] = [
     "bob --operation Write --topic orders --deny",
 ];
 
-const ONE_NODE: &str = "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n";
-
 fn scram(user: &str, password: &str) -> Login {
     Login::Password { mechanism: "SCRAM-SHA-512", user: user.to_owned(), password: password.to_owned() }
 }
@@ -43,8 +41,11 @@ fn export_users(brokers: &Brokers, file: &Path) {
         login(brokers, &Login::plain(ADMIN)).quorate(&format!("consensus backup {}", file.display()));
         return;
     };
-    let class =
-        if kafka.zookeeper().is_some() { "kafka.admin.ConfigCommand" } else { "kafka.tools.DumpLogSegments" };
+    let class = match kafka.release() {
+        Release::V2_8 => "kafka.admin.ConfigCommand",
+        Release::V3_9 => "kafka.tools.DumpLogSegments",
+        Release::V4_4 => "org.apache.kafka.tools.DumpLogSegments",
+    };
     let mut tool = kafka.release().tool(class);
     match kafka.zookeeper() {
         Some(zookeeper) => tool.args(["--zookeeper", zookeeper, "--describe", "--entity-type", "users"]),
@@ -68,7 +69,7 @@ fn move_with_access(brokers: &Brokers) {
         source.quorate(&format!("acl add {acl}"));
     }
     source.quorate("quota set --user erin producer_byte_rate=50000000");
-    let mut cluster = start(prepare_target(1, ONE_NODE).secured());
+    let mut cluster = start(prepare_target(1, "").secured());
     let (target, erin) = (Side::of(&cluster), scram("erin", "password-of-erin"));
     let mut applications = Applications::prepare(&source);
     applications.start(&login(&erin));
@@ -137,5 +138,5 @@ fn users_and_their_access_move_from_kafka_4_4() {
 
 #[test]
 fn users_and_their_access_move_from_quorate() {
-    move_with_access(&Brokers::Quorate(start(prepare_target(1, ONE_NODE).secured())));
+    move_with_access(&Brokers::Quorate(start(prepare_target(1, "").secured())));
 }
