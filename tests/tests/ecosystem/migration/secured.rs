@@ -105,7 +105,7 @@ fn move_with_access(brokers: &Brokers) {
 
     // A super user passes the fence.
     source.produce("emptied", "late");
-    target.await_output("mirror status", "after the promotion");
+    target.await_output("mirror status", "after the offsets of the promotion");
     target.assert_refused(&format!("mirror return source --topics emptied {operator}"), "emptied");
     target.quorate(&format!("mirror return source --topics orders,payments,profiles,large {operator}"));
     applications.start(&login(&erin));
