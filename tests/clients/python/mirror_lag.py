@@ -1,4 +1,4 @@
-"""Measures how long a change of the source takes to arrive in its copy.
+"""Measures how long a change of the source takes to arrive in its copy, from its acknowledgement.
 
 mirror_lag.py records SOURCE TARGET TOPIC SECONDS   produces 10 MB/s; prints the p99 and the maximum in ms
 mirror_lag.py commits SOURCE TARGET TOPIC COUNT     prints the maximum in ms
@@ -22,12 +22,12 @@ mode, source, target, topic = sys.argv[1:5]
 count = int(sys.argv[5])
 
 
-def produce() -> None:
+def produce(acknowledged: list[float]) -> None:
     producer = Producer({"bootstrap.servers": source, "linger.ms": 0, "socket.nagle.disable": True})
     begun = time.monotonic()
     for number in range((count + LEAD_IN_SECONDS) * RATE):
         time.sleep(max(0, begun + number / RATE - time.monotonic()))
-        producer.produce(topic, b"x" * 10_000, f"{number} {time.monotonic()}", partition=0)
+        producer.produce(topic, b"x" * 10_000, partition=0, on_delivery=lambda *_: acknowledged.append(time.monotonic()))
         producer.poll(0)
     producer.flush()
 
@@ -36,15 +36,18 @@ def records() -> None:
     configs = {"fetch.error.backoff.ms": 20, "topic.metadata.refresh.fast.interval.ms": 20, "retry.backoff.max.ms": 100}
     consumer = Consumer({"bootstrap.servers": target, "group.id": "lag", "enable.auto.commit": False, **configs})
     consumer.assign([TopicPartition(topic, 0, OFFSET_END)])
-    threading.Thread(target=produce).start()
-    lags: list[float] = []
-    while len(lags) < count * RATE:
-        record = consumer.poll(30)
-        if record is None:
+    # The consumer has found the end before the first record.
+    consumer.poll(1)
+    acknowledged: list[float] = []
+    received: list[float] = []
+    producer = threading.Thread(target=produce, args=[acknowledged])
+    producer.start()
+    while len(received) < (count + LEAD_IN_SECONDS) * RATE:
+        if consumer.poll(30) is None:
             sys.exit("no record has arrived")
-        number, sent = record.key().split()
-        if int(number) >= LEAD_IN_SECONDS * RATE:
-            lags.append((time.monotonic() - float(sent)) * 1e3)
+        received.append(time.monotonic())
+    producer.join()
+    lags = [(end - start) * 1e3 for start, end in zip(acknowledged, received, strict=True)][LEAD_IN_SECONDS * RATE :]
     print(statistics.quantiles(lags, n=100)[98], max(lags))
 
 
@@ -61,7 +64,9 @@ def longest(change: Callable[[int], object], has_arrived: Callable[[int], bool])
 
 def commit(admin: AdminClient, group: str, partitions: range, offset: int) -> None:
     offsets = ConsumerGroupTopicPartitions(group, [TopicPartition(topic, index, offset) for index in partitions])
-    admin.alter_consumer_group_offsets([offsets])[group].result()
+    # The first commit of a cluster fails while its coordinator loads.
+    while any(result.error for result in admin.alter_consumer_group_offsets([offsets])[group].result().topic_partitions):
+        time.sleep(0.1)
 
 
 def commits() -> None:
