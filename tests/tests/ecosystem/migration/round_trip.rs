@@ -36,11 +36,19 @@ fn kill_a_leader_on_each_side(source: &mut Brokers, cluster: &mut Cluster, appli
     let leader = u32::try_from(*cluster.leaders("payments").first().unwrap()).unwrap();
     cluster.node(leader).kill();
     applications.await_progress();
+    // Kafka's own producers may fail when its only broker is killed.
+    let is_single = !source.bootstrap().contains(',');
+    if is_single {
+        applications.stop();
+    }
     source.kill(1);
     cluster.node(leader).start();
     // ZooKeeper rejects a broker while its previous session lasts.
     thread::sleep(Duration::from_secs(9));
     source.restart(1);
+    if is_single {
+        applications.start(&Side::open(source.bootstrap()));
+    }
     applications.await_progress();
     cluster.wait_ready();
 }
