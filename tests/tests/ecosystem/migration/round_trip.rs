@@ -44,7 +44,7 @@ fn kill_a_leader_on_each_side(source: &mut Brokers, cluster: &mut Cluster, appli
     source.kill(1);
     cluster.node(leader).start();
     // ZooKeeper rejects a broker while its previous session lasts.
-    thread::sleep(Duration::from_secs(9));
+    thread::sleep(Duration::from_secs(15));
     source.restart(1);
     if is_single {
         applications.start(&Side::open(source.bootstrap()));
