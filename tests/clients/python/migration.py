@@ -59,6 +59,11 @@ def prepare() -> None:
     for number in range(50):
         producer.produce("emptied", str(number), on_delivery=check)
     producer.flush()
+    delete_records()
+
+
+def delete_records() -> None:
+    admin = AdminClient(CONFIG)
     for deleted in admin.delete_records([TopicPartition("emptied", 0, 50)]).values():
         deleted.result()
 
@@ -91,6 +96,9 @@ def subscribe(configs: dict[str, bool]) -> Consumer:
 
 def check_configs() -> None:
     admin = AdminClient(CONFIG)
+    # Kafka 2.8 responds before it has its metadata.
+    while (cluster := admin.list_topics(timeout=90)).controller_id < 0 or "orders" not in cluster.topics:
+        time.sleep(0.2)
     for topic, expected in OTHER_TOPICS.items():
         (described,) = admin.describe_configs([ConfigResource("topic", topic)]).values()
         configs = {key: described.result()[key].value for key in expected}
@@ -100,6 +108,8 @@ def check_configs() -> None:
 
 def run() -> None:
     check_configs()
+    # After a kill, Kafka 2.8 has the deleted records again.
+    delete_records()
     write_large()
     producers = [Producer(CONFIG | {"enable.idempotence": True, "compression.type": codec}) for codec in CODECS]
     transactional = Producer(CONFIG | {"transactional.id": "payments", "transaction.timeout.ms": 600_000})
