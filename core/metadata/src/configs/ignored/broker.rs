@@ -36,7 +36,6 @@ pub(super) const KEYS: &[Key] = &[
     key("controller.performance.always.log.threshold.ms", Long(0, i64::MAX), Some("2000"), ReadOnly, METRICS),
     key("controller.performance.sample.period.ms", Long(100, i64::MAX), Some("60000"), ReadOnly, METRICS),
     key("controller.quorum.append.linger.ms", Int(0, MAX), Some("25"), ReadOnly, LOG),
-    key("controller.quorum.auto.join.enable", Boolean, Some("false"), ReadOnly, LOG),
     key("controller.quorum.election.backoff.max.ms", Int(0, MAX), Some("1000"), ReadOnly, LOG),
     key("controller.quorum.fetch.max.bytes", Int(1, MAX), Some("1048576"), ReadOnly, LOG),
     key("controller.quorum.fetch.snapshot.max.bytes", Int(1, MAX), Some("1048576"), ReadOnly, LOG),

@@ -54,6 +54,11 @@ keys! {
     CONTROLLER_LISTENER_NAMES: String =
         key("controller.listener.names", List(&[]), Some("CONTROLLER"), ReadOnly);
 
+    /// Adds this controller to the voters when it starts and is none, and replaces its former self when it starts with an
+    /// empty disk, where that is safe. A controller that is removed while it runs stays removed until its next start.
+    CONTROLLER_QUORUM_AUTO_JOIN_ENABLE: bool =
+        key("controller.quorum.auto.join.enable", Boolean, Some("false"), ReadOnly);
+
     /// Controllers as host:port, used if controller.quorum.voters is not set. Sufficient for a node that is only a
     /// broker, and for a single controller that names itself.
     CONTROLLER_QUORUM_BOOTSTRAP_SERVERS: String =
@@ -255,6 +260,11 @@ keys! {
     /// Format of the messages that this process logs to standard error. It does not concern the records in log.dirs.
     QUORATE_LOG_FORMAT: String = key("quorate.log.format", OneOf(&["text", "json"]), Some("text"), ReadOnly);
 
+    /// What a broker does that starts without logs of which it had the last complete replica: 'exit', or 'wait', live and
+    /// not ready, for 'quorate broker accept-loss'.
+    QUORATE_LOG_LOSS_ACTION: String =
+        key("quorate.log.loss.action", OneOf(&["exit", "wait"]), Some("exit"), ReadOnly);
+
     /// Free space of a log directory, in bytes, below which produced records are rejected. Reads, deletions and changes
     /// of metadata continue. So do consumer groups, until a quarter of it or 64 MiB is left, whichever is less.
     QUORATE_LOG_RESERVE_BYTES: u64 =
@@ -269,6 +279,11 @@ keys! {
     /// With 0, each partition is synced in its segments.
     QUORATE_LOG_WAL_BYTES: u64 = key("quorate.log.wal.bytes", Long(0, 1 << 31), Some("134217728"), ReadOnly);
 
+    /// Lets this node, as the active controller, raise the metadata version when all nodes support a later one. With false, an
+    /// upgrade can be rolled back until 'quorate feature upgrade'. Set it on every controller.
+    QUORATE_METADATA_VERSION_AUTO_UPGRADE: bool =
+        key("quorate.metadata.version.auto.upgrade", Boolean, Some("true"), ReadOnly);
+
     /// Directory with the clusters that mirrors may copy. Each file SOURCE.properties has bootstrap.servers, a client's security
     /// configs and optionally quorate.mirror.permitted.hosts. Set it on every node; without it, a node connects to no source.
     QUORATE_MIRROR_SOURCES_DIR: Option<String> = key("quorate.mirror.sources.dir", Text, None, ReadOnly);
@@ -276,6 +291,10 @@ keys! {
     /// Number of network threads (Kafka's num.network.threads and num.io.threads together), each with an event loop;
     /// the default is one per core. It does not concern partitions.
     QUORATE_SHARDS: Option<usize> = key("quorate.shards", Int(1, 1024), None, ReadOnly);
+
+    /// Longest time for which a broker keeps serving after SIGTERM while its stop would take a partition below its minimum
+    /// ISR, in milliseconds. A second signal ends the wait.
+    QUORATE_SHUTDOWN_WAIT_MS: Duration = key("quorate.shutdown.wait.ms", Int(0, MAX), Some("0"), ReadOnly);
 
     /// Lets clients push the metrics of subscriptions (KIP-714), and exports them at /metrics/clients.
     QUORATE_TELEMETRY_ENABLE: bool = key("quorate.telemetry.enable", Boolean, Some("false"), ReadOnly);
