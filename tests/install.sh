@@ -7,6 +7,7 @@
 # `tests/install.sh applications NAME…` adds programs of tests/clients/applications.
 # `tests/install.sh screenshots` adds the font that the console prefers.
 # `tests/install.sh lint` installs only the linters of tests/lint/run.sh and cargo-deny.
+# `tests/install.sh helm` installs only Helm, and `tests/install.sh kubernetes` only the programs of tests/kubernetes.
 # `tests/install.sh nextest` installs only the test runner, and needs only cargo.
 set -eu
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -249,11 +250,11 @@ rdkafka_performance() {
     touch "$mark"
 }
 
-# conda_program NAME VERSION : takes conda-forge's build, which saves minutes of compiling. Fails without micromamba.
+# conda_program PACKAGE VERSION [PROGRAM] : takes conda-forge's build, which saves minutes of compiling. Fails without micromamba.
 conda_program() {
     command -v micromamba >/dev/null 2>&1 &&
         micromamba create -q -y -p "$deps/conda/$1" --override-channels -c conda-forge "$1=$2" >/dev/null &&
-        ln -sf "../conda/$1/bin/$1" "$deps/bin/$1"
+        ln -sf "../conda/$1/bin/${3:-$1}" "$deps/bin/${3:-$1}"
 }
 
 # cargo_program NAME VERSION
@@ -268,6 +269,37 @@ actionlint() {
     step "actionlint-$version" /dev/null || return 0
     conda_program actionlint "$version" ||
         again env GOBIN="$deps/bin" "$go" install "github.com/rhysd/actionlint/cmd/actionlint@v$version"
+    touch "$mark"
+}
+
+helm() {
+    version=4.2.0
+    step "helm-$version" /dev/null || return 0
+    installed=$mark
+    if ! conda_program kubernetes-helm "$version" helm; then
+        find_go
+        again env GOBIN="$deps/bin" "$go" install "helm.sh/helm/v4/cmd/helm@v$version"
+    fi
+    touch "$installed"
+}
+
+# `go install` cannot build the programs of Kubernetes.
+kubernetes() {
+    missing=
+    for pair in ip:iproute2 openssl:openssl; do
+        command -v "${pair%%:*}" >/dev/null 2>&1 || missing="$missing ${pair##*:}"
+    done
+    python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
+    install_missing
+    python_client
+    go_program etcd "$root/tests/etcd" etcd
+    helm
+    version=1.34.3
+    step "kubernetes-$version" /dev/null || return 0
+    command -v micromamba >/dev/null 2>&1 || fail "Kubernetes comes from conda-forge: install micromamba, and put it in PATH"
+    again conda_program kubernetes-client "$version" kubectl
+    again conda_program kubernetes-server "$version" kube-apiserver
+    ln -sf ../conda/kubernetes-server/bin/kube-controller-manager ../conda/kubernetes-server/bin/kube-scheduler "$deps/bin"
     touch "$mark"
 }
 
@@ -290,6 +322,13 @@ linters() {
     (cd "$deps/lint" && again npm ci --no-audit --no-fund --loglevel error)
     touch "$mark"
 }
+
+case "${1:-}" in
+helm | kubernetes)
+    "$1"
+    exit
+    ;;
+esac
 
 if [ "${1:-}" = lint ]; then
     linters
