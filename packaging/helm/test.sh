@@ -1,0 +1,83 @@
+#!/bin/sh
+# Lints the chart, and checks what it renders and refuses. It needs no Kubernetes: `make kubernetes` runs the chart.
+set -eu
+cd "$(dirname "$0")/../.."
+helm=${HELM:-.deps/bin/helm}
+chart=packaging/helm/quorate
+required=image.repository=quorate,security.tlsSecret=tls
+pool=pools.a.replicas=2,pools.a.firstNodeId=100
+
+fail() {
+    echo "packaging/helm/test.sh: $*" >&2
+    exit 1
+}
+
+# render VALUES [OPTION…]
+render() {
+    "$helm" template quorate "$chart" --set "$required" --set "$@"
+}
+
+# renders TEXT VALUES [OPTION…]
+renders() {
+    expected=$1
+    shift
+    output=$(render "$@")
+    case $output in
+    *"$expected"*) ;;
+    *) fail "$* does not render '$expected'" ;;
+    esac
+}
+
+# refuses KEY VALUES. Helm names the key of a violated schema with slashes.
+refuses() {
+    ! output=$(render "$2" 2>&1) || fail "$2 is accepted"
+    case $(printf %s "$output" | tr / .) in
+    *"$1"*) ;;
+    *) fail "the error for $2 does not name $1: $output" ;;
+    esac
+}
+
+version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+renders "image: \"quorate:$version\"" "$pool"
+
+everything="$pool,controllers.broker=false,replicationFactor=2,consensus=etcd,etcd.endpoints={https://etcd:2379},etcd.prefix=/p"
+everything="$everything,etcd.tlsSecret=e,etcd.clientCertificate=true,etcd.loginSecret=l,external.type=LoadBalancer"
+everything="$everything,external.host=k-{id}.example.com,security.tlsSecret=,security.issuerRef.name=ca,security.firstUsersSecret=u"
+everything="$everything,monitoring.podMonitor=true,monitoring.loginSecret=m,console.enabled=true,upgrade.throttle=50000000"
+for values in "$pool" security.enabled=false,security.tlsSecret= "$everything"; do
+    "$helm" lint --strict --quiet "$chart" --set "$required" --set "$values"
+    [ "$(render "$values")" = "$(render "$values")" ] || fail "two renderings of $values differ"
+done
+
+renders '"*.example.com"' "$everything"
+renders '"--keep","100,101","--timeout","60","--throttle","50000000"' "$everything"
+renders 'up{job="quorate/default/quorate"}' "$everything" --set-file monitoring.alerts=packaging/monitoring/alerts.yml
+renders log.retention.bytes=10000000000 "$pool" --set-json 'config={"log.retention.bytes":10000000000}'
+renders 'ssl.principal.mapping.rules=a\\b\nnode.id=9' "$pool" --set-json 'config={"ssl.principal.mapping.rules":"a\\b\nnode.id=9"}'
+renders '"--keep","1,2,3","--timeout"' "$pool,pools.a.replicas=0"
+
+checksums() {
+    render "$pool,external.type=NodePort,external.host=h,$1" | grep checksum/config
+}
+[ "$(checksums controllers.replicas=3)" = "$(checksums controllers.replicas=5,pools.a.replicas=7)" ] || fail "a change of size restarts pods"
+[ "$(checksums controllers.replicas=3)" != "$(checksums 'config.num\.partitions=3')" ] || fail "a changed config restarts no pod"
+
+refuses image.repository image.repository=
+refuses replica replica=3
+refuses controllers.replicas controllers.replicas=2
+refuses storage.size storage.size=20GB
+refuses resources.requests.cpu resources.requests.cpu=null
+refuses security.tlsSecret security.tlsSecret=
+refuses security.tlsSecret security.enabled=false
+refuses replicationFactor controllers.replicas=1
+refuses minInSyncReplicas minInSyncReplicas=4
+refuses firstNodeId pools.a.replicas=1
+refuses pools.b.firstNodeId "$pool,pools.b.replicas=1,pools.b.firstNodeId=101"
+refuses consensus consensus=zookeeper
+refuses etcd.endpoints consensus=etcd
+refuses etcd.prefix 'consensus=etcd,etcd.endpoints={http://etcd:2379}'
+refuses external.host external.type=NodePort
+refuses external.host external.type=LoadBalancer,external.host=kafka.example.com
+refuses monitoring.loginSecret monitoring.podMonitor=true
+refuses config.log.dirs 'config.log\.dirs=/data'
+echo "ok: $chart"
