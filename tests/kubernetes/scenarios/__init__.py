@@ -1,0 +1,36 @@
+"""The clusters, and the scenarios that run on each in turn. A scenario leaves the cluster as it has found it."""
+
+from cluster import LAST_RELEASE, Setup
+
+from scenarios import faults, installation, size, updates
+
+# Each of these two lists runs once on each backend: open on one, and secured on the other.
+UPDATES = [
+    installation.install_and_test,
+    installation.outside_client,
+    updates.rolling_update,
+    updates.lagging_follower,
+    updates.rolling_update_with_pool,
+    size.brokers_3_6_3,
+    faults.lost_last_replica,
+]
+FAULTS = [
+    faults.two_evictions,
+    updates.refused_while_pod_is_down,
+    faults.lost_volume_and_its_return,
+    size.voters_3_5_3_5,
+    installation.reinstall_on_same_claims,
+    updates.switch_of_backend,
+]
+DEDICATED = {"controllers.broker": False, "pools": {"brokers": {"replicas": 3, "firstNodeId": 100}}}
+
+PLAN = [
+    (Setup("raftrs", is_secured=True), [*UPDATES, installation.renewed_certificate, installation.equal_renderings]),
+    (Setup("etcd", is_secured=False), [*UPDATES, faults.no_controller, installation.misspelled_key, installation.old_prefix]),
+    (Setup("raftrs", is_secured=False), FAULTS),
+    (Setup("etcd", is_secured=True), [installation.renewed_certificate, *FAULTS]),
+    (Setup("raftrs", True, "dedicated", DEDICATED), [updates.rolling_update, faults.no_controller, size.voters_3_1_3]),
+    (Setup("etcd", False, "dedicated", DEDICATED), [updates.rolling_update]),
+    (Setup("raftrs", False, "last-release", LAST_RELEASE), [updates.new_release_and_rollback]),
+    (Setup("etcd", True, "last-release", LAST_RELEASE), [updates.new_release_and_rollback]),
+]

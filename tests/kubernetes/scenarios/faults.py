@@ -1,0 +1,100 @@
+"""Evictions, lost volumes and the loss of the controller."""
+
+import contextlib
+import signal
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+from cluster import Cluster
+from load import read_all
+from system import run, wait_until
+
+from scenarios.size import check_members
+
+
+def wait_for_budget(cluster: Cluster, allowed: int) -> None:
+    status = ["get", "poddisruptionbudget/quorate", "--output=jsonpath={.status.disruptionsAllowed}"]
+    wait_until(f"the budget allows {allowed} disruptions", lambda: cluster.kubectl(*status) == str(allowed))
+
+
+def two_evictions(cluster: Cluster) -> None:
+    wait_for_budget(cluster, 1)
+    before = cluster.uids()
+    with cluster.undisturbed(), ThreadPoolExecutor() as executor:
+        evicted = dict(zip((2, 3), executor.map(cluster.evict, (2, 3)), strict=True))
+        assert sorted(evicted.values()) == [False, True], evicted
+        first, second = (2, 3) if evicted[2] else (3, 2)
+        # `kubectl drain` repeats a refused eviction.
+        wait_until("the second eviction is accepted", lambda: cluster.evict(second))
+        assert cluster.uids()[first] != before[first] and cluster.pod(first).is_ready
+        wait_until("the second pod is replaced", lambda: cluster.uids().get(second) != before[second])
+        cluster.settle()
+
+
+@contextlib.contextmanager
+def without_controller(cluster: Cluster) -> Iterator[None]:
+    if cluster.setup.consensus == "etcd":
+        cluster.etcd.send_signal(signal.SIGSTOP)
+        yield
+        cluster.etcd.send_signal(signal.SIGCONT)
+    else:
+        with cluster.down(2, 3):
+            yield
+
+
+def no_controller(cluster: Cluster) -> None:
+    """On Raft it needs dedicated controllers."""
+    _, brokers = cluster.expected_nodes()
+    with cluster.no_pod_stops(*brokers), without_controller(cluster):
+        pods = [cluster.pod(node) for node in brokers]
+        wait_until("all brokers are unready", lambda: not any(pod.is_ready for pod in pods))
+        wait_for_budget(cluster, 0)
+        assert not cluster.evict(brokers[0])
+        with cluster.undisturbed():
+            pods[0].wait_for_probes("liveness", True, 1)
+            # Its consumer is a new client, which needs the Services.
+            cluster.load.verify()
+
+
+def lose_volume(cluster: Cluster) -> None:
+    before = cluster.uids()[2]
+    cluster.documented("pvc/data-quorate-2")
+    wait_until("node 2 has a new pod", lambda: cluster.uids().get(2, before) != before)
+
+
+def lost_volume_and_its_return(cluster: Cluster) -> None:
+    old = cluster.kubelet.volumes.disk(cluster.namespace, "data-quorate-2")
+    with cluster.no_pod_stops(1, 3):
+        lose_volume(cluster)
+        cluster.settle()
+        check_members(cluster)
+        cluster.load.verify()
+        new = cluster.kubelet.volumes.disk(cluster.namespace, "data-quorate-2")
+        assert new != old
+        with cluster.down(2):
+            run("mv", new, f"{new}-replaced")
+            run("mv", old, new)
+        cluster.settle()
+        check_members(cluster)
+    # The quorum and the partitions now depend on node 2.
+    with cluster.down(3):
+        cluster.create_topic("after-return", [[2, 1]])
+        cluster.load.verify()
+        cluster.delete_topic("after-return")
+
+
+def lost_last_replica(cluster: Cluster) -> None:
+    cluster.create_topic("single", [[2]], {"min.insync.replicas": "1"})
+    cluster.write("single", [b"lost"])
+    lose_volume(cluster)
+    pod = cluster.pod(2)
+    wait_until("the log names the partition", lambda: "single-0" in pod.output() and "broker accept-loss 2" in pod.output())
+    pod.wait_for_probes("liveness", True, 1)
+    assert not pod.probe_counts["readiness", True] and not pod.restarts
+    with cluster.no_pod_stops():
+        assert "single-0" in cluster.documented("accept-loss")
+        cluster.settle()
+    cluster.write("single", [b"new"])
+    assert [record.value() for record in read_all(cluster.super_user, "single", 1)] == [b"new"]
+    cluster.delete_topic("single")
+    check_members(cluster)
