@@ -1,28 +1,33 @@
 //! The commands of `quorate` for a running cluster, so that it can be used without installing another client.
 
+mod accept_loss;
 mod access;
 mod acl;
 mod adopt;
 pub mod args;
 mod broker;
+mod can_stop;
 mod consensus;
 mod consume;
+mod cordon;
 mod doctor;
+mod feature;
 mod group;
 mod mirror;
 mod produce;
 mod quota;
 mod reassign;
+mod tools;
 mod topic;
 mod transaction;
 mod user;
 
 use quorate_consensus::runtime::Runtime;
 
+pub use self::tools::{run_tool, tool_names};
 use self::{
     access::Access,
-    args::{ClientCommand, QuorumCommand, ResumeCleanupArgs},
-    reassign::Goal,
+    args::{ClientCommand, QuorumCommand, ResumeCleanupArgs, SetVotersArgs},
 };
 use crate::{cluster::ClusterClient, terminal::escape::escaped};
 
@@ -39,12 +44,13 @@ pub fn run(command: &ClientCommand) -> Result<(), String> {
         ClientCommand::Transaction(command) => transaction::run(command, cluster).await,
         ClientCommand::Broker(command) => broker::run(command, cluster).await,
         ClientCommand::Rebalance(args) if args.cancel => reassign::cancel::run(&args.reassign, cluster).await,
-        ClientCommand::Rebalance(args) => reassign::run(Goal::Rebalance, &args.reassign, cluster).await,
+        ClientCommand::Rebalance(args) => reassign::rebalance(&args.reassign, cluster).await,
         ClientCommand::User(command) => user::run(command, cluster).await,
         ClientCommand::Acl(command) => acl::run(command, cluster).await,
         ClientCommand::Quota(command) => quota::run(command, cluster).await,
         ClientCommand::Migrate(args) => Box::pin(mirror::migrate(args, cluster)).await,
         ClientCommand::Mirror(command) => Box::pin(mirror::run(command, cluster)).await,
+        ClientCommand::Feature(command) => feature::run(command, cluster).await,
         ClientCommand::Doctor(_) => doctor::run(cluster).await,
     })
 }
@@ -58,6 +64,12 @@ pub fn run_quorum(command: &QuorumCommand) -> Result<(), String> {
 pub fn resume_cleanup(args: &ResumeCleanupArgs) -> Result<(), String> {
     let access = Access::of_resumed_cleanup(&args.cluster);
     block_on(&access, async |cluster| consensus::resume_cleanup::run(args, cluster).await)
+}
+
+/// As [`run`], for `quorate consensus set-voters`.
+pub fn set_voters(args: &SetVotersArgs) -> Result<(), String> {
+    let access = Access::of_set_voters(&args.cluster);
+    block_on(&access, async |cluster| consensus::set_voters::run(args, cluster).await)
 }
 
 fn block_on(

@@ -46,15 +46,28 @@ pub struct ClientConfig {
 impl ClientConfig {
     /// Reads a file for Java's client or for librdkafka, and the key stores that it names.
     pub fn read(path: &Path) -> Result<Self, String> {
+        Self::read_with(path, &[])
+    }
+
+    /// As [`ClientConfig::read`], with configs that override those of the file.
+    pub(crate) fn read_with(path: &Path, overrides: &[(String, String)]) -> Result<Self, String> {
         let mut bytes = Vec::new();
         let config = match File::open(path)
             .and_then(|file| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes))
         {
             Ok(FILE_BYTES_MAX) => Err("too large for a client file".to_owned()),
-            Ok(_) => ClientFile::parse(&bytes).and_then(Self::new),
+            Ok(_) => ClientFile::parse(&bytes).and_then(|file| Self::with_overrides(file, overrides)),
             Err(error) => Err(error.to_string()),
         };
         config.map_err(|problem| format!("{}: {problem}", path.display()))
+    }
+
+    pub(crate) fn with_overrides(
+        mut file: ClientFile,
+        overrides: &[(String, String)],
+    ) -> Result<Self, String> {
+        overrides.iter().for_each(|(key, value)| file.add(key, value));
+        Self::new(file)
     }
 
     /// As [`ClientConfig::read`], for configs in memory.

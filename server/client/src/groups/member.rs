@@ -41,10 +41,12 @@ const REBALANCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time that JoinGroup and SyncGroup wait for the other members: the default of `max.poll.interval.ms`, and some seconds.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(305);
 
-/// A member of a group that consumes one topic.
+/// A member of a consumer group.
 pub(crate) struct Member {
     pub(crate) group: String,
     pub(crate) topic: String,
+    /// The subscription, which is `topic` unless it is replaced.
+    pub(crate) topics: Vec<String>,
     pub(crate) membership: Membership,
     session_timeout_ms: i32,
     /// The number of partitions that this member, as the leader, has assigned of each subscribed topic.
@@ -58,6 +60,7 @@ impl Member {
         Self {
             group: group.to_owned(),
             topic: topic.to_owned(),
+            topics: vec![topic.to_owned()],
             membership: Membership::none(),
             session_timeout_ms: milliseconds(SESSION_TIMEOUT),
             assigned_counts: BTreeMap::new(),
@@ -70,6 +73,14 @@ impl Member {
     /// # Errors
     /// The message for the user.
     pub(crate) async fn join(&mut self, cluster: &mut ClusterClient) -> Result<BTreeSet<i32>, String> {
+        Ok(self.join_topics(cluster).await?.remove(&self.topic).into_iter().flatten().collect())
+    }
+
+    /// As [`Member::join`], with the partitions of all topics.
+    pub(crate) async fn join_topics(
+        &mut self,
+        cluster: &mut ClusterClient,
+    ) -> Result<TopicPartitions, String> {
         loop {
             // Each rebalance has its own timeout.
             if let Some(assigned) = cluster.retry(async |cluster| self.try_join(cluster).await).await? {
@@ -79,7 +90,10 @@ impl Member {
     }
 
     /// Takes part in a rebalance. Returns `None` if the group has begun another one meanwhile.
-    async fn try_join(&mut self, cluster: &mut ClusterClient) -> Result<Option<BTreeSet<i32>>, AttemptError> {
+    async fn try_join(
+        &mut self,
+        cluster: &mut ClusterClient,
+    ) -> Result<Option<TopicPartitions>, AttemptError> {
         let Some(joined) = self.join_group(cluster).await? else { return Ok(None) };
         self.membership.generation = joined.generation_id;
         self.assigned_counts.clear();
@@ -103,7 +117,7 @@ impl Member {
         let assignment = Assignment::decode(&synced.assignment).map_err(|error| {
             AttemptError::Fatal(format!("group '{}': invalid assignment: {error}", self.group))
         })?;
-        Ok(Some(assignment.partitions.get(&self.topic).into_iter().flatten().copied().collect()))
+        Ok(Some(assignment.partitions))
     }
 
     /// Fails if no rebalance could be stored for `--timeout`. Without enough replicas, each one begins and then fails.
@@ -130,9 +144,9 @@ impl Member {
         &mut self,
         cluster: &mut ClusterClient,
     ) -> Result<Option<JoinGroupResponse>, AttemptError> {
-        let protocol = JoinGroupRequestProtocol::default()
-            .with_name(text(ASSIGNOR))
-            .with_metadata(Subscription::encode_topics(&[&self.topic]));
+        let protocol = JoinGroupRequestProtocol::default().with_name(text(ASSIGNOR)).with_metadata(
+            Subscription::encode_topics(&Vec::from_iter(self.topics.iter().map(String::as_str))),
+        );
         let request = JoinGroupRequest::default()
             .with_group_id(self.group_id())
             .with_session_timeout_ms(self.session_timeout_ms)
@@ -246,7 +260,7 @@ impl Member {
             }
             ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::ILLEGAL_GENERATION => Ok(false),
             ErrorCode::INCONSISTENT_GROUP_PROTOCOL => Err(AttemptError::Fatal(format!(
-                "{subject} has members with another protocol: 'quorate consume' joins groups of the classic protocol whose \
+                "{subject} has members with another protocol: this command joins groups of the classic protocol whose \
                  members support the assignor '{ASSIGNOR}'"
             ))),
             _ => Err(AttemptError::new(error, &subject, None)),

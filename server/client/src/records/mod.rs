@@ -3,7 +3,7 @@
 mod batches;
 mod fetch;
 mod outcome;
-mod partitioner;
+pub(crate) mod partitioner;
 pub(crate) mod producer;
 
 pub(crate) use self::{

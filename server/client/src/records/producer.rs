@@ -77,7 +77,7 @@ pub(crate) struct WriteReport {
 pub struct Producer<'a> {
     pub(crate) cluster: &'a mut ClusterClient,
     topic: String,
-    partition: Option<i32>,
+    pub(crate) partition: Option<i32>,
     pub(crate) acks: i16,
     pub(crate) compression: Compression,
     /// Lets the broker create a missing topic.
@@ -115,6 +115,12 @@ impl<'a> Producer<'a> {
         &self.written
     }
 
+    /// Makes the next write allocate another producer id, as the sequences are unknown after a failed one.
+    pub(crate) fn renew_id(&mut self) {
+        self.producer = None;
+        self.sequences.clear();
+    }
+
     /// [`REQUEST_LIMIT`] of any broker. Retriable errors are left to the first write.
     pub(crate) async fn any_request_limit(&mut self) -> Result<u64, String> {
         let mut bytes = default_request_limit();
@@ -130,7 +136,7 @@ impl<'a> Producer<'a> {
         Ok(bytes)
     }
 
-    /// Writes records, which all have the same key, to one partition.
+    /// Writes records to one partition. Without a fixed one, they all have the same key.
     ///
     /// # Errors
     /// The message for the user. Some of the records may have been written.

@@ -19,10 +19,10 @@ const COUNTED_BYTES_MAX: u64 = 1 << 30;
 
 /// The size above which no record can be written.
 #[derive(Clone, Debug)]
-pub(super) struct SizeLimit {
-    pub(super) bytes: u64,
+pub(crate) struct SizeLimit {
+    pub(crate) bytes: u64,
     /// The config that sets it.
-    pub(super) key: &'static str,
+    pub(crate) key: &'static str,
 }
 
 /// A line without its end, or the message for the user.
@@ -31,7 +31,7 @@ type Line = Result<Vec<u8>, String>;
 type Chunk = VecDeque<Line>;
 
 /// The lines of standard input. An error is the last item.
-pub(super) struct Lines {
+pub(crate) struct Lines {
     receiver: mpsc::Receiver<Chunk>,
     queued_bytes: Arc<Semaphore>,
     current: Chunk,
@@ -39,7 +39,7 @@ pub(super) struct Lines {
 
 impl Lines {
     /// Reads on a separate thread, as reads of standard input block.
-    pub(super) fn start(limit: SizeLimit) -> io::Result<Self> {
+    pub(crate) fn start(limit: SizeLimit) -> io::Result<Self> {
         let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
         let queued_bytes = Arc::new(Semaphore::new(QUEUED_BYTES_MAX as usize));
         let (permits, runtime) = (queued_bytes.clone(), tokio::runtime::Handle::current());
@@ -61,7 +61,7 @@ impl Lines {
     }
 
     /// Waits for the next line; `None` at the end of the input.
-    pub(super) async fn next(&mut self) -> Option<Line> {
+    pub(crate) async fn next(&mut self) -> Option<Line> {
         if self.current.is_empty() {
             let chunk = self.receiver.recv().await?;
             self.continue_with(chunk);
@@ -70,7 +70,7 @@ impl Lines {
     }
 
     /// The next line if it has been read already, is no error, and `accepts` returns true for it.
-    pub(super) fn next_if(&mut self, accepts: impl FnOnce(&[u8]) -> bool) -> Option<Vec<u8>> {
+    pub(crate) fn next_if(&mut self, accepts: impl FnOnce(&[u8]) -> bool) -> Option<Vec<u8>> {
         if self.current.is_empty() {
             let chunk = self.receiver.try_recv().ok()?;
             self.continue_with(chunk);

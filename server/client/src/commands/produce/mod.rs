@@ -1,7 +1,7 @@
 //! `quorate produce`: writes records.
 
 mod batching;
-mod input_lines;
+pub(super) mod input_lines;
 
 use quorate_protocol::{builder::NewRecord, compression::Codec};
 

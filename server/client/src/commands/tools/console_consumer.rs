@@ -1,0 +1,301 @@
+//! `kafka-console-consumer`: its command line, and the printing of records.
+
+use std::{
+    collections::BTreeSet,
+    io::{IsTerminal as _, Write as _, stdout},
+    time::Duration,
+};
+
+use quorate_protocol::{batch::Batch, compression::STORED_BYTES_MAX, fetch_response::FetchedPartition, re2};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{
+    client::{
+        BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, check_restricted_keys, milliseconds, new_client,
+        property,
+    },
+    consumer::{Consumer, Settings, Topics},
+    line_format::Formatter,
+    options::{Failure, Options, Outcome, Rule, is_true, usage},
+    tool::{Tool, report_on_stderr},
+};
+use crate::{
+    cluster::{AttemptError, ClusterClient},
+    offsets::{EARLIEST, Isolation, LATEST, TopicPartition},
+    records::{self, AbortedTransactions, decompress, records_of, whole_batches},
+    terminal::signals::{ProcessSignal, Signals},
+};
+
+/// For the last commit, and for leaving the group.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
+const FORMATTERS: [&str; 2] =
+    ["org.apache.kafka.tools.consumer.DefaultMessageFormatter", "kafka.tools.DefaultMessageFormatter"];
+/// Flags with their successors, in the order of Kafka's warnings.
+const DEPRECATED: [(&str, &str); 3] = [
+    ("consumer-property", "command-property"),
+    ("consumer.config", "command-config"),
+    ("property", "formatter-property"),
+];
+
+pub(super) const TOOL: Tool = Tool {
+    name: "kafka-console-consumer",
+    about: "Print the records of topics.",
+    subcommand: None,
+    flags: &[
+        BOOTSTRAP_SERVER,
+        COMMAND_CONFIG,
+        COMMAND_PROPERTY,
+        ("topic TOPIC", "The topic, which the broker may create"),
+        ("include|whitelist REGEX", "Read all topics whose names match"),
+        ("group ID", "Read as a member of this group, and commit offsets"),
+        ("partition INDEX", "Read only this partition"),
+        ("offset OFFSET", "The start in --partition: a number, earliest or latest [default: latest]"),
+        ("from-beginning", "Read partitions without a committed offset from their start"),
+        ("max-messages COUNT", "Exit after this number of records"),
+        ("timeout-ms MS", "Exit after this time without a record"),
+        ("isolation-level LEVEL", "read_committed or read_uncommitted, the default"),
+        (
+            "formatter-property KEY=VALUE…",
+            "print.timestamp, print.partition, print.offset, print.headers, print.key, print.value, key.separator, \
+             line.separator, headers.separator, null.literal, key.deserializer, value.deserializer or headers.deserializer",
+        ),
+        ("formatter-config FILE", "A file with such properties"),
+        ("formatter CLASS", "Only Kafka's DefaultMessageFormatter"),
+        ("key-deserializer CLASS", "Kafka's deserializer for String, Short, Integer, Long, Float or Double"),
+        ("value-deserializer CLASS", "The same for values"),
+        ("skip-message-on-error", "Continue after a record that a deserializer rejects"),
+        ("property KEY=VALUE…", "The earlier name of --formatter-property"),
+        ("consumer-property KEY=VALUE…", "The earlier name of --command-property"),
+        ("consumer.config FILE", "The earlier name of --command-config"),
+    ],
+    rules: &[
+        Rule::ExactlyOne("topic include"),
+        Rule::ExactlyOne("bootstrap-server"),
+        Rule::Needs("partition", "topic"),
+        Rule::Needs("offset", "partition"),
+        Rule::AtMostOne("from-beginning offset"),
+        Rule::AtMostOne("command-config consumer.config"),
+        Rule::AtMostOne("command-property consumer-property"),
+        Rule::AtMostOne("formatter-property property"),
+    ],
+    run: |options| Box::pin(run(options)),
+    report: report_on_stderr,
+};
+
+async fn run(options: &Options) -> Outcome {
+    for (flag, successor) in DEPRECATED.into_iter().filter(|(flag, _)| options.has(flag)) {
+        outputln!(
+            "Option --{flag} is deprecated and will be removed in a future version. Use --{successor} instead."
+        );
+    }
+    // The consumer waits for a broker without end.
+    let mut cluster = new_client(options, "console-consumer", "default.api.timeout.ms")?
+        .with_timeout(milliseconds(u64::MAX));
+    check_restricted_keys(&cluster)?;
+    let mut consumer = Consumer::new(settings(options, &cluster)?, cluster.runtime.clock.now());
+    let mut printer = Printer::new(options)?;
+    let idle_timeout =
+        options.number::<i64>("timeout-ms")?.and_then(|ms| u64::try_from(ms).ok()).map(milliseconds);
+    let signals = Signals::new().and_then(|signals| Ok((signals, signal(SignalKind::interrupt())?)));
+    let (mut signals, mut interrupt) =
+        signals.map_err(|error| format!("cannot install signal handlers: {error}"))?;
+    let outcome = tokio::select! { biased;
+        _ = interrupt.recv() => Err(Failure::Exit(130)),
+        signal = signals.next() => Err(Failure::Exit(if signal == ProcessSignal::Hangup { 129 } else { 143 })),
+        outcome = printer.consume(&mut consumer, &mut cluster, idle_timeout) => outcome,
+    };
+    // As in Kafka, an error of the consumer or a timeout does not change the exit code.
+    if let Err(Failure::Request(problem)) = &outcome {
+        errorln!("ERROR Error processing message, terminating consumer process: {problem}");
+    }
+    let mut cluster = cluster.with_timeout(CLOSE_TIMEOUT);
+    tokio::select! { biased;
+        _ = signals.next() => {}
+        closed = consumer.close(&mut cluster) => closed.unwrap_or_else(|problem| errorln!("WARN {problem}")),
+    }
+    errorln!("Processed a total of {} messages", printer.count);
+    outcome.or_else(|failure| if matches!(failure, Failure::Request(_)) { Ok(()) } else { Err(failure) })
+}
+
+fn settings(options: &Options, cluster: &ClusterClient) -> Outcome<Settings> {
+    let is_enabled = |key| property(cluster, key).is_none_or(is_true);
+    let mut groups =
+        BTreeSet::from_iter(options.value("group").into_iter().chain(property(cluster, "group.id")));
+    if groups.len() + usize::from(options.has("partition")) > 1 {
+        return usage("--group and group.id must be equal, and cannot be used with --partition");
+    }
+    let reset = match (property(cluster, "auto.offset.reset"), options.has("from-beginning")) {
+        (Some("earliest"), _) | (None, true) => Some(EARLIEST),
+        (Some(other), true) => {
+            return usage(format!("--from-beginning cannot be used with auto.offset.reset={other}"));
+        }
+        (None | Some("latest"), false) => Some(LATEST),
+        (Some("none"), false) => None,
+        (Some(other), false) => {
+            return usage(format!("auto.offset.reset is earliest, latest or none, not '{other}'"));
+        }
+    };
+    let start = match options.value("offset").map(str::to_lowercase).as_deref() {
+        None if options.has("from-beginning") => EARLIEST,
+        None | Some("latest") => LATEST,
+        Some("earliest") => EARLIEST,
+        Some(_) => {
+            options.number::<u64>("offset")?.and_then(|offset| offset.try_into().ok()).unwrap_or(i64::MAX)
+        }
+    };
+    let isolation = match options.value("isolation-level").or_else(|| property(cluster, "isolation.level")) {
+        None | Some("read_uncommitted") => Isolation::ReadUncommitted,
+        Some("read_committed") => Isolation::ReadCommitted,
+        Some(other) => {
+            return usage(format!(
+                "the isolation level is read_committed or read_uncommitted, not '{other}'"
+            ));
+        }
+    };
+    let topics = match options.value("include") {
+        Some(pattern) => Topics::Matching {
+            pattern: re2::compile(pattern)
+                .or_else(|_| usage(format!("--include: '{pattern}' is no regular expression")))?,
+            excludes_internal: is_enabled("exclude.internal.topics"),
+        },
+        None => Topics::Named {
+            name: options.value("topic").unwrap_or_default().to_owned(),
+            auto_create: is_enabled("allow.auto.create.topics"),
+        },
+    };
+    let partition = options.number("partition")?.map(|index| (index, start));
+    let (group, commits) = (groups.pop_first().map(str::to_owned), is_enabled("enable.auto.commit"));
+    Ok(Settings { topics, partition, group, commits, reset, isolation })
+}
+
+struct Printer {
+    formatter: Formatter,
+    skips_errors: bool,
+    count: u64,
+    count_max: u64,
+}
+
+impl Printer {
+    fn new(options: &Options) -> Outcome<Self> {
+        if let Some(class) = options.value("formatter").filter(|class| !FORMATTERS.contains(class)) {
+            return usage(format!("the formatter {class} is not supported: only the default one is"));
+        }
+        let mut properties = options.properties("formatter-config", "")?;
+        for part in ["key", "value"] {
+            let class = options.value(&format!("{part}-deserializer")).filter(|class| !class.is_empty());
+            properties.extend(class.map(|class| (format!("{part}.deserializer"), class.to_owned())));
+        }
+        properties.extend(options.pairs("formatter-property property"));
+        Ok(Self {
+            formatter: Formatter::new(properties, stdout().is_terminal())?,
+            skips_errors: options.has("skip-message-on-error"),
+            count: 0,
+            count_max: options
+                .number::<i64>("max-messages")?
+                .and_then(|max| max.try_into().ok())
+                .unwrap_or(u64::MAX),
+        })
+    }
+
+    async fn consume(
+        &mut self,
+        consumer: &mut Consumer,
+        cluster: &mut ClusterClient,
+        idle_timeout: Option<Duration>,
+    ) -> Outcome {
+        let clock = cluster.runtime.clock.clone();
+        let (mut last_record, mut last_problem) = (clock.now(), String::new());
+        while self.count < self.count_max {
+            let poll = cluster.retry(async |cluster| {
+                let polled = consumer.poll(cluster).await;
+                if let Err(AttemptError::Retriable(problem)) = &polled
+                    && *problem != std::mem::replace(&mut last_problem, problem.clone())
+                {
+                    errorln!("WARN {problem}");
+                }
+                polled
+            });
+            let left = idle_timeout.map(|timeout| timeout.saturating_sub(clock.now().since(last_record)));
+            let polled = match left {
+                Some(left) => clock.timeout(left, poll).await.ok(),
+                None => Some(poll.await),
+            };
+            let timed_out = || {
+                "org.apache.kafka.common.errors.TimeoutException: no record within --timeout-ms".to_owned()
+            };
+            let before = self.count;
+            for (partition, fetched) in polled.ok_or_else(timed_out)?? {
+                self.print_partition(consumer, &partition, fetched).await?;
+            }
+            if self.count > before {
+                last_record = clock.now();
+            }
+        }
+        Ok(())
+    }
+
+    async fn print_partition(
+        &mut self,
+        consumer: &mut Consumer,
+        partition: &TopicPartition,
+        fetched: FetchedPartition,
+    ) -> Outcome {
+        let Some(position) = consumer.positions.get_mut(partition) else { return Ok(()) };
+        let bytes = fetched.records.to_bytes().map_err(|error| error.to_string())?;
+        let mut aborted = AbortedTransactions::new(fetched.aborted.unwrap_or_default());
+        for batch in whole_batches(&bytes) {
+            let batch = batch.map_err(|error| invalid_records(partition, &error))?;
+            batch.check_crc().map_err(|error| invalid_records(partition, &error))?;
+            if aborted.outcome(&batch) == records::Outcome::Committed
+                && !batch.header().attributes.is_control()
+            {
+                self.print_batch(partition, &batch, position).await?;
+            }
+            if self.count == self.count_max {
+                break;
+            }
+            *position = batch.header().next_offset().0.max(*position);
+        }
+        Ok(())
+    }
+
+    /// Advances `position` only over records that are printed, as the group commits it.
+    async fn print_batch(
+        &mut self,
+        partition: &TopicPartition,
+        batch: &Batch<'_>,
+        position: &mut i64,
+    ) -> Outcome {
+        let payload =
+            decompress(batch, STORED_BYTES_MAX).await.map_err(|error| invalid_records(partition, &error))?;
+        let (mut lines, mut next, mut outcome) = (Vec::new(), *position, Ok(()));
+        for stored in records_of(batch.header(), &payload) {
+            let stored = stored.map_err(|error| invalid_records(partition, &error))?;
+            if stored.offset < next || self.count == self.count_max || outcome.is_err() {
+                continue;
+            }
+            (self.count, next) = (self.count + 1, stored.offset.saturating_add(1));
+            match self.formatter.line(partition.1, &stored, batch.header().attributes.is_log_append_time()) {
+                Some(line) => lines.extend(line),
+                None => {
+                    let (topic, index) = partition;
+                    errorln!(
+                        "ERROR offset {} of {topic}-{index} has the wrong size for its deserializer",
+                        stored.offset
+                    );
+                    outcome = if self.skips_errors { Ok(()) } else { Err(Failure::Exit(1)) };
+                }
+            }
+        }
+        if stdout().write_all(&lines).and_then(|()| stdout().flush()).is_err() {
+            errorln!("Unable to write to standard out, closing consumer.");
+            return Err(Failure::Exit(0));
+        }
+        *position = next;
+        outcome
+    }
+}
+
+fn invalid_records((topic, index): &TopicPartition, error: &dyn std::fmt::Display) -> String {
+    format!("partition {index} of topic '{topic}': invalid records: {error}")
+}

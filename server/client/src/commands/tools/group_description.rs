@@ -1,0 +1,325 @@
+//! `kafka-consumer-groups --describe`. Unlike `groups::describe_group`, it has the epochs and the messages of the coordinator.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use quorate_protocol::{
+    bodies::{
+        ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId,
+        consumer_group_describe_response as consumer, describe_groups_response as classic, text,
+    },
+    consumer_protocol::Assignment,
+    errors::ErrorCode,
+    offset_fetch::{OffsetFetchGroup, OffsetFetchRequest},
+    topics::TopicRef,
+};
+
+use super::{
+    admin::{Node, call, check_with_class},
+    format::{joined, table},
+    options::Options,
+};
+use crate::{
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
+    groups::coordinator,
+    offsets::{LATEST, TopicPartition, list_offsets},
+};
+
+/// The cell of an unknown value.
+const MISSING: &str = "-";
+
+type Partitions = BTreeSet<TopicPartition>;
+/// A title, a width, and true if the column is printed.
+type Column = (&'static str, usize, bool);
+
+#[derive(Default)]
+pub(super) struct Group {
+    name: String,
+    pub(super) state: String,
+    assignor: String,
+    /// The epochs of the group and of its target assignment, in the consumer protocol.
+    epochs: Option<(i32, i32)>,
+    members: Vec<Member>,
+}
+
+#[derive(Default)]
+struct Member {
+    id: String,
+    instance: String,
+    host: String,
+    client_id: String,
+    epoch: Option<i32>,
+    assignment: Partitions,
+    target: Partitions,
+    /// False for a classic member of a group of the consumer protocol.
+    is_upgraded: Option<bool>,
+}
+
+pub(super) fn print_error(message: &str) {
+    outputln!("");
+    outputln!("Error: {message}");
+}
+
+/// Returns a group, or the error that it does not exist.
+pub(super) async fn find(cluster: &mut ClusterClient, name: &str) -> Result<Result<Group, String>, String> {
+    let (node, ids) = (Node::Coordinator(name), vec![GroupId(text(name))]);
+    let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids.clone());
+    let found = call(cluster, node, &request).await?.groups.pop().unwrap_or_default();
+    let error = match check_with_class(found.error_code, found.error_message.as_deref()) {
+        Ok(()) => return Ok(Ok(Group::of_consumer_protocol(found))),
+        Err(error) => error,
+    };
+    let found = call(cluster, node, &DescribeGroupsRequest::default().with_groups(ids)).await?.groups.pop();
+    let found = found.unwrap_or_default();
+    if ErrorCode(found.error_code) == ErrorCode::GROUP_ID_NOT_FOUND {
+        return Ok(Err(error));
+    }
+    check_with_class(found.error_code, found.error_message.as_deref())?;
+    match found.protocol_type.as_str() {
+        "" | "consumer" => Ok(Ok(Group::of_classic_protocol(found))),
+        other => Err(format!(
+            "java.lang.IllegalArgumentException: GroupId {name} is not a consumer group ({other})."
+        )),
+    }
+}
+
+pub(super) async fn describe(
+    options: &Options,
+    cluster: &mut ClusterClient,
+    names: &[&str],
+) -> Result<(), String> {
+    let (mut groups, is_verbose) = (Vec::new(), options.has("verbose"));
+    for name in names {
+        groups.push(find(cluster, name).await??);
+    }
+    for group in groups {
+        match group.state.as_str() {
+            "Stable" => {}
+            "Dead" => {
+                print_error(&format!("Consumer group '{}' does not exist.", group.name));
+                continue;
+            }
+            state => {
+                errorln!("");
+                let (start, end) = if state == "Empty" {
+                    ("", "has no active members")
+                } else {
+                    ("Warning: ", "is rebalancing")
+                };
+                errorln!("{start}Consumer group '{}' {end}.", group.name);
+            }
+        }
+        if options.has("members") {
+            group.print_members(is_verbose);
+        } else if options.has("state") {
+            let found = cluster.retry(async |cluster| coordinator(cluster, &group.name).await).await?;
+            group.print_state(format!("{}  ({})", found.client.endpoint(), found.node), is_verbose);
+        } else {
+            let (committed, ends) = cluster.retry(async |cluster| group.offsets(cluster).await).await?;
+            group.print_offsets(&committed, &ends, is_verbose);
+        }
+    }
+    Ok(())
+}
+
+/// Committed offsets with their leader epochs.
+type Committed = BTreeMap<TopicPartition, (i64, i32)>;
+
+impl Group {
+    fn of_consumer_protocol(group: consumer::DescribedGroup) -> Self {
+        let partitions = |assignment: consumer::Assignment| {
+            let topics = assignment.topic_partitions.into_iter();
+            flattened(topics.map(|topic| (topic.topic_name.to_string(), topic.partitions)))
+        };
+        let members = group.members.into_iter().map(|member| Member {
+            id: member.member_id.to_string(),
+            instance: member.instance_id.unwrap_or_default().to_string(),
+            host: member.client_host.to_string(),
+            client_id: member.client_id.to_string(),
+            epoch: Some(member.member_epoch),
+            assignment: partitions(member.assignment),
+            target: partitions(member.target_assignment),
+            is_upgraded: (member.member_type >= 0).then_some(member.member_type == 1),
+        });
+        Self {
+            name: group.group_id.to_string(),
+            state: group.group_state.to_string(),
+            assignor: group.assignor_name.to_string(),
+            epochs: Some((group.group_epoch, group.assignment_epoch)),
+            members: members.collect(),
+        }
+    }
+
+    fn of_classic_protocol(group: classic::DescribedGroup) -> Self {
+        let members = group.members.into_iter().map(|member| Member {
+            id: member.member_id.to_string(),
+            instance: member.group_instance_id.unwrap_or_default().to_string(),
+            host: member.client_host.to_string(),
+            client_id: member.client_id.to_string(),
+            assignment: flattened(
+                Assignment::decode(&member.member_assignment).into_iter().flat_map(|own| own.partitions),
+            ),
+            ..Member::default()
+        });
+        Self {
+            name: group.group_id.to_string(),
+            state: group.group_state.to_string(),
+            assignor: group.protocol_data.to_string(),
+            epochs: None,
+            members: members.collect(),
+        }
+    }
+
+    /// Returns the committed offsets, and the log end offsets of the group's partitions that have a leader.
+    async fn offsets(
+        &self,
+        cluster: &mut ClusterClient,
+    ) -> Result<(Committed, BTreeMap<TopicPartition, i64>), AttemptError> {
+        let client = coordinator(cluster, &self.name).await?.client;
+        let group =
+            OffsetFetchGroup { group: text(&self.name), member: None, member_epoch: -1, topics: None };
+        let request = OffsetFetchRequest { groups: vec![group], require_stable: false };
+        let mut committed = Committed::new();
+        for group in
+            cluster.check_result(&client, client.fetch_offsets(&request, REQUEST_TIMEOUT).await)?.groups
+        {
+            AttemptError::check(group.error, &format!("group '{}'", self.name), None)?;
+            for (topic, partitions) in group.topics {
+                let TopicRef::Name(topic) = topic else { continue };
+                let found = partitions.iter().filter(|found| found.offset >= 0);
+                committed.extend(
+                    found.map(|found| ((topic.to_string(), found.index), (found.offset, found.leader_epoch))),
+                );
+            }
+        }
+        let assigned = self.members.iter().flat_map(|member| &member.assignment);
+        let mut partitions = Partitions::from_iter(assigned.chain(committed.keys()).cloned());
+        let topics =
+            cluster.existing_topics(BTreeSet::from_iter(partitions.iter().map(|(topic, _)| topic))).await?;
+        partitions.retain(|(name, index)| {
+            let topic = topics.iter().find(|topic| topic.name == *name);
+            topic.and_then(|topic| topic.partition(*index)).is_some_and(|partition| partition.leader >= 0)
+        });
+        Ok((committed, list_offsets(cluster, &topics, &partitions, LATEST).await?))
+    }
+
+    fn print_offsets(&self, committed: &Committed, ends: &BTreeMap<TopicPartition, i64>, is_verbose: bool) {
+        let mut owners = Vec::from_iter(&self.members);
+        owners.sort_by_key(|member| Reverse(member.assignment.len()));
+        let is_unassigned =
+            |partition: &&TopicPartition| owners.iter().all(|member| !member.assignment.contains(*partition));
+        let unassigned = Member {
+            assignment: committed.keys().filter(is_unassigned).cloned().collect(),
+            ..Member::default()
+        };
+        let mut rows = Vec::new();
+        for member in owners.into_iter().chain([&unassigned]) {
+            rows.extend(member.assignment.iter().map(|partition| {
+                let (offset, epoch) = committed.get(partition).copied().unzip();
+                let end = ends.get(partition).copied();
+                let mut row = vec![self.name.clone(), partition.0.clone(), partition.1.to_string()];
+                row.push(cell(epoch.filter(|epoch| *epoch >= 0)));
+                row.extend(
+                    [offset, end, end.zip(offset).map(|(end, offset)| end.saturating_sub(offset))].map(cell),
+                );
+                let owner = [&member.id, &member.host, &member.client_id];
+                row.extend(owner.map(|text| cell(Some(text).filter(|_| !member.id.is_empty()))));
+                row
+            }));
+        }
+        let columns = [
+            ("GROUP", 15, true),
+            ("TOPIC", 15, true),
+            ("PARTITION", 10, true),
+            ("LEADER-EPOCH", 15, is_verbose),
+            ("CURRENT-OFFSET", 15, true),
+            ("LOG-END-OFFSET", 15, true),
+            ("LAG", 15, true),
+            ("CONSUMER-ID", 15, true),
+            ("HOST", 15, true),
+            ("CLIENT-ID", 0, true),
+        ];
+        if !rows.is_empty() {
+            print_table(&columns, rows);
+        }
+    }
+
+    fn print_members(&self, is_verbose: bool) {
+        let any = |condition: fn(&Member) -> bool| self.members.iter().any(condition);
+        let is_mixed =
+            any(|member| member.is_upgraded == Some(true)) && any(|member| member.is_upgraded == Some(false));
+        let target_widths = self.members.iter().map(|member| assignment_text(&member.target).len());
+        let columns = [
+            ("GROUP", 15, true),
+            ("CONSUMER-ID", 15, true),
+            ("GROUP-INSTANCE-ID", 17, any(|member| !member.instance.is_empty())),
+            ("HOST", 15, true),
+            ("CLIENT-ID", 15, true),
+            ("#PARTITIONS", 15, true),
+            ("", 0, !is_verbose),
+            ("CURRENT-EPOCH", 15, is_verbose),
+            ("CURRENT-ASSIGNMENT", 20, is_verbose),
+            ("TARGET-EPOCH", 15, is_verbose),
+            ("TARGET-ASSIGNMENT", target_widths.fold(20, usize::max), is_verbose),
+            ("UPGRADED", 0, is_verbose && is_mixed),
+        ];
+        let rows = self.members.iter().map(|member| {
+            let names = [&self.name, &member.id, &member.instance, &member.host, &member.client_id];
+            let mut row = Vec::from(names.map(String::clone));
+            row.extend([member.assignment.len().to_string(), String::new()]);
+            row.extend([cell(member.epoch), assignment_text(&member.assignment)]);
+            row.extend([
+                cell(self.epochs.unzip().1),
+                assignment_text(&member.target),
+                cell(member.is_upgraded),
+            ]);
+            row
+        });
+        print_table(&columns, rows.collect());
+    }
+
+    fn print_state(&self, coordinator: String, is_verbose: bool) {
+        let columns = [
+            ("GROUP", 15, true),
+            ("COORDINATOR (ID)", 25, true),
+            ("ASSIGNMENT-STRATEGY", 20, true),
+            ("STATE", 20, true),
+            ("GROUP-EPOCH", 15, is_verbose),
+            ("TARGET-ASSIGNMENT-EPOCH", 25, is_verbose),
+            ("#MEMBERS", 0, true),
+        ];
+        let (epoch, target_epoch) = self.epochs.unzip();
+        let assignor = cell(Some(&self.assignor).filter(|name| !name.is_empty()));
+        let mut row = vec![self.name.clone(), coordinator, assignor, self.state.clone()];
+        row.extend([cell(epoch), cell(target_epoch), self.members.len().to_string()]);
+        print_table(&columns, vec![row]);
+    }
+}
+
+fn flattened(topics: impl Iterator<Item = (String, Vec<i32>)>) -> Partitions {
+    topics.flat_map(|(topic, indexes)| indexes.into_iter().map(move |index| (topic.clone(), index))).collect()
+}
+
+fn cell(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
+}
+
+/// Formats `a:0,1;b:2`.
+fn assignment_text(partitions: &Partitions) -> String {
+    let partitions = Vec::from_iter(partitions);
+    let topics = partitions.chunk_by(|one, next| one.0 == next.0).filter_map(|own| {
+        Some(format!("{}:{}", own.first()?.0, joined(own.iter().map(|partition| partition.1), ",")))
+    });
+    let topics = BTreeSet::from_iter(topics);
+    cell((!topics.is_empty()).then(|| joined(&topics, ";")))
+}
+
+fn print_table(columns: &[Column], rows: Vec<Vec<String>>) {
+    let printed = |row: Vec<String>| {
+        Vec::from_iter(row.into_iter().zip(columns).filter_map(|(cell, column)| column.2.then_some(cell)))
+    };
+    let titles = Vec::from_iter(columns.iter().filter(|column| column.2).map(|column| (column.0, column.1)));
+    output!("\n{}", table(&titles, &Vec::from_iter(rows.into_iter().map(printed))));
+}
