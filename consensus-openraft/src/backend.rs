@@ -1,14 +1,17 @@
 //! Implements the consensus port with openraft.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use quorate_consensus::{
     Committed, CompactError, Consensus, ConsensusHandle, Leader, LeaderEvent, LeaderEvents, LogIndex,
-    MembershipChange, MembershipError, ProposeError, Resume, Snapshot, StartError, Status, Unavailable,
-    ids::Epoch,
+    MembershipChange, MembershipError, NodeId, ProposeError, Resume, Snapshot, StartError, Status,
+    Unavailable, ids::Epoch,
 };
 use quorate_consensus_kit::startup::start_voter;
 
@@ -109,6 +112,10 @@ impl ConsensusHandle for OpenraftHandle {
 
     async fn resign(&self, epoch: Epoch) {
         self.voter.step_down(epoch).await;
+    }
+
+    fn emptied_voters(&self) -> Option<BTreeSet<NodeId>> {
+        Some(self.voter.shared.transport.emptied_voters())
     }
 
     fn status(&self) -> Status {

@@ -1,13 +1,13 @@
 //! Implements the consensus port with raft-rs.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use quorate_consensus::{
     Committed, CompactError, Consensus, ConsensusHandle, LeaderEvents, LogIndex, MembershipChange,
-    MembershipError, ProposeError, Resume, Snapshot, StartError, Status, Unavailable, ids::Epoch,
+    MembershipError, NodeId, ProposeError, Resume, Snapshot, StartError, Status, Unavailable, ids::Epoch,
 };
 use quorate_consensus_kit::startup::start_voter;
 use tokio::sync::{mpsc, oneshot};
@@ -122,6 +122,10 @@ impl ConsensusHandle for RaftrsHandle {
 
     async fn resign(&self, epoch: Epoch) {
         self.voter.step_down(epoch).await;
+    }
+
+    fn emptied_voters(&self) -> Option<BTreeSet<NodeId>> {
+        Some(self.voter.shared.transport.emptied_voters())
     }
 
     fn status(&self) -> Status {

@@ -50,7 +50,12 @@ pub mod memory;
 pub mod runtime;
 mod space;
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -125,6 +130,13 @@ pub trait ConsensusHandle: Send + Sync + 'static {
 
     /// Adds or removes one voter (KIP-853). Only on the leader. Idempotent.
     async fn change_membership(&self, change: MembershipChange) -> Result<(), MembershipError>;
+
+    /// Returns the voters at whose endpoint a process with their node id responds that lacks their votes and entries: its disk is
+    /// empty, or another one. `None`, the default, if the backend does not identify the disks of its voters. Then
+    /// `controller.quorum.auto.join.enable` has no effect.
+    fn emptied_voters(&self) -> Option<BTreeSet<NodeId>> {
+        None
+    }
 
     /// Steps down as the leader of `epoch` and does not campaign for a while. Transfers the leadership if the engine
     /// supports it. Has no effect on a node that does not lead `epoch`. Idempotent.

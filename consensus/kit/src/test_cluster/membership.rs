@@ -122,8 +122,13 @@ pub async fn a_wiped_voter_returns_after_it_was_removed_and_added(backend: Backe
     let (leader, _) = cluster.leader().unwrap();
     let wiped = (leader + 1) % 3;
     cluster.crash(wiped, Crash::PowerLoss);
+    cluster.clock.sleep(SECOND).await;
+    assert_eq!(cluster.running(leader).emptied_voters(), Some([].into()), "it is only down");
     cluster.add_machine(wiped);
     cluster.start(wiped).await;
+    let is_reported =
+        |cluster: &TestCluster| cluster.running(leader).emptied_voters() == Some([NodeId(wiped)].into());
+    cluster.until(5 * SECOND, "the leader reports the empty disk", is_reported).await;
     change(&cluster, MembershipChange::Remove(NodeId(wiped))).await;
     change(&cluster, add(wiped)).await;
     cluster.converge().await;

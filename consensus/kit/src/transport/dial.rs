@@ -29,15 +29,29 @@ struct Target<'a> {
     connection_type: ConnectionType,
 }
 
+impl Target<'_> {
+    /// Returns whether a node of this cluster, or of none, has the member's node id and not its consensus directory.
+    fn is_emptied(&self, info: &NodeInfo) -> bool {
+        let Some(directory_id) = self.directory_id.filter(|_| info.node == self.node) else { return false };
+        match info.phase {
+            Phase::Empty => true,
+            Phase::Prepared(_) => false,
+            Phase::Complete(_) => info.directory_id != directory_id,
+        }
+    }
+}
+
 pub(super) struct ConnectError {
     pub(super) problem: String,
     /// The connection was refused: no process listens on the port, so that the peer's process has ended.
     pub(super) is_refused: bool,
+    /// The peer has responded, and lacks the votes and entries of the member with its node id.
+    pub(super) is_emptied: bool,
 }
 
 impl From<String> for ConnectError {
     fn from(problem: String) -> Self {
-        Self { problem, is_refused: false }
+        Self { problem, is_refused: false, is_emptied: false }
     }
 }
 
@@ -49,6 +63,7 @@ async fn dial(inner: &Inner, target: Target<'_>) -> Result<(Connection, NodeInfo
     let mut connection = connected.map_err(|error| ConnectError {
         problem: format!("connecting: {error}"),
         is_refused: error.kind() == std::io::ErrorKind::ConnectionRefused,
+        is_emptied: false,
     })?;
     let request = HandshakeRequest {
         backend: inner.config.backend.to_owned(),
@@ -78,7 +93,8 @@ async fn dial(inner: &Inner, target: Target<'_>) -> Result<(Connection, NodeInfo
         inner.bootstrap.handle_peer(info.clone()).await.map_err(|error| error.to_string())?;
     }
     if let Some(rejection) = rejection {
-        return Err(format!("it has rejected the connection: {rejection}").into());
+        let problem = format!("it has rejected the connection: {rejection}");
+        return Err(ConnectError { problem, is_refused: false, is_emptied: target.is_emptied(&info) });
     }
     if info.node != target.node {
         return Err(format!("node {} responds at this endpoint", info.node).into());
@@ -99,13 +115,14 @@ pub(super) async fn connect(
 ) -> Result<(Connection, String), ConnectError> {
     let endpoints = inner.endpoints(node);
     let mut problems = Vec::new();
-    let mut is_refused = !endpoints.is_empty();
+    let (mut is_refused, mut is_emptied) = (!endpoints.is_empty(), false);
     for endpoint in &endpoints {
         let target = Target { node, directory_id: Some(directory_id), endpoint, connection_type };
         match dial(inner, target).await {
             Ok((connection, _)) => return Ok((connection, endpoint.clone())),
             Err(error) => {
                 is_refused &= error.is_refused;
+                is_emptied |= error.is_emptied;
                 problems.push(error.problem);
             }
         }
@@ -118,7 +135,7 @@ pub(super) async fn connect(
             each.map(|(endpoint, problem)| format!("at {endpoint}: {problem}")).collect::<Vec<_>>().join("; ")
         }
     };
-    Err(ConnectError { problem, is_refused })
+    Err(ConnectError { problem, is_refused, is_emptied })
 }
 
 /// Describes a connection that was not authenticated as the node that it claims to be from.

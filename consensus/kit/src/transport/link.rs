@@ -36,6 +36,8 @@ enum State {
     Connected(String),
     /// The reason.
     Disconnected(String),
+    /// As `Disconnected`, see [`ConnectError::is_emptied`].
+    Emptied(String),
 }
 
 impl Drop for Link {
@@ -67,7 +69,7 @@ impl Link {
     pub(super) fn connected_at(&self) -> Option<String> {
         match &*self.state.lock() {
             State::Connected(endpoint) => Some(endpoint.clone()),
-            State::Disconnected(_) => None,
+            State::Disconnected(_) | State::Emptied(_) => None,
         }
     }
 
@@ -75,8 +77,13 @@ impl Link {
     pub(super) fn problem(&self) -> Option<String> {
         match &*self.state.lock() {
             State::Connected(_) => None,
-            State::Disconnected(problem) => Some(problem.clone()),
+            State::Disconnected(problem) | State::Emptied(problem) => Some(problem.clone()),
         }
+    }
+
+    /// Returns whether the last attempt has reached a peer that lacks the votes and entries of the member.
+    pub(super) fn is_emptied(&self) -> bool {
+        matches!(*self.state.lock(), State::Emptied(_))
     }
 }
 
@@ -95,31 +102,33 @@ impl Task {
         let mut next_log = clock.now().plus(LOG_DELAY);
         loop {
             let begun = clock.now();
-            let problem = match connect(&self.inner, self.node, self.directory_id, ConnectionType::Messages)
-                .await
-            {
-                Ok((connection, endpoint)) => {
-                    failures = 0;
-                    *self.state.lock() = State::Connected(endpoint);
-                    let problem = exchange(&self.inner, self.node, connection, Some(&mut self.queued)).await;
-                    next_log = clock.now().plus(LOG_DELAY);
-                    problem
-                }
-                Err(ConnectError { problem, is_refused }) => {
-                    let has_ended = is_refused && !self.inner.is_connected_inbound(self.node);
-                    if has_ended && self.inner.events.send(Event::ConnectionRefused(self.node)).await.is_err()
-                    {
-                        return;
+            let (problem, is_emptied) =
+                match connect(&self.inner, self.node, self.directory_id, ConnectionType::Messages).await {
+                    Ok((connection, endpoint)) => {
+                        failures = 0;
+                        *self.state.lock() = State::Connected(endpoint);
+                        let problem =
+                            exchange(&self.inner, self.node, connection, Some(&mut self.queued)).await;
+                        next_log = clock.now().plus(LOG_DELAY);
+                        (problem, false)
                     }
-                    problem
-                }
-            };
+                    Err(ConnectError { problem, is_refused, is_emptied }) => {
+                        let has_ended = is_refused && !self.inner.is_connected_inbound(self.node);
+                        if has_ended
+                            && self.inner.events.send(Event::ConnectionRefused(self.node)).await.is_err()
+                        {
+                            return;
+                        }
+                        (problem, is_emptied)
+                    }
+                };
             tracing::debug!(node = self.node.0, problem, "no connection to a member");
             if clock.now() >= next_log {
                 next_log = clock.now().plus(LOG_INTERVAL);
                 self.log(&problem);
             }
-            *self.state.lock() = State::Disconnected(problem);
+            *self.state.lock() =
+                if is_emptied { State::Emptied(problem) } else { State::Disconnected(problem) };
             if self.queued.discard() && self.inner.events.send(Event::Unreachable(self.node)).await.is_err() {
                 return;
             }

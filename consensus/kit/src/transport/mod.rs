@@ -18,7 +18,7 @@ mod snapshot;
 mod tests;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     sync::{
         Arc,
@@ -228,6 +228,20 @@ impl Transport {
         let inbound = self.0.inbound.lock();
         let has_inbound = |node: &NodeId| inbound.get(node).is_some_and(|peer| peer.is_bidirectional());
         links.iter().filter_map(problem).filter(|(node, _)| !has_inbound(node)).collect()
+    }
+
+    /// See [`ConsensusHandle::emptied_voters`](quorate_consensus::ConsensusHandle::emptied_voters).
+    #[must_use]
+    pub fn emptied_voters(&self) -> BTreeSet<NodeId> {
+        let links = self.0.links.lock();
+        let members = self.0.members.lock();
+        let inbound = self.0.inbound.lock();
+        let voters = members.membership.voters.iter().filter(|(node, member)| {
+            // A voter that has its disk again may connect before the next attempt of the link.
+            links.get(node).is_some_and(Link::is_emptied)
+                && !inbound.get(node).is_some_and(|peer| peer.is_from(member))
+        });
+        voters.map(|(node, _)| *node).collect()
     }
 
     /// Returns whether no other node has connected to this one since the start.

@@ -165,6 +165,12 @@ impl MemoryCluster {
         self.0.read(|state| state.committed)
     }
 
+    /// Returns whether the node is one of the current voters.
+    #[must_use]
+    pub fn is_voter(&self, node: NodeId) -> bool {
+        self.0.read(|state| state.voters.contains_key(&node))
+    }
+
     /// The committed entries after `after` that at least one node still has, for comparison in tests.
     #[must_use]
     pub fn entries(&self, after: LogIndex) -> Vec<(LogIndex, Epoch, Bytes)> {

@@ -18,6 +18,7 @@ use quorate_protocol::{
 use uuid::Uuid;
 
 use super::{
+    auto_join::{self, TAG_AUTO_JOIN},
     client_request::ClientRequest,
     forwarded::{Forwarded, ForwardedHandler},
     request::{ControllerResponse, RequestContext, not_controller},
@@ -102,6 +103,10 @@ async fn try_add(client: &ClientRequest<'_>, request: &AddRaftVoterRequest) -> R
         ));
     };
     let endpoint = format!("{}:{}", listener.host, listener.port);
+    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    if request.unknown_tagged_fields.contains_key(&TAG_AUTO_JOIN) {
+        return auto_join::join(client, node, endpoint, timeout).await;
+    }
     if client.is_retry() && voter_endpoint(context, node).as_ref() == Some(&endpoint) {
         return Ok(());
     }
@@ -112,7 +117,6 @@ async fn try_add(client: &ClientRequest<'_>, request: &AddRaftVoterRequest) -> R
         );
         return Err(RequestError::new(ErrorCode::DUPLICATE_VOTER, message));
     }
-    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     change(context, MembershipChange::Add { node, endpoint }, timeout).await
 }
 
@@ -193,7 +197,7 @@ fn is_learner(context: &RequestContext<'_>, node: NodeId) -> bool {
     context.server.log.consensus.status().learners.contains_key(&node)
 }
 
-async fn change(
+pub(super) async fn change(
     context: &RequestContext<'_>,
     change: MembershipChange,
     timeout: Duration,

@@ -1,7 +1,7 @@
 //! One [`ConsensusHandle`] over all generations. It calls the backend of the current one and adds that generation's base, so
 //! that the rest of the node has indexes and epochs that only grow.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use quorate_consensus::{
 
 use super::running_backends::RunningBackends;
 use crate::{
-    ids::{Epoch, LogIndex},
+    ids::{Epoch, LogIndex, NodeId},
     metadata::generation::{Base, Generation},
 };
 
@@ -124,6 +124,10 @@ impl ConsensusHandle for CurrentLog {
 
     async fn change_membership(&self, change: MembershipChange) -> Result<(), MembershipError> {
         self.backend().ok_or(MembershipError::NotLeader)?.0.change_membership(change).await
+    }
+
+    fn emptied_voters(&self) -> Option<BTreeSet<NodeId>> {
+        self.backend()?.0.emptied_voters()
     }
 
     async fn resign(&self, epoch: Epoch) {

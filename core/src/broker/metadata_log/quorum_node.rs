@@ -5,7 +5,7 @@
 //! has lost its disk keeps running, and reports the problem until it is removed and added again. An observer does not
 //! serve other observers.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -174,6 +174,10 @@ impl ConsensusHandle for QuorumNodeHandle {
 
     async fn change_membership(&self, change: MembershipChange) -> Result<(), MembershipError> {
         self.backend.change_membership(change).await
+    }
+
+    fn emptied_voters(&self) -> Option<BTreeSet<NodeId>> {
+        self.backend.emptied_voters()
     }
 
     async fn resign(&self, epoch: Epoch) {
