@@ -8,6 +8,7 @@
 //! classes write every version of a request and read its response.
 #![forbid(unsafe_code)]
 
+pub mod accept_loss;
 pub mod apis;
 pub mod batch;
 pub mod bodies;

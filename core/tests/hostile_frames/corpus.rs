@@ -3,6 +3,7 @@
 use bytes::BytesMut;
 use quorate_consensus::ids::{LogIndex, NodeId, TopicId};
 use quorate_core::protocol::{
+    accept_loss::AcceptLossRequest,
     apis::{Api, ApiKey},
     bodies::*,
     generations::*,
@@ -134,6 +135,7 @@ fn of_mirrors(key: ApiKey, version: i16) -> Option<BytesMut> {
             encoded(&request, version)
         }
         ApiKey::REPORT_MIRROR => encoded(&ReportMirrorRequest::default(), version),
+        ApiKey::ACCEPT_LOSS => encoded(&AcceptLossRequest::default(), version),
         ApiKey::IMPORT_USERS => encoded(&ImportUsersRequest::default(), version),
         _ => return None,
     })

@@ -141,4 +141,8 @@ schemas! {
     IMPORT_USERS = 32013, versions 0..=0, flexible 0..,
     request { users: bytes, replaces: bool }
     response { error_code: int16, error_message: string, kept: [string] };
+
+    ACCEPT_LOSS = 32014, versions 0..=0, flexible 0..,
+    request { node: int32, loss: bytes }
+    response { error_code: int16, error_message: string, loss: bytes, count: int64, partitions: [string] };
 }

@@ -9,7 +9,9 @@ use quorate_protocol::{
 use uuid::Uuid;
 
 use super::{
+    accept_loss,
     broker_request::{BrokerRequest, BrokerRequestHandler},
+    controllers::is_external,
     request::{ControllerResponse, Peer, RequestContext, ServeError, not_sender, unexpected_result},
 };
 use crate::{
@@ -43,6 +45,10 @@ pub(crate) const TAG_MISSING_DIRECTORIES: i32 = 10_004;
 pub(crate) const TAG_DIRECTORY_EPOCHS: i32 = 10_005;
 /// Tagged field of the request: the last change to `synced` after which the broker has synced its logs, as an UINT64.
 pub(crate) const TAG_DURABILITY_CHANGE: i32 = 10_006;
+/// Tagged field of the request: 1 if the broker waits after LOG_DIR_NOT_FOUND, see [`accept_loss`].
+pub(crate) const TAG_WAITS_AFTER_LOSS: i32 = 10_010;
+/// Tagged field of a response with LOG_DIR_NOT_FOUND: the name of the external store that has the metadata, as text.
+pub(crate) const TAG_STORE: i32 = 10_010;
 
 const MAY_RETURN: u8 = 1;
 const LOST: u8 = 2;
@@ -61,8 +67,12 @@ impl BrokerRequest for BrokerRegistrationRequest {
                 Ok(ControllerResponse { body: response, index: Some(index) })
             }
             Err(error) => {
-                tracing::warn!(node = %peer.node, reason = %error.message, "broker registration rejected");
-                Ok(Self::failed(error.code))
+                let is_loss = error.code == ErrorCode::LOG_DIR_NOT_FOUND;
+                // A waiting broker repeats its request, and logs the reason itself.
+                if !is_loss || !waits_after_loss(&request) {
+                    tracing::warn!(node = %peer.node, reason = %error.message, "broker registration rejected");
+                }
+                Ok(if is_loss { rejection_of_loss(context) } else { Self::failed(error.code) })
             }
         }
     }
@@ -70,6 +80,19 @@ impl BrokerRequest for BrokerRegistrationRequest {
     fn error_response(error: ErrorCode) -> Self::Response {
         BrokerRegistrationResponse::default().with_error_code(error.0).with_broker_epoch(-1)
     }
+}
+
+fn waits_after_loss(request: &BrokerRegistrationRequest) -> bool {
+    request.unknown_tagged_fields.contains_key(&TAG_WAITS_AFTER_LOSS)
+}
+
+/// The broker finds the lost partitions in the image of the response's index.
+fn rejection_of_loss(context: &RequestContext<'_>) -> ControllerResponse<BrokerRegistrationResponse> {
+    let status = context.server.log.consensus.status();
+    let store = is_external(&status).then(|| (TAG_STORE, Bytes::from_static(status.backend.as_bytes())));
+    let body = BrokerRegistrationRequest::error_response(ErrorCode::LOG_DIR_NOT_FOUND);
+    let body = body.with_unknown_tagged_fields(store.into_iter().collect());
+    ControllerResponse { body, index: Some(context.server.node.image().index) }
 }
 
 async fn register(
@@ -80,7 +103,8 @@ async fn register(
     if request.broker_id.0 != peer.node.0 || request.incarnation_id != peer.incarnation {
         return Err(not_sender());
     }
-    let plan = registration_plan(request)?;
+    let mut plan = registration_plan(request)?;
+    accept_loss::admit(context, &mut plan, waits_after_loss(request))?;
     let command = plan_registration(&context.image, &plan)?;
     let registered = |image: &Image| {
         let broker = image.brokers.get(&peer.node).filter(|broker| broker.incarnation == peer.incarnation)?;

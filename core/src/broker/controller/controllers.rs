@@ -51,6 +51,6 @@ pub(super) async fn reports(server: &ControllerServer, voters: &BTreeMap<NodeId,
 }
 
 /// The members of an external store have no node id.
-fn is_external(status: &Status) -> bool {
+pub(super) fn is_external(status: &Status) -> bool {
     status.peers.iter().any(|peer| peer.node.is_none())
 }

@@ -31,6 +31,7 @@ pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
 
 /// The APIs of clients that the active controller serves.
 pub(crate) const FORWARDED_APIS: &[Declaration<ForwardedHandler>] = &[
+    super::accept_loss::API,
     super::acls::CREATE_API,
     super::acls::DELETE_API,
     super::adopt_topics::API,

@@ -15,13 +15,15 @@ use crate::{
     broker::{
         controller::broker_registration::{
             TAG_CONTROLLER, TAG_DIRECTORY_EPOCHS, TAG_DURABILITY_CHANGE, TAG_MISSING_DIRECTORIES,
-            TAG_PAGE_CACHE_LOST, TAG_SYNC_FAILED, encode_directory_epochs, encode_missing,
+            TAG_PAGE_CACHE_LOST, TAG_STORE, TAG_SYNC_FAILED, TAG_WAITS_AFTER_LOSS, encode_directory_epochs,
+            encode_missing,
         },
+        metadata_log::record::is_emptied,
         node::NodeContext,
         storage::identity::broker_epoch_file,
     },
     ids::{BrokerEpoch, base64_id},
-    metadata::{image::Endpoint, version::FEATURES},
+    metadata::{configs::keys, cordon, image::Endpoint, version::FEATURES},
     runtime::{Moment, Runtime},
 };
 
@@ -44,11 +46,16 @@ pub(super) async fn register(
         .send_over(channel, runtime, &request, true, deadline)
         .await
         .map_err(|error| error.to_string())?;
-    match ErrorCode(response.error_code) {
+    let is_current = match internal_fields.image_index {
+        Some(index) => node.image_at(index, deadline).await.is_ok(),
+        None => false,
+    };
+    let code = ErrorCode(response.error_code);
+    if code != ErrorCode::LOG_DIR_NOT_FOUND {
+        *client.lifecycle.unaccepted_loss.lock() = None;
+    }
+    match code {
         ErrorCode::NONE => {
-            if let Some(index) = internal_fields.image_index {
-                let _ = node.image_at(index, deadline).await;
-            }
             clear_reported_losses(client);
             Ok(BrokerEpoch(response.broker_epoch))
         }
@@ -68,11 +75,10 @@ pub(super) async fn register(
             node.fail(&reason);
             Err(reason)
         }
-        ErrorCode::LOG_DIR_NOT_FOUND => {
-            let reason = missing_directory(&client.node);
-            node.fail(&reason);
-            Err(reason)
+        ErrorCode::LOG_DIR_NOT_FOUND if !is_current && internal_fields.image_index.is_some() => {
+            Err("a log directory is missing, and the metadata is not read yet".to_owned())
         }
+        ErrorCode::LOG_DIR_NOT_FOUND => Err(handle_loss(client, &response, is_current)),
         ErrorCode::DUPLICATE_BROKER_REGISTRATION => {
             tracing::warn!(
                 "another process is registered as node {}, or with one of this node's log directories; if that process has \
@@ -85,8 +91,46 @@ pub(super) async fn register(
     }
 }
 
-/// The error message for a node whose log directory is missing.
-fn missing_directory(node: &NodeContext) -> String {
+/// Fails a node whose log directory is missing, or lets it wait. Returns the reason. A node that has some of its directories
+/// always exits, because only the local command reports their replicas as intact.
+fn handle_loss(client: &ControllerClient, response: &BrokerRegistrationResponse, is_current: bool) -> String {
+    let node = &client.node;
+    let is_empty = is_emptied(&node.config, &client.storage.run.previous.storage, &node.image());
+    let waits = is_empty && waits_after_loss(node);
+    let command = if waits {
+        format!("broker accept-loss {}", node.id())
+    } else {
+        "log-dirs accept-loss FILE".to_owned()
+    };
+    let store = response.unknown_tagged_fields.get(&TAG_STORE).filter(|_| is_empty);
+    let new_installation = store.map(|store| {
+        format!(
+            ". If this is a new installation, {0} still has the metadata of an earlier one: stop all nodes, empty their \
+             disks again, and set another consensus.{0}.prefix or delete the keys below this one. To continue the earlier \
+             installation, mount its disks",
+            String::from_utf8_lossy(store)
+        )
+    });
+    let reason = missing_directory(node, &command) + &new_installation.unwrap_or_default();
+    if !waits {
+        node.fail(&reason);
+        return reason;
+    }
+    if is_current {
+        // The operator's command may arrive here, and needs the users and ACLs.
+        node.has_caught_up.send_replace(true);
+    }
+    if client.lifecycle.unaccepted_loss.lock().replace(reason.clone()).as_ref() != Some(&reason) {
+        tracing::error!("this broker waits: {reason}");
+    }
+    reason
+}
+
+fn waits_after_loss(node: &NodeContext) -> bool {
+    node.value(keys::QUORATE_LOG_LOSS_ACTION) == "wait"
+}
+
+fn missing_directory(node: &NodeContext, command: &str) -> String {
     let image = node.image();
     let mut dependent = image.dependent_on(node.id()).map(|(_, name)| name);
     let listed: Vec<String> = dependent.by_ref().take(LISTED_PARTITIONS_MAX).collect();
@@ -96,8 +140,7 @@ fn missing_directory(node: &NodeContext) -> String {
     };
     format!(
         "a log directory with which this node was registered is missing, and no other node may have all records of \
-         {}{more}: if a disk is not mounted, mount it and start again; if a log directory is lost, run 'quorate log-dirs \
-         accept-loss FILE'",
+         {}{more}: if a disk is not mounted, mount it and start again; if a log directory is lost, run 'quorate {command}'",
         listed.join(", ")
     )
 }
@@ -128,6 +171,7 @@ fn request(client: &ControllerClient) -> Option<BrokerRegistrationRequest> {
         (TAG_PAGE_CACHE_LOST, previous.page_cache_lost),
         (TAG_SYNC_FAILED, previous.sync_failed),
         (TAG_CONTROLLER, node.config.roles.controller),
+        (TAG_WAITS_AFTER_LOSS, waits_after_loss(node)),
     ];
     let flags = flags.into_iter().filter(|(_, set)| *set).map(|(tag, _)| (tag, Bytes::from_static(&[1])));
     let (disk, dirs) = (&*node.runtime.disk, &node.config.log_dirs);
@@ -137,13 +181,16 @@ fn request(client: &ControllerClient) -> Option<BrokerRegistrationRequest> {
     let change =
         (TAG_DURABILITY_CHANGE, Bytes::copy_from_slice(&previous.synced_durability_change.0.to_be_bytes()));
     let missing = (TAG_MISSING_DIRECTORIES, encode_missing(&previous.missing_directories));
+    let log_dirs = cordon::features(dirs, &node.config.file).into_iter();
+    let log_dirs =
+        log_dirs.map(|(name, max)| Feature::default().with_name(text(name)).with_max_supported_version(max));
     Some(
         BrokerRegistrationRequest::default()
             .with_broker_id(BrokerId(node.id().0))
             .with_cluster_id(text(base64_id(cluster)))
             .with_incarnation_id(node.incarnation)
             .with_listeners(client.endpoints.iter().map(listener).collect())
-            .with_features(features())
+            .with_features(features().into_iter().chain(log_dirs).collect())
             .with_rack(node.config.rack.clone().map(text))
             .with_log_dirs(previous.directories.iter().map(|directory| directory.0).collect())
             .with_previous_broker_epoch(previous_epoch.unwrap_or(BrokerEpoch::NONE).0)

@@ -77,7 +77,7 @@ pub(super) fn have_diverged(own: &Generation, other: &Generation) -> bool {
 }
 
 /// Whether the node is a broker without any of the log directories that `image` has registered for it.
-pub(super) fn is_emptied(config: &BrokerConfig, storage: &StorageState, image: &Image) -> bool {
+pub(crate) fn is_emptied(config: &BrokerConfig, storage: &StorageState, image: &Image) -> bool {
     let registered =
         image.brokers.get(&config.node).map(|broker| broker.directories.as_slice()).unwrap_or_default();
     config.roles.broker

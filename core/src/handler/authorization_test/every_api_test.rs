@@ -385,6 +385,7 @@ fn generation_cases() -> Vec<Case> {
         Case::of(&SwitchBackendRequest::default(), &[cluster(Alter)]),
         Case::of(&ListLogsRequest::default(), &[cluster(ClusterAction)]),
         Case::of(&AdoptTopicsRequest::default(), &[cluster(Alter)]),
+        Case::of(&quorate_protocol::accept_loss::AcceptLossRequest::default(), &[cluster(Alter)]),
         Case::of(&AlterMirrorRequest::default(), &[cluster(Alter)]),
         Case::of(&quorate_protocol::mirror::ImportUsersRequest::default(), &[cluster(Alter)]),
         Case::of(&quorate_protocol::mirror::DescribeMirrorsRequest::default(), &[cluster(Describe)]),
