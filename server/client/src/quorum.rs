@@ -112,21 +112,29 @@ pub async fn is_voter(cluster: &mut ClusterClient, node: i32) -> bool {
 
 /// Adds a running node, whose controller listener is at `host` and `port`, to the voters.
 pub async fn add_voter(cluster: &mut ClusterClient, node: i32, host: &str, port: u16) -> Result<(), String> {
-    let listener = Listener::default().with_name(text("CONTROLLER")).with_host(text(host)).with_port(port);
-    let request = AddRaftVoterRequest::default()
-        .with_cluster_id(None)
-        .with_voter_id(node)
-        .with_timeout_ms(CONTROLLER_TIMEOUT_MS)
-        .with_listeners(vec![listener]);
+    let request = add_request(node, host, port);
     let change = Change::new(cluster, format!("node {node}"), ErrorCode::DUPLICATE_VOTER);
     change.send(cluster, &request, |response| (response.error_code, response.error_message)).await
 }
 
 /// Removes a voter, or cancels the addition of one.
 pub async fn remove_voter(cluster: &mut ClusterClient, node: i32) -> Result<(), String> {
-    let request = RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(node);
+    let request = remove_request(node);
     let change = Change::new(cluster, format!("node {node}"), ErrorCode::VOTER_NOT_FOUND);
     change.send(cluster, &request, |response| (response.error_code, response.error_message)).await
+}
+
+pub(crate) fn add_request(node: i32, host: &str, port: u16) -> AddRaftVoterRequest {
+    let listener = Listener::default().with_name(text("CONTROLLER")).with_host(text(host)).with_port(port);
+    AddRaftVoterRequest::default()
+        .with_cluster_id(None)
+        .with_voter_id(node)
+        .with_timeout_ms(CONTROLLER_TIMEOUT_MS)
+        .with_listeners(vec![listener])
+}
+
+pub(crate) fn remove_request(node: i32) -> RemoveRaftVoterRequest {
+    RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(node)
 }
 
 impl QuorumStatus {

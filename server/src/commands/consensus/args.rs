@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, value_parser};
-use quorate_client::commands::args::{QuorumCommand, ResumeCleanupArgs};
+use quorate_client::commands::args::{QuorumCommand, ResumeCleanupArgs, SetVotersArgs};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConsensusCommand {
@@ -12,6 +12,8 @@ pub(crate) enum ConsensusCommand {
     AcceptRestore(StoppedNodeArgs),
     #[command(flatten)]
     Quorum(QuorumCommand),
+    /// Add and remove voters, one at a time, until they are those of a list. It waits for new nodes, and can be repeated.
+    SetVoters(SetVotersArgs),
     /// End the pause of retention and compaction that follows a recovery or a restore. It first shows the topics that are still
     /// to adopt, and the records that retention would delete at once.
     ResumeCleanup(ResumeCleanupArgs),

@@ -25,6 +25,9 @@ pub(crate) fn run(command: &ConsensusCommand) -> Result<(), Failure> {
         ConsensusCommand::Quorum(command) => {
             quorate_client::commands::run_quorum(command).map_err(Failure::Failed)
         }
+        ConsensusCommand::SetVoters(args) => {
+            quorate_client::commands::set_voters(args).map_err(Failure::Failed)
+        }
         ConsensusCommand::ResumeCleanup(args) => {
             quorate_client::commands::resume_cleanup(args).map_err(Failure::Failed)
         }

@@ -1,14 +1,15 @@
-//! The arguments of `quorate consensus backup`, `switch`, `finalize` and `resume-cleanup`.
+//! The arguments of `quorate consensus backup`, `switch`, `finalize`, `resume-cleanup` and `set-voters`.
 
 use std::path::PathBuf;
 
 use clap::Args;
+use quorate_protocol::endpoint::Endpoint;
 
 use super::cluster::ClusterArgs;
 
 #[derive(Args, Debug)]
 pub struct BackupArgs {
-    /// The file to write. An earlier backup of the same cluster is replaced
+    /// The file or pipe to write, or - for the standard output. An earlier backup of the same cluster is replaced
     pub(crate) file: PathBuf,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
@@ -58,4 +59,32 @@ pub struct ResumeCleanupArgs {
     pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+#[command(mut_arg("timeout", |timeout| {
+    timeout.default_value("60").help("The time to wait for the cluster, and for new voters to start and catch up")
+}))]
+pub struct SetVotersArgs {
+    /// The voters, as in controller.quorum.voters
+    #[arg(value_name = "ID@HOST:PORT,...", required = true, value_delimiter = ',', value_parser = parse_voter)]
+    pub(crate) voters: Vec<(i32, Endpoint)>,
+    /// Remove the voters that are not listed, and add none
+    #[arg(long)]
+    pub(crate) remove_only: bool,
+    /// Print the changes, and make none
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Fail unless the cluster runs on this backend
+    #[arg(long, value_name = "NAME")]
+    pub(crate) consensus: Option<String>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+fn parse_voter(text: &str) -> Result<(i32, Endpoint), String> {
+    let invalid = || "a voter is ID@HOST:PORT, with an id of 0 or more".to_owned();
+    let (node, endpoint) = text.trim().split_once('@').ok_or_else(invalid)?;
+    let (node, endpoint) = (node.parse().ok().filter(|node| *node >= 0), Endpoint::parse(endpoint)?);
+    node.filter(|_| !endpoint.host.is_empty()).map(|node| (node, endpoint)).ok_or_else(invalid)
 }

@@ -3,6 +3,7 @@
 mod backup;
 mod progress;
 pub(super) mod resume_cleanup;
+pub(super) mod set_voters;
 mod status;
 mod switch;
 
