@@ -113,6 +113,10 @@ final class Node {
         await(request, () -> broker.call(api, request).findValuesAsText("errorCode").stream().allMatch("0"::equals));
     }
 
+    void awaitFailure(ApiKeys api, String request) throws Exception {
+        await(request, () -> !broker.call(api, request).findValuesAsText("errorCode").stream().allMatch("0"::equals));
+    }
+
     private void await(String request, Callable<Boolean> condition) throws Exception {
         Instant deadline = Instant.now().plus(TIMEOUT);
         while (!condition.call()) {

@@ -101,7 +101,9 @@ final class Run {
             node.awaitMetadata();
         }
         mayHaveChangedMetadata = api.forwardable;
-        if (fields.has("_await")) {
+        if (fields.path("_await").asText().equals("failure")) {
+            node.awaitFailure(api, substitute(fields).toString());
+        } else if (fields.has("_await")) {
             node.awaitSuccess(api, substitute(fields).toString());
             node.awaitMarkers();
         }

@@ -182,6 +182,20 @@
   kafka: "*"
   quorate: "*"
 
+- section: Cordons
+  quote: may keep a replica on a cordoned broker
+  request: "AlterReplicaLogDirs: cordoned *, an unchanged assignment"
+  field: "*/errorCode"
+  kafka: INVALID_REPLICA_ASSIGNMENT
+  quorate: NONE
+
+- section: Cordons
+  quote: the cordoned directory that a replica is in
+  request: "AlterReplicaLogDirs: cordoned *, an unchanged directory"
+  field: "*/errorCode"
+  kafka: INVALID_REPLICA_ASSIGNMENT
+  quorate: NONE
+
 - section: Fetch
   quote: gets its offsets again
   request: "Fetch: session at the end"

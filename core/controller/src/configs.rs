@@ -17,7 +17,7 @@ use quorate_metadata::{
 };
 use quorate_protocol::errors::ErrorCode;
 
-use super::{RequestError, client_metrics, duplicates};
+use super::{RequestError, client_metrics, cordons, duplicates};
 
 /// The changes of one resource in a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -99,6 +99,9 @@ impl ConfigPlanner<'_> {
         }
         self.check_limits(&target, &changes)?;
         self.check_result(&target, &changes)?;
+        if let ConfigTarget::Broker(node) = target {
+            cordons::check_changes(self.image, NodeId(node), &changes)?;
+        }
         Ok(Command::SetConfigs(SetConfigs { target: Some(target), changes }))
     }
 
@@ -306,6 +309,9 @@ impl ConfigPlanner<'_> {
             ConfigTarget::Topic(id) => {
                 let topic = image.topics.get(&TopicId((*id).into()))?;
                 topic_setting(image, topic, node, file, key).value
+            }
+            ConfigTarget::Broker(node) if key.name == keys::CORDONED_LOG_DIRS.name => {
+                cordons::file_value(image, NodeId(*node))
             }
             ConfigTarget::Broker(node) => broker_setting(image, NodeId(*node), file, key).value,
             ConfigTarget::Cluster(_) => {

@@ -5,6 +5,7 @@
 mod acls;
 mod client_metrics;
 mod configs;
+mod cordons;
 mod decide;
 mod duplicates;
 mod elections;
@@ -13,6 +14,7 @@ pub mod mirror;
 mod placement;
 mod registration;
 mod request_error;
+mod shutdown;
 pub mod switch;
 mod topics;
 mod upgrade;
@@ -20,12 +22,15 @@ mod upgrade;
 #[cfg(test)]
 mod configs_test;
 #[cfg(test)]
+mod cordons_test;
+#[cfg(test)]
 mod decide_test;
 #[cfg(test)]
 mod topics_test;
 
 pub use acls::{acl_filter, acls_to_delete, no_authorizer, requested_acls};
 pub use configs::{ConfigPlan, ConfigPlanner, plan_configs};
+pub use cordons::check_uncordoned;
 pub use decide::{Decision, PRODUCER_ID_BLOCK, controller_up, decide};
 pub use duplicates::{distinct, duplicates};
 pub use elections::{RequestedElection, needed_elections, plan_elections};
@@ -33,8 +38,9 @@ pub use liveness::{BrokerSession, Heartbeat, HeartbeatResponse, Liveness};
 pub use placement::{PlacementError, place};
 pub use registration::{DirectoryEpoch, MissingDirectories, RegistrationPlan, plan_registration};
 pub use request_error::{RequestError, alter_partition_code, election_code, not_controller};
+pub use shutdown::DeferredShutdowns;
 pub use topics::{
     METADATA_TOPIC, PartitionsRequest, PlannedTopic, TopicPlanner, TopicRequest, check_added_partitions,
     plan_deletion, plan_partitions, plan_topics,
 };
-pub use upgrade::{UpgradeStep, next_upgrade_step};
+pub use upgrade::{UpgradeStep, next_upgrade_step, nodes_below};

@@ -1,11 +1,11 @@
 //! Places the replicas of new topics, with the goals of Kafka's `StripedReplicaPlacer`: spread replicas over racks,
 //! then over brokers; place adjacent partitions on different brokers; use fenced brokers only if no others are left,
-//! and never as preferred leaders.
+//! and never as preferred leaders; use no cordoned broker.
 
 use std::collections::BTreeMap;
 
 use quorate_consensus::{ids::NodeId, runtime::Rng};
-use quorate_metadata::{Image, image::Nodes};
+use quorate_metadata::{Image, cordon::is_cordoned, image::Nodes};
 use thiserror::Error;
 
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
@@ -113,7 +113,7 @@ impl Racks {
     fn of(image: &Image, rng: &Rng) -> Self {
         let mut by_rack: BTreeMap<Option<&str>, (Vec<NodeId>, Vec<NodeId>)> = BTreeMap::new();
         let (mut active, mut registered) = (0, 0);
-        for broker in image.brokers.values() {
+        for broker in image.brokers.values().filter(|broker| !is_cordoned(image, broker.node)) {
             let (live, fenced) = by_rack.entry(broker.rack.as_deref()).or_default();
             registered += 1;
             if broker.is_active() {

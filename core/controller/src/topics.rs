@@ -10,6 +10,7 @@ use quorate_metadata::{
     Command, Image,
     command::{Assignment, ConfigEntry, CreatePartitions, CreateTopic, DeleteTopic},
     configs::{self, Configs, Values, keys, topic_key},
+    cordon::is_cordoned,
     image::{Nodes, Topic},
     internal_topics::{TRANSACTION_STATE, is_internal},
     settings::cluster_durability,
@@ -17,7 +18,7 @@ use quorate_metadata::{
 };
 use quorate_protocol::{errors::ErrorCode, topics::NAME_LENGTH_MAX};
 
-use super::{RequestError, place};
+use super::{PlacementError, RequestError, check_uncordoned, place};
 
 /// Kafka's name of the metadata log. No topic may have it.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -265,7 +266,16 @@ impl TopicPlanner<'_> {
 
     fn place_replicas(&self, partitions: usize, replicas: usize) -> Result<Vec<Nodes>, RequestError> {
         place(self.image, partitions, replicas, self.rng).map_err(|error| {
-            let message = format!("Unable to replicate the partition {replicas} time(s): {error}");
+            let mut message = format!("Unable to replicate the partition {replicas} time(s): {error}");
+            if self.image.brokers.keys().any(|node| is_cordoned(self.image, *node)) {
+                message.pop();
+                message += match error {
+                    PlacementError::AllFenced => ", or have all their log directories cordoned.",
+                    PlacementError::TooFewBrokers { .. } => {
+                        " or some brokers have all their log directories cordoned."
+                    }
+                };
+            }
             RequestError::new(ErrorCode::INVALID_REPLICATION_FACTOR, message)
         })
     }
@@ -346,6 +356,7 @@ impl TopicPlanner<'_> {
                 return Err(format!("{WHAT} the broker {node} more than once."));
             }
         }
+        check_uncordoned(self.image, nodes.iter().copied()).map_err(|error| error.message)?;
         if nodes.len() != factor {
             return Err(format!(
                 "{WHAT} a partition with {} replica(s), but this is not consistent with previous partitions, which \

@@ -13,6 +13,7 @@ pub mod check;
 pub mod command;
 mod config_change;
 pub mod configs;
+pub mod cordon;
 pub mod diff;
 mod election;
 pub mod generation;

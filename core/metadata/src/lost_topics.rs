@@ -15,6 +15,7 @@ use thiserror::Error;
 use super::{
     command::{Assignment, Command, ConfigEntry, Id, uuid},
     configs::keys::topic::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS},
+    cordon,
     image::Image,
 };
 
@@ -200,7 +201,9 @@ impl LostTopic {
             image.brokers.keys().filter(|node| !present.contains(node)).copied().collect();
         let assignment = |index: i32| {
             let mut replicas = self.logs.get(&index).map(|nodes| rotated(nodes, index)).unwrap_or_default();
-            for node in rotated(present, index).into_iter().chain(rotated(&absent, index)) {
+            let mut others = [rotated(present, index), rotated(&absent, index)].concat();
+            others.sort_by_key(|node| cordon::is_cordoned(image, NodeId(*node)));
+            for node in others {
                 if replicas.len() < factor && !replicas.contains(&node) {
                     replicas.push(node);
                 }

@@ -70,7 +70,7 @@ pub enum MetadataVersion {
     Generations = 14,
     /// Topics that the metadata has lost can be adopted from their logs.
     Adoptions = 15,
-    /// Topics can be mirrors of those of another cluster, and users can be imported.
+    /// Topics can be mirrors of those of another cluster, and users can be imported. Cordoned brokers get no new partitions.
     Mirrors = 16,
 }
 

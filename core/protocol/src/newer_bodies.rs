@@ -47,8 +47,17 @@ pub fn encode_delete_groups_v3(buffer: &mut BytesMut, response: &DeleteGroupsRes
     buffer.put_u8(NO_TAGS);
 }
 
-/// Encodes DescribeLogDirs 5. No directory is cordoned, because `cordoned.log.dirs` is rejected.
+/// Encodes DescribeLogDirs 5 without a cordoned directory.
 pub fn encode_describe_log_dirs_v5(buffer: &mut BytesMut, response: &DescribeLogDirsResponse) {
+    encode_describe_log_dirs_v5_with(buffer, response, &|_| false);
+}
+
+/// Encodes DescribeLogDirs 5. `is_cordoned` takes the path of a directory.
+pub fn encode_describe_log_dirs_v5_with(
+    buffer: &mut BytesMut,
+    response: &DescribeLogDirsResponse,
+    is_cordoned: &dyn Fn(&str) -> bool,
+) {
     buffer.put_i32(response.throttle_time_ms);
     buffer.put_i16(response.error_code);
     structs(buffer, &response.results, |buffer, directory| {
@@ -57,7 +66,7 @@ pub fn encode_describe_log_dirs_v5(buffer: &mut BytesMut, response: &DescribeLog
         structs(buffer, &directory.topics, encode_log_dir_topic);
         buffer.put_i64(directory.total_bytes);
         buffer.put_i64(directory.usable_bytes);
-        buffer.bool(false);
+        buffer.bool(is_cordoned(&directory.log_dir));
     });
     buffer.put_u8(NO_TAGS);
 }

@@ -7,7 +7,7 @@ use quorate_protocol::{
     apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     bodies::{DescribeClusterRequest, DescribeClusterResponse, describe_cluster_response::*, text},
     errors::ErrorCode,
-    tags::TAG_HIDDEN_TOPICS,
+    tags::{TAG_CORDONED, TAG_HIDDEN_TOPICS, TAG_REPORTS_CORDONS},
 };
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     ids::{NodeId, base64_id},
-    metadata::Image,
+    metadata::{Image, cordon::is_cordoned},
     security::authorizer::{Caller, Cluster, Operation, denial_message},
 };
 
@@ -72,6 +72,7 @@ fn begin(
         let mut response = with_nodes(response, target, brokers);
         if requested.include_fenced_brokers {
             tag_shutting_down(&mut response, &image);
+            tag_cordons(&mut response, &image);
             tag_hidden_topics(&mut response, &image, &request.caller);
         }
         return Ok(PendingResponse::Ready(request.respond(&response)));
@@ -89,6 +90,13 @@ fn tag_shutting_down(response: &mut DescribeClusterResponse, image: &Image) {
         if broker.is_some_and(|broker| broker.shutting_down && !broker.fenced) {
             described.unknown_tagged_fields.insert(TAG_SHUTTING_DOWN, Bytes::new());
         }
+    }
+}
+
+fn tag_cordons(response: &mut DescribeClusterResponse, image: &Image) {
+    response.unknown_tagged_fields.insert(TAG_REPORTS_CORDONS, Bytes::new());
+    for described in response.brokers.iter_mut().filter(|one| is_cordoned(image, NodeId(one.broker_id.0))) {
+        described.unknown_tagged_fields.insert(TAG_CORDONED, Bytes::new());
     }
 }
 

@@ -1,8 +1,8 @@
-//! DescribeLogDirs (KIP-113, KIP-827): the log directories of this node with the sizes of their replicas.
+//! DescribeLogDirs (KIP-113, KIP-827, KIP-1066): the log directories of this node with the sizes of their replicas.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
@@ -19,6 +19,7 @@ use super::{
     handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
+use crate::metadata::{configs::keys::CORDONED_LOG_DIRS, cordon};
 
 pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::DESCRIBE_LOG_DIRS,
@@ -112,11 +113,18 @@ fn respond(handlers: &Handlers, request: &Request, requested: &DescribeLogDirsRe
             .with_total_bytes(total.map_or(UNKNOWN_BYTES, saturated))
             .with_usable_bytes(free.map_or(UNKNOWN_BYTES, saturated))
     });
-    let response = DescribeLogDirsResponse::default().with_results(results.collect());
+    encode(handlers, request, &DescribeLogDirsResponse::default().with_results(results.collect()))
+}
+
+fn encode(handlers: &Handlers, request: &Request, response: &DescribeLogDirsResponse) -> Response {
     if request.version <= GENERATED_MAX {
-        return request.respond(&response);
+        return request.respond(response);
     }
-    request.respond_raw(&response, |buffer| newer_bodies::encode_describe_log_dirs_v5(buffer, &response))
+    let cordoned = handlers.broker.value(CORDONED_LOG_DIRS);
+    let is_cordoned = |path: &str| cordon::includes(&cordoned, Path::new(path));
+    request.respond_raw(response, |buffer| {
+        newer_bodies::encode_describe_log_dirs_v5_with(buffer, response, &is_cordoned);
+    })
 }
 
 fn saturated(bytes: u64) -> i64 {

@@ -225,3 +225,39 @@
     directory '$1': {_each: [/unknown, relative, ""], dirs: [{path: $1, topics: [{name: topic, partitions: [0]}]}]}
     topic '$1': {_each: [topic, unknown], dirs: [{path: $directory, topics: [{name: $1, partitions: [0, 2, -1]}]}]}
     no directories: {}
+    cordon of '$1':
+      _api: IncrementalAlterConfigs
+      _each: [/unknown, "*,/unknown"]
+      resources: [{resourceType: 4, resourceName: 1, configs: [{name: cordoned.log.dirs, value: $1}]}]
+    cordon of $1:
+      _api: IncrementalAlterConfigs
+      _each: [[all, "*"], [the directory, $directory]]
+      resources: [{resourceType: 4, resourceName: 1, configs: [{name: cordoned.log.dirs, value: $2}]}]
+      _then:
+        # Kafka's controller learns of a cordon with a later heartbeat.
+        cordoned $1, a topic: &validation
+          _api: CreateTopics
+          _await: failure
+          topics: [{name: other, numPartitions: 1, replicationFactor: 1}]
+          validateOnly: true
+        cordoned $1, a manual topic:
+          _api: CreateTopics
+          topics: [{name: other, numPartitions: -1, replicationFactor: -1, assignments: [{brokerIds: [1]}]}]
+        cordoned $1, partitions: {_api: CreatePartitions, topics: [{name: topic, count: 3, assignments: null}]}
+        cordoned $1, manual partitions:
+          _api: CreatePartitions
+          topics: [{name: topic, count: 3, assignments: [{brokerIds: [1]}]}]
+        cordoned $1, an unchanged assignment:
+          _api: AlterPartitionReassignments
+          topics: [{name: topic, partitions: [{replicas: [1]}]}]
+        cordoned $1, a cancellation:
+          _api: AlterPartitionReassignments
+          topics: [{name: topic, partitions: [{replicas: null}]}]
+        cordoned $1, described: {_api: DescribeLogDirs}
+        cordoned $1, a new replica: {dirs: [{path: $directory, topics: [{name: unknown, partitions: [0]}]}]}
+        cordoned $1, an unchanged directory: {dirs: [{path: $directory, topics: [{name: topic, partitions: [0]}]}]}
+        uncordon of $1:
+          _api: IncrementalAlterConfigs
+          resources: [{resourceType: 4, resourceName: 1, configs: [{name: cordoned.log.dirs, configOperation: 1}]}]
+        uncordoned $1, a topic: {<<: *validation, _await: true}
+        uncordoned $1, described: {_api: DescribeLogDirs}

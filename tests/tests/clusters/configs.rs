@@ -20,7 +20,6 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("broker controller.listener.names", "default", ONE_LINE),
     ("broker controller.quorum.election.timeout.ms", "default", SOONER),
     ("broker controller.quorum.election.timeout.ms", "values", TOO_SHORT),
-    ("broker cordoned.log.dirs", "values", UNPROTECTED),
     ("broker group.consumer.assignment.interval.ms", "scope", "coordinators read it at the start"),
     ("broker group.consumer.assignors", "values", "a Java class cannot be an assignor"),
     ("broker group.coordinator.threads", "default", FROM_CORES),

@@ -3,12 +3,14 @@
 //! They are one binary, so that the tests of all files run in parallel: they mostly wait.
 
 mod admin_logging;
+mod auto_join;
 mod backend_names;
 mod clients;
 mod compaction;
 mod configs;
 mod consensus_commands;
 mod console;
+mod cordon;
 mod console_guards;
 mod controller_tools;
 mod dev;
@@ -25,6 +27,7 @@ mod group_restarts;
 mod histories;
 mod interface;
 mod kafka_configuration;
+mod kafka_tools;
 mod limits;
 mod matrix;
 mod migration;
@@ -38,6 +41,7 @@ mod reassignment;
 mod recovery;
 mod request_costs;
 mod roles;
+mod rolling_update;
 mod security;
 mod silence;
 mod slow_lookups;

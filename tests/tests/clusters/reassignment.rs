@@ -111,6 +111,8 @@ fn a_loaded_topic_is_drained_and_rebalanced_while_the_controller_is_killed() {
         });
         wait_for("the deletion", TIMEOUT, || (directories(cluster, 3, "history") == 0).then_some(()));
         cluster.wait_ready();
+        assert_contains(&command(&at, "rebalance --dry-run"), "left out: broker 3 is cordoned");
+        command(&at, "broker uncordon 3");
         let plan = command(&at, "rebalance --dry-run");
         assert_contains(&plan, " 4 replicas to copy");
         assert_contains(&plan, "\n3       -     0 -> 4 ");

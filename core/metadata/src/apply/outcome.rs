@@ -106,7 +106,8 @@ pub enum Rejection {
     FeatureLowered { feature: String, finalized: u32 },
     /// Nodes of an earlier release would compute other images.
     #[error(
-        "the change requires metadata version {required}, and the cluster has version {finalized}: upgrade all nodes"
+        "the change requires metadata version {required}, and the cluster has version {finalized}: upgrade all nodes, \
+         then run 'quorate feature upgrade'"
     )]
     MetadataVersion { required: u32, finalized: u32 },
     #[error("topic '{0}' already exists")]
@@ -116,8 +117,10 @@ pub enum Rejection {
     TopicCollides { name: String, existing: Arc<str> },
     #[error("unknown topic")]
     UnknownTopic,
-    /// A replica is assigned to a broker that is not registered, or twice to the same one.
-    #[error("invalid replica assignment of partition {0}: empty, or with a duplicate or unregistered broker")]
+    /// A replica is assigned to a broker that is not registered or is cordoned, or twice to the same one.
+    #[error(
+        "invalid replica assignment of partition {0}: empty, or with a duplicate, cordoned or unregistered broker"
+    )]
     InvalidAssignment(i32),
     #[error("all brokers of partition {0} are fenced or shutting down")]
     NoActiveReplica(i32),

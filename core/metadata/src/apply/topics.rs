@@ -11,7 +11,7 @@ use super::{
 use crate::{
     after_loss,
     command::{AdoptPartitions, Assignment, ConfigEntry, CreatePartitions, CreateTopic, DeleteTopic, uuid},
-    generation,
+    cordon, generation,
     image::{Image, Nodes, Partition, Partitions, Topic},
     restore::EPOCH_GAP,
     settings,
@@ -154,6 +154,12 @@ pub(super) fn append(draft: &mut Image, command: &CreatePartitions) -> Result<Co
 
 fn partition(draft: &Image, index: i32, assignment: &Assignment) -> Result<Partition, Rejection> {
     let replicas = replicas(draft, index, assignment)?;
+    // The command was planned before the cordon: a drain may have missed its replicas.
+    if version::of(draft) >= MetadataVersion::Mirrors
+        && replicas.iter().any(|node| cordon::is_cordoned(draft, *node))
+    {
+        return Err(Rejection::InvalidAssignment(index));
+    }
     let isr: Nodes = replicas.iter().copied().filter(|node| draft.is_active(*node)).collect();
     let leader = *isr.first().ok_or(Rejection::NoActiveReplica(index))?;
     Ok(Partition { leader, replicas, isr, ..Partition::default() })

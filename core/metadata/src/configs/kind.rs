@@ -116,7 +116,6 @@ pub fn items(text: &str) -> Vec<&str> {
 /// Keys that promise a protection that this build does not have, with the effect of ignoring them.
 const UNSAFE_TO_IGNORE: &[(&str, &str)] = &[
     ("alter.config.policy.class.name", "config changes would not be checked by the policy"),
-    ("cordoned.log.dirs", "new partitions would still be placed in a cordoned log directory"),
     ("create.topic.policy.class.name", "new topics would not be checked by the policy"),
     ("max.decompressed.message.bytes", "larger records would still be accepted"),
     ("remote.log.storage.system.enable", "tiered storage is not supported yet: local disks would fill up"),

@@ -16,8 +16,8 @@ use super::{
     request::{ControllerResponse, unexpected_result},
 };
 use crate::{
-    controller::RequestError,
-    ids::LogIndex,
+    controller::{RequestError, check_uncordoned},
+    ids::{LogIndex, NodeId},
     metadata::{
         Command, CommandOutput, Image,
         command::{Assignment, ReassignPartitions, TargetAssignment},
@@ -101,15 +101,39 @@ async fn reassign(
     requested: &[(&str, &ReassignablePartition)],
     keeps_replication_factor: bool,
 ) -> Result<(LogIndex, Vec<Option<RequestError>>), RequestError> {
-    let plan = |image: &Image| -> Plan<()> {
+    let refusals = |image: &Image| -> Vec<_> {
+        requested.iter().map(|(topic, partition)| check_cordons(image, topic, partition).err()).collect()
+    };
+    let plan = |image: &Image| -> Plan<Vec<Option<RequestError>>> {
         // Nodes of earlier releases would stop at the entry.
         version::require(image, MetadataVersion::Reassignments)?;
-        let partitions = requested.iter().map(|(topic, partition)| target(image, topic, partition)).collect();
-        Ok(((), Command::ReassignPartitions(ReassignPartitions { partitions, keeps_replication_factor })))
+        let refusals = refusals(image);
+        let partitions = requested.iter().zip(&refusals).map(|((topic, partition), refusal)| {
+            // A refused partition keeps its position in the command, as an unknown one.
+            refusal.as_ref().map_or_else(|| target(image, topic, partition), |_| TargetAssignment::default())
+        });
+        let partitions = partitions.collect();
+        Ok((
+            refusals,
+            Command::ReassignPartitions(ReassignPartitions { partitions, keeps_replication_factor }),
+        ))
     };
-    let (index, output, _) = client.apply_for_output(part, plan(&client.context.image), plan).await?;
+    let (index, output, refused) = client.apply_for_output(part, plan(&client.context.image), plan).await?;
     let CommandOutput::Reassigned(results) = output else { return Err(unexpected_result()) };
-    Ok((index, results.into_iter().map(|result| result.err().map(RequestError::from)).collect()))
+    let results = results.into_iter().zip(refused.unwrap_or_else(|| refusals(&client.context.image)));
+    let errors =
+        results.map(|(result, refusal)| result.err().map(|error| refusal.unwrap_or_else(|| error.into())));
+    Ok((index, errors.collect()))
+}
+
+/// Unlike in Kafka, a target may keep a replica on a cordoned broker: otherwise no other replica of its partition could move.
+fn check_cordons(image: &Image, topic: &str, partition: &ReassignablePartition) -> Result<(), RequestError> {
+    let Some(current) = image.topic(topic).and_then(|topic| topic.partition(partition.partition_index))
+    else {
+        return Ok(());
+    };
+    let target = partition.replicas.iter().flatten().map(|node| NodeId(node.0));
+    check_uncordoned(image, target.filter(|node| !current.has_replica(*node)))
 }
 
 fn target(image: &Image, topic: &str, partition: &ReassignablePartition) -> TargetAssignment {

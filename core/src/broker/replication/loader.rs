@@ -20,7 +20,7 @@ use crate::{
         storage::layout::{log_directory::LogDirectory, partition_dirs::Found, strays},
     },
     log::{Log, OpenError, ReadError, RecoveryOptions, partition_dir_name, wal::Replayed},
-    metadata::{Image, image::Partition},
+    metadata::{Image, configs::keys::CORDONED_LOG_DIRS, image::Partition},
     partition::{
         replica::{PartitionMirror, Replica, WorkQueues},
         work_queue::WorkQueue,
@@ -119,10 +119,8 @@ impl Loader {
 
     /// Chooses the log directory of a new replica.
     pub(super) fn place(&self, topic: &Arc<str>, index: i32) -> Option<Arc<LogDirectory>> {
-        self.replication
-            .storage
-            .dirs
-            .place(self.replication.partitions.moves.take_preferred(&(topic.clone(), index)))
+        let preferred = self.replication.partitions.moves.take_preferred(&(topic.clone(), index));
+        self.replication.storage.dirs.place(preferred, &self.replication.node.value(CORDONED_LOG_DIRS))
     }
 
     /// Creates a replica without a log, which leaves the ISR so that others can lead.

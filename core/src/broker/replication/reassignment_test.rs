@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use quorate_protocol::bodies::{
-    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, IncrementalAlterConfigsRequest,
-    ListPartitionReassignmentsRequest, RequestBody, UnregisterBrokerRequest,
-    alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
-    create_topics_request::CreatableTopic,
-    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
-    text, topic_name,
+use quorate_protocol::{
+    bodies::{
+        AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, IncrementalAlterConfigsRequest,
+        ListPartitionReassignmentsRequest, RequestBody, UnregisterBrokerRequest,
+        alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+        create_topics_request::CreatableTopic,
+        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+        text, topic_name,
+    },
+    errors::ErrorCode,
 };
 
 use crate::{
@@ -32,12 +35,16 @@ pub(super) async fn call<R: RequestBody>(cluster: &SimulatedCluster, request: R)
 }
 
 pub(super) async fn reassign(cluster: &SimulatedCluster, target: &[i32]) {
+    assert_eq!(try_reassign(cluster, target).await, ErrorCode::NONE);
+}
+
+async fn try_reassign(cluster: &SimulatedCluster, target: &[i32]) -> ErrorCode {
     let partition =
         ReassignablePartition::default().with_replicas(Some(target.iter().copied().map(BrokerId).collect()));
     let topic = ReassignableTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
     let response =
         call(cluster, AlterPartitionReassignmentsRequest::default().with_topics(vec![topic])).await;
-    assert_eq!(response.responses[0].partitions[0].error_code, 0, "{response:?}");
+    ErrorCode(response.responses[0].partitions[0].error_code)
 }
 
 async fn completion(cluster: &SimulatedCluster) -> Duration {
@@ -106,6 +113,20 @@ async fn writes_do_not_wait_for_a_quota_and_a_higher_rate_applies_at_once() {
         throttle(&cluster, side, "*", "1").await;
         assert_fast_writes(&cluster).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cordoned_broker_keeps_a_dormant_replica_and_gets_no_new_one() {
+    let cluster = SimulatedCluster::with_orders().await;
+    cluster.set_config((BROKER, "2"), "cordoned.log.dirs", "*").await;
+    reassign(&cluster, &[2]).await;
+    completion(&cluster).await;
+    cluster.write("kept").await;
+    reassign(&cluster, &[1]).await;
+    completion(&cluster).await;
+    assert_eq!(try_reassign(&cluster, &[1, 2]).await, ErrorCode::INVALID_REPLICA_ASSIGNMENT);
+    let image = cluster.broker(1).image_arc();
+    assert_eq!(image.topic("orders").unwrap().partition(0).unwrap().replicas[..], [NodeId(1)]);
 }
 
 async fn assert_fast_writes(cluster: &SimulatedCluster) {

@@ -10,8 +10,9 @@ use quorate_metadata::{
 };
 
 use super::args::{
-    AclCommand, BrokerCommand, ClientCommand, ClusterArgs, GroupCommand, MirrorCommand, QuorumCommand,
-    QuotaCommand, TopicCommand, TransactionCommand, TransactionTarget, UserCommand,
+    AclCommand, BrokerCommand, ClientCommand, ClusterArgs, FeatureCommand, GroupCommand, MirrorCommand,
+    QuorumCommand, QuotaCommand, TopicCommand, TransactionCommand, TransactionTarget, UnregisterArgs,
+    UserCommand,
 };
 use crate::{
     acls::{add_command, add_pattern_command},
@@ -64,6 +65,15 @@ impl<'a> Access<'a> {
             C::Group(command) => Self::of_group(command),
             C::Transaction(command) => Self::of_transaction(command),
             C::Broker(BrokerCommand::Drain { args, .. }) => Self::of_reassignment(&args.cluster),
+            C::Broker(BrokerCommand::DrainBrokers(args)) => Self::of_reassignment(&args.reassign.cluster),
+            C::Broker(BrokerCommand::UnregisterBrokers(args)) => Self::of_unregistration(args),
+            C::Broker(BrokerCommand::Cordon(args) | BrokerCommand::Uncordon(args)) => {
+                Self::to(&args.cluster).on_all("AlterConfigs", Cluster)
+            }
+            C::Broker(BrokerCommand::AcceptLoss(args)) => Self::to(&args.cluster).on_all("Alter", Cluster),
+            C::Broker(BrokerCommand::CanStop(args)) => Self::of_description(&args.cluster),
+            C::Feature(FeatureCommand::Describe(cluster)) => Self::to(cluster),
+            C::Feature(FeatureCommand::Upgrade { cluster, .. }) => Self::to(cluster).on_all("Alter", Cluster),
             C::Rebalance(args) => Self::of_reassignment(&args.reassign.cluster),
             C::Broker(BrokerCommand::Unregister { cluster, .. })
             | C::User(UserCommand::Delete { cluster, .. } | UserCommand::Import { cluster, .. }) => {
@@ -88,9 +98,7 @@ impl<'a> Access<'a> {
             C::Migrate(args) => Self::of_mirror(&args.mirror.cluster),
             C::Mirror(MirrorCommand::Status(args)) => Self::to(&args.cluster).on_all("Describe", Cluster),
             C::Mirror(command) => Self::of_mirror(command.cluster()),
-            C::Doctor(args) => Self::to(&args.cluster())
-                .on_all("Describe,DescribeConfigs", Cluster)
-                .on_all("Describe,DescribeConfigs", Topic)
+            C::Doctor(args) => Self::of_description(&args.cluster())
                 .with("All", Topic, Names::Prefix(DOCTOR_PREFIX))
                 .with("All", Group, Names::Prefix(DOCTOR_PREFIX)),
         }
@@ -106,6 +114,10 @@ impl<'a> Access<'a> {
             QuorumCommand::Cancel(cluster) => cluster,
             QuorumCommand::Finalize(args) => &args.cluster,
         };
+        Self::to(cluster).on_all("Alter", Cluster)
+    }
+
+    pub(super) fn of_set_voters(cluster: &ClusterArgs) -> Self {
         Self::to(cluster).on_all("Alter", Cluster)
     }
 
@@ -167,11 +179,22 @@ impl<'a> Access<'a> {
         }
     }
 
+    fn of_description(cluster: &ClusterArgs) -> Self {
+        Self::to(cluster)
+            .on_all("Describe,DescribeConfigs", Cluster)
+            .on_all("Describe,DescribeConfigs", Topic)
+    }
+
     fn of_mirror(cluster: &ClusterArgs) -> Self {
         Self::to(cluster)
             .on_all("Alter", Cluster)
             .on_all("Read,DescribeConfigs", Topic)
             .on_all("Describe", Group)
+    }
+
+    fn of_unregistration(args: &UnregisterArgs) -> Self {
+        let access = Self::to(&args.cluster).on_all("Alter", Cluster);
+        if args.keep.is_empty() { access } else { access.on_all("Describe", Topic) }
     }
 
     fn of_reassignment(cluster: &ClusterArgs) -> Self {

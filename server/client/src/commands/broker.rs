@@ -1,31 +1,81 @@
-//! `quorate broker`: drains and unregisters brokers.
+//! `quorate broker`: cordons, drains and unregisters brokers.
 
 use super::{
     args::BrokerCommand,
-    reassign::{self, Goal},
+    can_stop, cordon,
+    reassign::{Layout, drain},
 };
-use crate::{brokers, cluster::ClusterClient, quorum, reassign::requests, terminal::plural::plural};
+use crate::{
+    brokers,
+    cluster::{AttemptError, ClusterClient},
+    quorum,
+    reassign::requests,
+    terminal::{plural::plural, table::list},
+};
 
-pub(super) async fn run(command: &BrokerCommand, cluster: ClusterClient) -> Result<(), String> {
+pub(super) async fn run(command: &BrokerCommand, mut cluster: ClusterClient) -> Result<(), String> {
     match command {
-        BrokerCommand::Drain { nodes, args } => reassign::run(Goal::Drain(nodes), args, cluster).await,
-        BrokerCommand::Unregister { node, .. } => unregister(*node, cluster).await,
+        BrokerCommand::Drain { nodes, args } => drain::named(nodes, args, cluster).await,
+        BrokerCommand::DrainBrokers(args) => drain::run(args, cluster).await,
+        BrokerCommand::AcceptLoss(args) => super::accept_loss::run(args, cluster).await,
+        BrokerCommand::CanStop(args) => can_stop::run(args, cluster).await,
+        BrokerCommand::Cordon(args) => cordon::cordon(&args.nodes, cluster).await,
+        BrokerCommand::Uncordon(args) => cordon::uncordon(&args.nodes, cluster).await,
+        BrokerCommand::Unregister { node, .. } => unregister(*node, &mut cluster).await,
+        BrokerCommand::UnregisterBrokers(args) => match args.node {
+            Some(node) => unregister(node, &mut cluster).await,
+            None => unregister_others(&args.keep, &mut cluster).await,
+        },
     }
 }
 
-async fn unregister(node: i32, mut cluster: ClusterClient) -> Result<(), String> {
+/// Unregisters all brokers except `keep`, once they have stopped.
+async fn unregister_others(keep: &[i32], cluster: &mut ClusterClient) -> Result<(), String> {
+    let mut nodes = Vec::from_iter(cluster.retry(requests::brokers).await?.into_keys());
+    nodes.retain(|node| !keep.contains(node));
+    if nodes.is_empty() {
+        outputln!("no broker to unregister: the cluster has none besides {}", list(keep));
+        return Ok(());
+    }
+    require_drained(&nodes, keep, cluster).await?;
+    let stopped = cluster.retry(async |cluster| {
+        let mut others = requests::describe_cluster(cluster).await?.brokers;
+        others.retain(|broker| nodes.contains(&broker.broker_id.0));
+        match others.iter().find(|broker| !broker.is_fenced) {
+            Some(broker) => Err(AttemptError::Retriable(format!(
+                "broker {} is still running: stop it, or add it to --keep",
+                broker.broker_id.0
+            ))),
+            None => Ok(others),
+        }
+    });
+    let stopped = stopped.await?;
+    // A broker that is not cordoned may have got replicas during the wait.
+    require_drained(&nodes, keep, cluster).await?;
+    for broker in stopped {
+        unregister(broker.broker_id.0, cluster).await?;
+    }
+    Ok(())
+}
+
+async fn require_drained(nodes: &[i32], keep: &[i32], cluster: &mut ClusterClient) -> Result<(), String> {
+    let Some(replicas) = Layout::read(cluster).await?.describe_replicas(nodes) else { return Ok(()) };
+    Err(format!("{replicas}: first run 'quorate broker drain --keep {}'", list(keep)))
+}
+
+async fn unregister(node: i32, cluster: &mut ClusterClient) -> Result<(), String> {
     let topics = cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let replicas = partitions.filter(|partition| partition.replicas.contains(&node)).count();
     let has_hidden_topics = cluster.retry(requests::has_hidden_topics).await?;
-    brokers::unregister(&mut cluster, node).await?;
+    brokers::unregister(cluster, node).await?;
     outputln!("unregistered broker {node}");
     if replicas > 0 {
         outputln!("it still has {}: run 'quorate broker drain {node}'", plural(replicas, "replica"));
     } else if has_hidden_topics {
         outputln!("it may still have replicas of topics that this user may not describe");
     }
-    if quorum::is_voter(&mut cluster, node).await {
+    if quorum::is_voter(cluster, node).await {
         outputln!(
             "it is still a voter: with Raft, run 'quorate consensus remove-voter {node}' unless it returns"
         );

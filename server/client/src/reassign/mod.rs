@@ -1,5 +1,6 @@
 //! Reassignments of replicas: their plans, requests and throttles.
 
+pub(crate) mod cordon;
 mod leaders;
 pub(crate) mod obstacles;
 pub(crate) mod planner;

@@ -15,6 +15,8 @@ pub(crate) type Brokers = BTreeMap<i32, Broker>;
 pub(crate) struct Broker {
     pub(crate) rack: Option<String>,
     pub(crate) is_running: bool,
+    /// The broker gets no replicas, and only a drain moves its own.
+    pub(crate) is_cordoned: bool,
     /// The broker gets no replicas, unless a drain has no other destination.
     pub(crate) is_disk_full: bool,
 }
@@ -75,9 +77,13 @@ pub(crate) fn drain(
     for (partition, node) in replicas.filter(|(_, node)| nodes.contains(node)) {
         let Some(to) = planner.destination(partition, node) else {
             let (topic, index) = partition;
+            let has_cordons =
+                brokers.iter().any(|(node, broker)| broker.is_cordoned && !nodes.contains(node));
+            let (cordoned, uncordon) =
+                if has_cordons { ("is cordoned or ", "uncordon or ") } else { ("", "") };
             return Err(format!(
-                "every other running broker already has a replica of {topic}-{index}: add a broker, or lower the replication \
-                 factor with kafka-reassign-partitions"
+                "every other running broker {cordoned}already has a replica of {topic}-{index}: {uncordon}add a broker, or \
+                 lower the replication factor with kafka-reassign-partitions"
             ));
         };
         planner.shift(partition, node, to);
@@ -85,7 +91,7 @@ pub(crate) fn drain(
     Ok(planner.planned)
 }
 
-/// Evens out the running brokers. Replicas on other brokers stay.
+/// Evens out the running brokers that are not cordoned. Replicas on other brokers stay.
 pub(crate) fn rebalance(brokers: &Brokers, min_isrs: &MinIsrs, current: &Assignments) -> Assignments {
     let mut planner = Planner::new(brokers, min_isrs, current);
     for partition in current.keys() {
@@ -104,7 +110,7 @@ struct Planner<'a> {
     brokers: &'a Brokers,
     min_isrs: &'a MinIsrs,
     planned: Assignments,
-    /// The planned replicas of each running broker.
+    /// The planned replicas of each running broker that is not cordoned.
     loads: BTreeMap<i32, Load<'a>>,
 }
 
@@ -131,7 +137,7 @@ impl Load<'_> {
 
 impl<'a> Planner<'a> {
     fn new(brokers: &'a Brokers, min_isrs: &'a MinIsrs, current: &'a Assignments) -> Self {
-        let running = brokers.iter().filter(|(_, broker)| broker.is_running);
+        let running = brokers.iter().filter(|(_, broker)| broker.is_running && !broker.is_cordoned);
         let loads = running.map(|(node, _)| (*node, Load::default())).collect();
         let mut planner = Self { brokers, min_isrs, planned: current.clone(), loads };
         for (partition, replicas) in current {

@@ -6,6 +6,7 @@ fn brokers(racks: &str) -> Brokers {
         .zip(racks.chars().map(|rack| Broker {
             rack: Some(rack.to_string()),
             is_running: true,
+            is_cordoned: false,
             is_disk_full: false,
         }))
         .collect()
@@ -107,7 +108,9 @@ fn racks_come_before_equal_numbers() {
 #[test]
 fn a_stopped_broker_is_drained_but_not_rebalanced() {
     let (mut brokers, before) = (brokers("aaaa"), striped(&["a"], 8, 1, 2));
-    brokers.extend([2, 4].map(|node| (node, Broker { rack: None, is_running: false, is_disk_full: false })));
+    brokers.extend([2, 4].map(|node| {
+        (node, Broker { rack: None, is_cordoned: false, is_running: false, is_disk_full: false })
+    }));
     assert_eq!(loads(&rebalance(&brokers, &before), 4), [2, 4, 2, 0]);
     assert_eq!(loads(&drain(&brokers, &before, &[2]).unwrap(), 4), [4, 0, 4, 0]);
 }
@@ -206,4 +209,15 @@ fn a_broker_alone_in_its_rack_leads_its_share_with_mixed_replication_factors() {
     assert!(totals.iter().all(|total| (35..=42).contains(total)), "{totals:?}");
     assert!(led(3, "three-1").abs_diff(led(3, "three-2")) <= 2);
     assert_eq!(rebalance(&brokers, &after), after);
+}
+
+#[test]
+fn a_cordoned_broker_keeps_its_replicas_and_gets_none() {
+    let mut brokers = brokers("aaaaa");
+    brokers.iter_mut().for_each(|(node, broker)| broker.is_cordoned = [1, 5].contains(node));
+    let before = striped(&["a"], 12, 2, 3);
+    let rebalanced = loads(&rebalance(&brokers, &before), 5);
+    assert!(rebalanced[0] == 8 && rebalanced[3] == 5 && rebalanced[4] == 0, "{rebalanced:?}");
+    assert!(drain(&brokers, &before, &[2, 3]).unwrap_err().contains("uncordon or add a broker"));
+    assert_eq!(loads(&drain(&brokers, &before, &[3]).unwrap(), 5), [8, 8, 0, 8, 0]);
 }

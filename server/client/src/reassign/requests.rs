@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use quorate_metadata::configs::{keys, resource_type::TOPIC};
 use quorate_protocol::{
     bodies::{
-        AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest, DescribeConfigsRequest,
-        ElectLeadersRequest, ListPartitionReassignmentsRequest,
+        AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest, DescribeClusterResponse,
+        DescribeConfigsRequest, ElectLeadersRequest, ListPartitionReassignmentsRequest,
         alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
         describe_configs_request::DescribeConfigsResource,
         elect_leaders_request::TopicPartitions,
         text, topic_name,
     },
     errors::ErrorCode,
-    tags::{TAG_HIDDEN_TOPICS, TAG_SHUTTING_DOWN},
+    tags::{TAG_CORDONED, TAG_HIDDEN_TOPICS, TAG_SHUTTING_DOWN},
 };
 
 use super::planner::{Assignments, Broker, Brokers, MinIsrs};
@@ -59,26 +59,30 @@ pub(crate) fn by_topic(moves: &[Move]) -> impl Iterator<Item = (&str, &[Move])> 
     moves.chunk_by(|a, b| a.topic == b.topic).filter_map(|moves| Some((moves.first()?.topic.as_str(), moves)))
 }
 
-pub(crate) async fn brokers(cluster: &mut ClusterClient) -> Result<Brokers, AttemptError> {
+/// Describes the registered brokers, fenced ones included.
+pub(crate) async fn describe_cluster(
+    cluster: &mut ClusterClient,
+) -> Result<DescribeClusterResponse, AttemptError> {
     let response = cluster
         .send_describe_cluster(DescribeClusterRequest::default().with_include_fenced_brokers(true))
         .await?;
     check(response.error_code, "the brokers", response.error_message.as_deref())?;
-    let brokers = response.brokers.into_iter().map(|broker| {
+    Ok(response)
+}
+
+pub(crate) async fn brokers(cluster: &mut ClusterClient) -> Result<Brokers, AttemptError> {
+    let brokers = describe_cluster(cluster).await?.brokers.into_iter().map(|broker| {
         let rack = broker.rack.map(|rack| rack.to_string());
         let is_running = !broker.is_fenced && !broker.unknown_tagged_fields.contains_key(&TAG_SHUTTING_DOWN);
-        (broker.broker_id.0, Broker { rack, is_running, is_disk_full: false })
+        let is_cordoned = broker.unknown_tagged_fields.contains_key(&TAG_CORDONED);
+        (broker.broker_id.0, Broker { rack, is_running, is_cordoned, is_disk_full: false })
     });
     Ok(brokers.collect())
 }
 
 /// Returns whether the list of topics lacks some. Only a user with Describe on the cluster is told so.
 pub(crate) async fn has_hidden_topics(cluster: &mut ClusterClient) -> Result<bool, AttemptError> {
-    let response = cluster
-        .send_describe_cluster(DescribeClusterRequest::default().with_include_fenced_brokers(true))
-        .await?;
-    check(response.error_code, "the cluster", response.error_message.as_deref())?;
-    Ok(response.unknown_tagged_fields.contains_key(&TAG_HIDDEN_TOPICS))
+    Ok(describe_cluster(cluster).await?.unknown_tagged_fields.contains_key(&TAG_HIDDEN_TOPICS))
 }
 
 /// Fails if the client may not describe all topics.

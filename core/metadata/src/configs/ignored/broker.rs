@@ -2,7 +2,7 @@
 
 use super::{
     super::{
-        ConfigScope::{ClusterWide, PerBroker, ReadOnly},
+        ConfigScope::{ClusterWide, ReadOnly},
         Key,
         Kind::{Boolean, Class, Int, List, Long, Text},
     },
@@ -13,7 +13,6 @@ const BUFFERS: &str = "the kernel sizes socket buffers";
 const CHECKPOINTS: &str = "checkpoints are written when offsets move and at a clean shutdown";
 const CONNECTING: &str = "socket.connection.setup.timeout.ms applies to every attempt";
 const CONTROLLER_TIMEOUT: &str = "request.timeout.ms limits requests to the controller";
-const CORDONS: &str = "log directories cannot be cordoned yet";
 const ELECTIONS: &str = "a leader is elected as soon as a replica may lead";
 const INTERNAL: &str = "it is for Kafka's own tests";
 const LISTENERS: &str = "all listeners are bound before the broker starts";
@@ -43,7 +42,6 @@ pub(super) const KEYS: &[Key] = &[
     key("controller.quorum.request.timeout.ms", Int(0, MAX), Some("2000"), ReadOnly, LOG),
     key("controller.quorum.retry.backoff.ms", Int(0, MAX), Some("20"), ReadOnly, LOG),
     key("controller.socket.timeout.ms", ANY_INT, Some("30000"), ReadOnly, CONTROLLER_TIMEOUT),
-    key("cordoned.log.dirs", List(&[]), Some(""), PerBroker, CORDONS),
     key("create.topic.policy.class.name", Class, None, ReadOnly, JAVA),
     key("delete.records.purgatory.purge.interval.requests", ANY_INT, Some("1"), ReadOnly, PURGATORY),
     key("early.start.listeners", List(&[]), None, ReadOnly, LISTENERS),

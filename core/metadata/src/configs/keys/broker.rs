@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    ConfigScope::{ClusterOnly, ClusterWide, ReadOnly},
+    ConfigScope::{ClusterOnly, ClusterWide, PerBroker, ReadOnly},
     Kind::{Boolean, Double, Int, IntOrUnset, List, Long, OneOf, Text},
     MAX, key,
 };
@@ -78,6 +78,10 @@ keys! {
     /// Length of a sample of `controller.quota.window.num`.
     CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS: i32 =
         key("controller.quota.window.size.seconds", Int(1, MAX), Some("1"), ReadOnly);
+
+    /// Entries of log.dirs that get no new replicas, or * for all. The controller assigns no new replica to a broker whose
+    /// log directories are all cordoned.
+    CORDONED_LOG_DIRS: String = key("cordoned.log.dirs", List(&[]), Some(""), PerBroker);
 
     /// Replication factor of topics that are created without one. The active controller's value applies, except that a
     /// broker that sets this key uses it for automatic creation.

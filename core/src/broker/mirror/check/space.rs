@@ -11,7 +11,7 @@ use super::{Clusters, findings::Findings};
 use crate::{
     broker::mirror_source::printable,
     ids::NodeId,
-    metadata::{configs::keys, mirror::report::SourceTopic},
+    metadata::{configs::keys, cordon::is_cordoned, mirror::report::SourceTopic},
 };
 
 const MB: u64 = 1_000_000;
@@ -81,11 +81,11 @@ pub(super) async fn check(clusters: &Clusters<'_>, topics: &[SourceTopic], findi
     let Clusters { node, image, spec, .. } = clusters;
     let requested = usize::try_from(spec.replication_factor).ok().filter(|factor| *factor > 0);
     let replicas = requested.unwrap_or_else(|| node.value(keys::DEFAULT_REPLICATION_FACTOR));
-    let brokers = image.live_brokers().count();
+    let brokers = image.live_brokers().filter(|broker| !is_cordoned(image, broker.node)).count();
     if replicas > brokers {
         let text = format!(
-            "the replication factor {replicas} exceeds the number of running brokers here, {brokers}: start the others, \
-             or lower it with --replication-factor"
+            "the replication factor {replicas} exceeds the number of running brokers here, {brokers}: start or \
+             uncordon the others, or lower it with --replication-factor"
         );
         return findings.error("", text);
     }

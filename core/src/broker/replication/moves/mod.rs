@@ -27,6 +27,7 @@ use crate::{
         storage::layout::{checkpoints::PartitionName, log_directory::LogDirectory},
     },
     ids::{Offset, PartitionId},
+    metadata::{configs::keys::CORDONED_LOG_DIRS, cordon},
     partition::{replica::Replica, work_queue::WorkQueue},
     runtime::watch,
 };
@@ -176,11 +177,19 @@ impl Replication {
         let directories = &self.storage.dirs.directories;
         let destination =
             directories.iter().find(|one| one.path == path).ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;
-        self.partitions.moves.prefer(name.clone(), destination);
         let image = self.node.image_arc();
         let topic = image.topic(topic).filter(|topic| topic.partition(index).is_some());
-        let topic = topic.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?.id;
-        let result = self.request_move(PartitionId { topic, index }, destination);
+        let partition = topic.map(|topic| PartitionId { topic: topic.id, index });
+        if cordon::includes(&self.node.value(CORDONED_LOG_DIRS), path) {
+            // The move out of a cordoned directory can be cancelled.
+            let replica = partition.and_then(|partition| self.replica(partition));
+            let source = replica.as_ref().and_then(|replica| self.storage.log_directory_of(replica));
+            if source.is_none_or(|source| source.path != path) {
+                return Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT);
+            }
+        }
+        self.partitions.moves.prefer(name.clone(), destination);
+        let result = self.request_move(partition.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?, destination);
         if result != Err(ErrorCode::REPLICA_NOT_AVAILABLE) {
             self.partitions.moves.take_preferred(name);
         }

@@ -329,3 +329,13 @@ async fn another_directory_with_the_same_name_fails_the_move() {
     assert_eq!(outcome(&cluster, 1).await, DIRS, "it exists before the move");
     assert_eq!(values(&restart(&mut cluster, Crash::Process).await).len(), 3);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_leaves_a_cordoned_directory_and_enters_none() {
+    let cluster = single_node().await;
+    cluster.set_config((BROKER, "1"), "cordoned.log.dirs", "/b").await;
+    assert_eq!(request(&cluster, 1, "/b"), Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT));
+    cluster.set_config((BROKER, "1"), "cordoned.log.dirs", "/a").await;
+    assert_eq!((request(&cluster, 1, "/b"), is_moving(&cluster, 1)), (Ok(()), true));
+    assert_eq!((request(&cluster, 1, "/a"), is_moving(&cluster, 1)), (Ok(()), false));
+}

@@ -19,7 +19,7 @@ use crate::{
         FileCache, LogContext, PARTITION_METADATA, PageCache, parse_partition_dir_name, partition_dir_name,
         read_topic_id, renamed_dir_name, wal::Replayed,
     },
-    metadata::{Image, lost_topics::StoredLog, settings::is_cleanup_paused},
+    metadata::{Image, cordon, lost_topics::StoredLog, settings::is_cleanup_paused},
     runtime::{Disk, Open, Runtime, is_path_error},
 };
 
@@ -80,12 +80,22 @@ impl PartitionDirs {
     }
 
     /// Places a new partition in the preferred log directory or in that with the fewest, without access to the disk. Full
-    /// disks come last.
-    pub(crate) fn place(&self, preferred: Option<Arc<LogDirectory>>) -> Option<Arc<LogDirectory>> {
+    /// disks come last, and after them the directories of `cordoned`, the value of `cordoned.log.dirs`: a dormant replica on a
+    /// cordoned broker needs one too.
+    pub(crate) fn place(
+        &self,
+        preferred: Option<Arc<LogDirectory>>,
+        cordoned: &str,
+    ) -> Option<Arc<LogDirectory>> {
+        let is_cordoned = |directory: &LogDirectory| cordon::includes(cordoned, &directory.path);
         let fewest = self.directories.iter().min_by_key(|directory| {
-            (directory.shared.health.is_full(), directory.partitions.load(Ordering::Relaxed))
+            (
+                is_cordoned(directory),
+                directory.shared.health.is_full(),
+                directory.partitions.load(Ordering::Relaxed),
+            )
         });
-        let directory = preferred.or(fewest.cloned())?;
+        let directory = preferred.filter(|directory| !is_cordoned(directory)).or(fewest.cloned())?;
         directory.partitions.fetch_add(1, Ordering::Relaxed);
         Some(directory)
     }

@@ -43,7 +43,7 @@ fn partition(topic: u128, index: i32) -> PartitionId {
 
 /// Creates the durable directory of a partition of topic 7 whose log starts at offset 5.
 fn create(dirs: &PartitionDirs, index: i32) -> PathBuf {
-    let directory = dirs.place(None).unwrap();
+    let directory = dirs.place(None, "").unwrap();
     let path = directory.path.join(partition_dir_name("orders", index));
     let mut log =
         Log::create(&path, partition(7, 0).topic, LogConfig::default(), &dirs.log_context(&directory));
@@ -68,7 +68,17 @@ async fn partitions_are_spread_over_directories_and_found_by_topic_id() {
     let mut deleted = Vec::new();
     dirs.rename(&("orders".into(), 0), Disposal::Delete, &Image::default(), &mut deleted).unwrap();
     assert_eq!((deleted.len(), find(&dirs, 7).unwrap()), (1, None));
-    assert_eq!(dirs.place(None).unwrap().path, Path::new("/a"));
+    assert_eq!(dirs.place(None, "").unwrap().path, Path::new("/a"));
+}
+
+#[tokio::test]
+async fn a_cordoned_directory_gets_a_partition_only_if_all_are_cordoned() {
+    let (_, runtime) = disk();
+    let dirs = open(&runtime, &["/a", "/b"], PageCache::Kept);
+    for preferred in [None, None, Some(dirs.directories[0].clone())] {
+        assert_eq!(dirs.place(preferred, "/a").unwrap().path, Path::new("/b"));
+    }
+    assert_eq!(dirs.place(None, "*").unwrap().path, Path::new("/a"));
 }
 
 #[tokio::test]

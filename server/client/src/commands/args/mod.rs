@@ -4,6 +4,7 @@ mod acl;
 mod cluster;
 mod consensus;
 mod group;
+mod lifecycle;
 mod mirror;
 mod quota;
 mod reassign;
@@ -18,17 +19,18 @@ use self::cluster::ConfigArgs;
 pub use self::{
     acl::{AclArgs, AclCommand, AclResources, WhyArgs},
     cluster::ClusterArgs,
-    consensus::{BackupArgs, FinalizeArgs, ResumeCleanupArgs, SwitchArgs},
+    consensus::{BackupArgs, FinalizeArgs, ResumeCleanupArgs, SetVotersArgs, SwitchArgs},
     group::{
         GroupCommand, GroupDeleteArgs, GroupDescribeArgs, GroupListArgs, ResetOffsetsArgs, ResetScope,
         ResetTarget, TopicPartitions,
     },
+    lifecycle::{CanStopArgs, FeatureCommand},
     mirror::{
         MigrateArgs, MirrorArgs, MirrorCommand, MirrorStatusArgs, PromotionArgs, SelectionArgs, SpecArgs,
         TopicsArgs,
     },
     quota::{EntityArgs, QuotaCommand},
-    reassign::{BrokerCommand, ReassignArgs, RebalanceArgs},
+    reassign::{BrokerCommand, CordonArgs, DrainArgs, ReassignArgs, RebalanceArgs, UnregisterArgs},
     topic::{
         TopicAdoptArgs, TopicAlterArgs, TopicCommand, TopicCreateArgs, TopicDeleteArgs, TopicDescribeArgs,
     },
@@ -53,7 +55,7 @@ pub enum ClientCommand {
     /// List, describe and abort transactions.
     #[command(subcommand)]
     Transaction(TransactionCommand),
-    /// Empty a broker, and remove it from the cluster.
+    /// Check that a node can stop, empty a broker, and remove it from the cluster.
     #[command(subcommand)]
     Broker(BrokerCommand),
     /// Spread replicas and preferred leaders evenly over racks and running brokers, and wait until they have moved.
@@ -74,6 +76,9 @@ pub enum ClientCommand {
     /// Copy the topics and groups of another cluster with the same offsets, take over from it, and move back.
     #[command(subcommand)]
     Mirror(MirrorCommand),
+    /// Describe the versions of the cluster's features, and finalize an upgrade.
+    #[command(subcommand)]
+    Feature(FeatureCommand),
     /// Test a cluster as a client uses it, and print the first problem with its remedy.
     Doctor(DoctorArgs),
 }
@@ -114,6 +119,18 @@ pub struct RemoveVoterArgs {
     /// The node.id of the voter
     #[arg(value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) node: i32,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct AcceptLossArgs {
+    /// The node.id of the waiting broker
+    #[arg(value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
+    pub(crate) node: i32,
+    /// Accept the loss without a question
+    #[arg(long)]
+    pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
 }

@@ -21,7 +21,7 @@ use crate::{
         ADD_LISTENER, AttemptError, ClusterClient, LACKS_LISTENER, PartitionDescription, TopicDescription,
         describe_quorum::{describe_request, is_missing, metadata_partition, tagged_report, warnings},
     },
-    commands::reassign::stopped_brokers,
+    commands::reassign::unavailable_brokers,
     disks::{Disks, FREE_SPACE, MIB},
     offsets::{EARLIEST, TopicPartition, list_offsets},
     reassign::{adding_replicas, running_brokers},
@@ -88,8 +88,8 @@ fn missing_voter(quorum: &PartitionData) -> Option<i32> {
 }
 
 pub(super) async fn brokers(cluster: &mut ClusterClient) -> Checked {
-    let stopped = cluster.retry(stopped_brokers).await.map_err(Problem::unexpected)?;
-    Ok(if stopped.is_empty() { Passed::ok("all are running") } else { Passed::warning(stopped.join(". ")) })
+    let found = cluster.retry(unavailable_brokers).await.map_err(Problem::unexpected)?;
+    Ok(if found.is_empty() { Passed::ok("all are running") } else { Passed::warning(found.join(". ")) })
 }
 
 pub(super) async fn disks(brokers: &[Broker]) -> Checked {

@@ -1,4 +1,4 @@
-//! The checks that write: a temporary topic with a partition on each broker, and a temporary group.
+//! The checks that write: a temporary topic with a partition on each broker that is not cordoned, and a temporary group.
 
 use std::{collections::BTreeMap, slice};
 
@@ -32,6 +32,7 @@ use crate::{
     cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
     commands::access::DOCTOR_PREFIX,
     groups::{call_coordinator, commit_offsets, committed_offsets, coordinator, member::Member},
+    reassign::requests,
     terminal::plural::plural,
 };
 
@@ -75,6 +76,11 @@ impl Probe {
     }
 
     pub(super) async fn create(&mut self, brokers: &[Broker]) -> Checked<TopicDescription> {
+        let registered = self.cluster.retry(requests::brokers).await.map_err(Problem::unexpected)?;
+        let (cordoned, brokers): (Vec<_>, Vec<_>) =
+            brokers.iter().partition(|broker| registered.get(&broker.id).is_some_and(|one| one.is_cordoned));
+        let (noun, verb) =
+            if cordoned.is_empty() { ("running broker", "start") } else { ("uncordoned broker", "uncordon") };
         let largest =
             |key| brokers.iter().filter_map(|broker| broker.config::<usize>(key)).max().unwrap_or(1);
         let default_replicas = self.default_replicas().await.map_err(Problem::unexpected)?;
@@ -82,14 +88,14 @@ impl Probe {
         let replicas = default_replicas.map(|default| default.max(largest(REPLICATION_FACTOR)));
         let replicas = replicas.filter(|replicas| *replicas <= brokers.len());
         let min_isr = largest(MIN_ISR);
-        let running = plural(brokers.len(), "running broker");
+        let running = plural(brokers.len(), noun);
         if replicas.is_none() && brokers.len() < min_isr {
             let finding = format!("the cluster has {running}, and {MIN_ISR} is {min_isr}");
-            return Err(Problem::new(finding, "start the other brokers"));
+            return Err(Problem::new(finding, format!("{verb} the other brokers")));
         }
         // At least two replicas, to test the connections between the brokers.
         let count = replicas.unwrap_or(brokers.len()).max(2).min(brokers.len());
-        let request = create_request(&self.name, brokers, count);
+        let request = create_request(&self.name, &brokers, count);
         let created = self.cluster.retry(async |cluster| {
             self.is_creation_pending = true;
             let response = cluster.send_to_controller(&request).await?;
@@ -225,7 +231,7 @@ fn delete_request(name: &str) -> DeleteTopicsRequest {
 }
 
 /// Each broker leads one partition, and returns its own time for a record.
-fn create_request(name: &str, brokers: &[Broker], replicas: usize) -> CreateTopicsRequest {
+fn create_request(name: &str, brokers: &[&Broker], replicas: usize) -> CreateTopicsRequest {
     let assignments = (0..brokers.len()).zip(0..).map(|(first, index)| {
         let nodes = brokers.iter().cycle().skip(first).take(replicas).map(|broker| BrokerId(broker.id));
         CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(nodes.collect())

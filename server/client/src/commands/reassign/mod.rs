@@ -3,11 +3,14 @@
 //! A plan is based on the targets of the reassignments in progress, so that an interrupted command can be repeated.
 
 pub(super) mod cancel;
+pub(super) mod drain;
+mod layout;
 mod progress;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(super) use self::{layout::Layout, report::cordoned};
 use super::args::ReassignArgs;
 use crate::{
     cluster::{AttemptError, ClusterClient},
@@ -20,28 +23,44 @@ use crate::{
 };
 
 #[derive(Clone, Copy)]
-pub(super) enum Goal<'a> {
+enum Goal<'a> {
     Drain(&'a [i32]),
     Rebalance,
 }
 
-pub(super) async fn run(
-    goal: Goal<'_>,
-    args: &ReassignArgs,
-    mut cluster: ClusterClient,
-) -> Result<(), String> {
-    let (original, targets) = cluster.retry(requests::assignments).await?;
-    cluster.retry(requests::require_all_topics).await?;
-    let mut brokers = cluster.retry(requests::brokers).await?;
-    mark_full_brokers(&mut cluster, &mut brokers).await;
+struct Plan {
+    brokers: Brokers,
+    planned: Assignments,
+    moves: Vec<Move>,
+    /// See [`report::lack_of_space`].
+    lacks_space: bool,
+}
+
+pub(super) async fn rebalance(args: &ReassignArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    let layout = Layout::read(&mut cluster).await?;
+    let plan = plan(Goal::Rebalance, layout, &mut cluster).await?;
+    if args.dry_run {
+        return Ok(());
+    }
+    match Box::pin(execute(Goal::Rebalance, &plan, args, &mut cluster)).await?.pop_first() {
+        None => outputln!("the rebalance is complete"),
+        // The files of removed replicas are deleted later.
+        Some((_, directory)) => outputln!(
+            "the rebalance is complete, but {directory} is full: if 'quorate doctor' still reports that in a minute, {FREE_SPACE}; then repeat the command, which elects its leaders"
+        ),
+    }
+    Ok(())
+}
+
+/// Makes a plan, and prints it.
+async fn plan(goal: Goal<'_>, layout: Layout, cluster: &mut ClusterClient) -> Result<Plan, String> {
+    let Layout { mut brokers, original, targets } = layout;
+    mark_full_brokers(cluster, &mut brokers).await;
     let has_full = brokers.values().any(|broker| broker.is_disk_full);
     let min_isrs = if has_full { cluster.retry(requests::min_isrs).await? } else { MinIsrs::new() };
     let redirected = planner::replace_full_targets(&brokers, &min_isrs, &original, &targets);
     let planned = match goal {
-        Goal::Drain(nodes) => {
-            check_known(&mut cluster, nodes, &brokers, [&original, &targets]).await?;
-            planner::drain(&brokers, &min_isrs, &redirected, nodes)?
-        }
+        Goal::Drain(nodes) => planner::drain(&brokers, &min_isrs, &redirected, nodes)?,
         Goal::Rebalance => planner::rebalance(&brokers, &min_isrs, &redirected),
     };
     let moves = moves(&original, &targets, &planned);
@@ -53,21 +72,29 @@ pub(super) async fn run(
     if let Some(lack_of_space) = &lack_of_space {
         outputln!("{lack_of_space}");
     }
-    if args.dry_run {
-        return Ok(());
-    }
+    Ok(Plan { brokers, planned, moves, lacks_space: lack_of_space.is_some() })
+}
+
+/// Starts the moves, and waits for them. Returns a full directory of each broker that has one at the end.
+async fn execute(
+    goal: Goal<'_>,
+    plan: &Plan,
+    args: &ReassignArgs,
+    cluster: &mut ClusterClient,
+) -> Result<BTreeMap<i32, String>, String> {
+    let Plan { brokers, planned, moves, .. } = plan;
     let executed = async {
         if let Some(rate) = args.throttle {
-            throttle::set(&mut cluster, &brokers, &moves, rate).await?;
+            throttle::set(cluster, brokers, moves, rate).await?;
         } else if let Some(topic) = cluster.retry(throttle::throttled_topics).await?.first() {
             outputln!(
                 "topic '{topic}' has an earlier throttle, which stays: --throttle replaces it, and removes it at the end"
             );
         }
-        requests::start(&mut cluster, &moves).await?;
-        progress::wait(&mut cluster).await?;
+        requests::start(cluster, moves).await?;
+        progress::wait(cluster).await?;
         if args.throttle.is_some() {
-            throttle::remove(&mut cluster, &brokers).await?;
+            throttle::remove(cluster, brokers).await?;
         }
         // The moves of an interrupted rebalance may have completed, and be in no plan.
         let mut displaced = cluster.retry(requests::displaced_leaders).await?;
@@ -76,32 +103,21 @@ pub(super) async fn run(
             displaced.retain(|(topic, index)| moved.contains(&(topic.as_str(), *index)));
         }
         // The controller would take these leaderships back.
-        let full = full_brokers(&mut cluster, &brokers).await;
+        let full = full_brokers(cluster, brokers).await;
         displaced.retain(|partition| {
             !planned.get(partition).and_then(|to| to.first()).is_some_and(|node| full.contains_key(node))
         });
-        requests::elect_preferred_leaders(&mut cluster, &displaced).await?;
+        requests::elect_preferred_leaders(cluster, &displaced).await?;
         cluster.retry(requests::require_all_topics).await?;
-        verify(goal, &moves, &cluster.retry(requests::assignments).await?.0).map(|()| full)
+        verify(moves, &cluster.retry(requests::assignments).await?.0).map(|()| full)
     };
-    let mut full = executed.await.map_err(|problem| format!("{problem}; repeat the command to continue"))?;
-    match goal {
-        Goal::Drain(nodes) => report::print_drained(&brokers, nodes, lack_of_space.is_some()),
-        Goal::Rebalance => match full.pop_first() {
-            None => outputln!("the rebalance is complete"),
-            // The files of removed replicas are deleted later.
-            Some((_, directory)) => outputln!(
-                "the rebalance is complete, but {directory} is full: if 'quorate doctor' still reports that in a minute, {FREE_SPACE}; then repeat the command, which elects its leaders"
-            ),
-        },
-    }
-    Ok(())
+    executed.await.map_err(|problem| format!("{problem}; repeat the command to continue"))
 }
 
-/// See [`report::stopped_brokers`].
-pub(super) async fn stopped_brokers(cluster: &mut ClusterClient) -> Result<Vec<String>, AttemptError> {
+/// See [`report::unavailable_brokers`].
+pub(super) async fn unavailable_brokers(cluster: &mut ClusterClient) -> Result<Vec<String>, AttemptError> {
     let (_, targets) = requests::assignments(cluster).await?;
-    Ok(report::stopped_brokers(&requests::brokers(cluster).await?, &targets))
+    Ok(report::unavailable_brokers(&requests::brokers(cluster).await?, &targets))
 }
 
 async fn full_brokers(cluster: &mut ClusterClient, brokers: &Brokers) -> BTreeMap<i32, String> {
@@ -119,26 +135,6 @@ async fn mark_full_brokers(cluster: &mut ClusterClient, brokers: &mut Brokers) {
     }
 }
 
-/// Rejects a mistyped node id. A broker that was unregistered during an interrupted drain may have left replicas or a throttle.
-async fn check_known(
-    cluster: &mut ClusterClient,
-    nodes: &[i32],
-    brokers: &Brokers,
-    assignments: [&Assignments; 2],
-) -> Result<(), String> {
-    let has_replica =
-        |node| assignments.iter().flat_map(|one| one.values()).any(|replicas| replicas.contains(node));
-    let Some(node) = nodes.iter().find(|node| !brokers.contains_key(node) && !has_replica(*node)) else {
-        return Ok(());
-    };
-    let unknown = format!("broker {node} is not registered and has no replicas");
-    if cluster.retry(throttle::throttled_topics).await?.is_empty() {
-        return Err(format!("{unknown}: check its node.id"));
-    }
-    outputln!("{unknown}");
-    Ok(())
-}
-
 /// Returns the new reassignments, and those in progress.
 fn moves(original: &Assignments, targets: &Assignments, planned: &Assignments) -> Vec<Move> {
     let moves = planned.iter().filter_map(|(partition, to)| {
@@ -154,20 +150,14 @@ fn moves(original: &Assignments, targets: &Assignments, planned: &Assignments) -
     moves.collect()
 }
 
-/// Detects cancellations by other clients, and topics that were placed on a drained broker in the meantime.
-fn verify(goal: Goal<'_>, moves: &[Move], now: &Assignments) -> Result<(), String> {
+/// Detects cancellations by other clients.
+fn verify(moves: &[Move], now: &Assignments) -> Result<(), String> {
     for Move { topic, index, to, .. } in moves {
         if now.get(&(topic.clone(), *index)).is_some_and(|replicas| replicas != to) {
             return Err(format!(
                 "another client has cancelled or replaced the reassignment of {topic}-{index}"
             ));
         }
-    }
-    if let Goal::Drain(nodes) = goal
-        && let Some(((topic, index), _)) =
-            now.iter().find(|(_, replicas)| nodes.iter().any(|node| replicas.contains(node)))
-    {
-        return Err(format!("{topic}-{index} was placed on a drained broker in the meantime"));
     }
     Ok(())
 }

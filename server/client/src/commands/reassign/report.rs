@@ -52,11 +52,18 @@ pub(super) fn print_plan(moves: &[Move], loads: &str) {
     outputln!("{} to reassign, {} to copy", plural(moves.len(), "partition"), plural(copies, "replica"));
 }
 
-/// Describes the brokers that are registered or have replicas, and are not running, each with its remedy.
-pub(super) fn stopped_brokers(brokers: &Brokers, assignments: &Assignments) -> Vec<String> {
+/// Describes the state of a cordoned broker, with its remedy.
+pub(crate) fn cordoned(node: i32) -> String {
+    format!("cordoned: it gets no new replicas until 'quorate broker uncordon {node}'")
+}
+
+/// Describes the brokers that are registered or have replicas, and are cordoned or not running, each with its remedy.
+pub(super) fn unavailable_brokers(brokers: &Brokers, assignments: &Assignments) -> Vec<String> {
     let nodes: BTreeSet<&i32> = brokers.keys().chain(assignments.values().flatten()).collect();
     let describe = |node| match brokers.get(node) {
-        Some(broker) if broker.is_running => None,
+        Some(broker) if broker.is_running => {
+            broker.is_cordoned.then(|| format!("broker {node} is {}", cordoned(*node)))
+        }
         Some(_) => Some(format!("broker {node} is not running: start it, or drain and unregister it")),
         None => Some(format!(
             "broker {node} has replicas and is not registered: start it, or run 'quorate broker drain {node}'"
@@ -67,7 +74,7 @@ pub(super) fn stopped_brokers(brokers: &Brokers, assignments: &Assignments) -> V
 
 /// Prints what a rebalance leaves uneven, beyond the totals of [`loads_table`].
 pub(super) fn print_imbalances(brokers: &Brokers, planned: &Assignments) {
-    for broker in stopped_brokers(brokers, planned) {
+    for broker in unavailable_brokers(brokers, planned) {
         outputln!("left out: {broker}");
     }
     if let Some((topic, fewest, most)) = most_uneven_topic(brokers, planned) {
@@ -111,12 +118,20 @@ pub(super) fn print_drained(brokers: &Brokers, nodes: &[i32], lacks_space: bool)
             None => ", and is not registered".to_owned(),
         };
         outputln!("broker {node} has no replicas{next}");
+        if brokers.get(node).is_some_and(|broker| broker.is_cordoned) {
+            outputln!("to use it again, first run 'quorate broker uncordon {node}'");
+        }
     }
 }
 
 /// Returns a topic with the fewest and the most preferred leaders on a running broker.
 fn most_uneven_topic<'a>(brokers: &Brokers, planned: &'a Assignments) -> Option<(&'a str, usize, usize)> {
-    let running = || brokers.iter().filter(|(_, broker)| broker.is_running).map(|(node, _)| (*node, 0));
+    let running = || {
+        brokers
+            .iter()
+            .filter(|(_, broker)| broker.is_running && !broker.is_cordoned)
+            .map(|(node, _)| (*node, 0))
+    };
     let mut topics: BTreeMap<&str, BTreeMap<i32, usize>> = BTreeMap::new();
     for ((topic, _), leader) in planned.iter().filter_map(|(name, replicas)| Some((name, replicas.first()?)))
     {

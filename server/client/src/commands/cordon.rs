@@ -1,0 +1,40 @@
+//! `quorate broker cordon` and `uncordon`.
+
+use super::reassign::cordoned;
+use crate::{
+    cluster::ClusterClient,
+    reassign::{cordon, requests},
+};
+
+pub(super) async fn cordon(nodes: &[i32], mut cluster: ClusterClient) -> Result<(), String> {
+    check_registered(nodes, &mut cluster).await?;
+    for &node in nodes {
+        cluster.retry(async |cluster| cordon::set(cluster, node).await).await?;
+        outputln!("broker {node} is {}", cordoned(node));
+    }
+    Ok(())
+}
+
+pub(super) async fn uncordon(nodes: &[i32], mut cluster: ClusterClient) -> Result<(), String> {
+    check_registered(nodes, &mut cluster).await?;
+    for &node in nodes {
+        // In one attempt, because only the broker that has forwarded the change is known to have applied it.
+        let brokers = cluster.retry(async |cluster| {
+            cordon::remove(cluster, node).await?;
+            requests::brokers(cluster).await
+        });
+        if brokers.await?.get(&node).is_some_and(|broker| broker.is_cordoned) {
+            return Err(format!(
+                "broker {node} is cordoned by its config file: remove cordoned.log.dirs there, and restart it"
+            ));
+        }
+        outputln!("broker {node} is uncordoned: new topics and 'quorate rebalance' place replicas on it");
+    }
+    Ok(())
+}
+
+async fn check_registered(nodes: &[i32], cluster: &mut ClusterClient) -> Result<(), String> {
+    let brokers = cluster.retry(requests::brokers).await?;
+    let unknown = nodes.iter().find(|node| !brokers.contains_key(node));
+    unknown.map_or(Ok(()), |node| Err(format!("broker {node} is not registered: check its node.id")))
+}

@@ -1,0 +1,110 @@
+//! `quorate broker drain`: cordons brokers, and moves their replicas until none is left.
+
+use std::collections::BTreeSet;
+
+use super::{Goal, Layout, execute, plan, report};
+use crate::{
+    cluster::{AttemptError, ClusterClient},
+    commands::args::{DrainArgs, ReassignArgs},
+    reassign::{cordon, planner::Brokers, requests, throttle},
+    terminal::table::list,
+};
+
+/// Limits the plans of a drain: without a cordon, new topics may keep adding replicas.
+const PLANS_MAX: usize = 10;
+
+pub(crate) async fn run(args: &DrainArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    if args.keep.is_empty() {
+        return named(&args.nodes, &args.reassign, cluster).await;
+    }
+    let layout = Layout::read(&mut cluster).await?;
+    let known = layout.brokers.keys().copied().chain(layout.replicas().map(|(_, node)| node));
+    let nodes = Vec::from_iter(known.filter(|node| !args.keep.contains(node)).collect::<BTreeSet<_>>());
+    for node in args.keep.iter().filter(|node| layout.brokers.get(node).is_some_and(|one| one.is_cordoned)) {
+        outputln!("broker {node} is kept, but {}", report::cordoned(*node));
+    }
+    if nodes.is_empty() {
+        outputln!("no broker to drain: the cluster has none besides {}", list(&args.keep));
+        return Ok(());
+    }
+    match layout.describe_replicas(&nodes) {
+        Some(replicas) if args.check => {
+            Err(format!("{replicas}: move them with 'quorate broker drain --keep {}'", list(&args.keep)))
+        }
+        Some(_) => drain(&nodes, layout, &args.reassign, &mut cluster).await,
+        // Reassignments in progress and throttles may be those of other clients.
+        None => {
+            if !args.check && !args.reassign.dry_run {
+                cordon_all(&mut cluster, &nodes, &layout.brokers).await?;
+            }
+            report::print_drained(&cluster.retry(requests::brokers).await?, &nodes, false);
+            Ok(())
+        }
+    }
+}
+
+pub(crate) async fn named(
+    nodes: &[i32],
+    args: &ReassignArgs,
+    mut cluster: ClusterClient,
+) -> Result<(), String> {
+    let layout = Layout::read(&mut cluster).await?;
+    check_known(&mut cluster, nodes, &layout).await?;
+    drain(nodes, layout, args, &mut cluster).await
+}
+
+async fn drain(
+    nodes: &[i32],
+    mut layout: Layout,
+    args: &ReassignArgs,
+    cluster: &mut ClusterClient,
+) -> Result<(), String> {
+    for round in 0..PLANS_MAX {
+        let plan = plan(Goal::Drain(nodes), layout, cluster).await?;
+        if args.dry_run {
+            return Ok(());
+        }
+        if round == 0 {
+            cordon_all(cluster, nodes, &plan.brokers).await?;
+        }
+        Box::pin(execute(Goal::Drain(nodes), &plan, args, cluster)).await?;
+        layout = Layout::read(cluster).await?;
+        let Some(replicas) = layout.describe_replicas(nodes) else {
+            for (node, broker) in &mut layout.brokers {
+                broker.is_disk_full = plan.brokers.get(node).is_some_and(|before| before.is_disk_full);
+            }
+            report::print_drained(&layout.brokers, nodes, plan.lacks_space);
+            return Ok(());
+        };
+        outputln!("{replicas}, placed there in the meantime");
+    }
+    Err("new replicas keep being placed on a drained broker: stop the creation of topics, and repeat the command".to_owned())
+}
+
+/// Cordons the registered brokers among `nodes`. A cluster that refuses can be drained nevertheless.
+async fn cordon_all(cluster: &mut ClusterClient, nodes: &[i32], brokers: &Brokers) -> Result<(), String> {
+    for &node in nodes.iter().filter(|node| brokers.get(node).is_some_and(|broker| !broker.is_cordoned)) {
+        let refusal = cluster.retry(async |cluster| match cordon::set(cluster, node).await {
+            Err(AttemptError::Fatal(refusal) | AttemptError::Denied(refusal)) => Ok(Some(refusal)),
+            sent => sent.map(|()| None),
+        });
+        match refusal.await? {
+            None => outputln!("broker {node} is {}", report::cordoned(node)),
+            Some(refusal) => outputln!("not cordoned, so new topics may get replicas on {refusal}"),
+        }
+    }
+    Ok(())
+}
+
+/// Rejects a mistyped node id. A broker that was unregistered during an interrupted drain may have left replicas or a throttle.
+async fn check_known(cluster: &mut ClusterClient, nodes: &[i32], layout: &Layout) -> Result<(), String> {
+    let is_known =
+        |node: &i32| layout.brokers.contains_key(node) || layout.replicas().any(|(_, other)| other == *node);
+    let Some(node) = nodes.iter().find(|node| !is_known(node)) else { return Ok(()) };
+    let unknown = format!("broker {node} is not registered and has no replicas");
+    if cluster.retry(throttle::throttled_topics).await?.is_empty() {
+        return Err(format!("{unknown}: check its node.id"));
+    }
+    outputln!("{unknown}");
+    Ok(())
+}
