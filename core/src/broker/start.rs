@@ -8,7 +8,12 @@
 //! `start` is the first await of a node, and needs no other node. The cluster is bootstrapped by the active controller alone,
 //! which requires a token that only a leader event provides.
 
-use std::{cmp::Ordering, io, sync::Arc, time::Duration};
+use std::{
+    cmp::Ordering,
+    io,
+    sync::{Arc, atomic::Ordering::SeqCst},
+    time::Duration,
+};
 
 use quorate_consensus::Consensus;
 use thiserror::Error;
@@ -17,7 +22,10 @@ use crate::{
     broker::{
         config::BrokerConfig,
         controller::{ControllerServer, roles},
-        controller_client::{ControllerClient, heartbeat, lifecycle::BrokerState, producer_id_blocks},
+        controller_client::{
+            ControllerClient, auto_join, deferred_shutdown, heartbeat, lifecycle::BrokerState,
+            producer_id_blocks,
+        },
         coordinator::Coordinators,
         disk_policy,
         facade::{Broker, Parts},
@@ -41,7 +49,7 @@ use crate::{
     },
     controller::MissingDirectories,
     ids::base64_id,
-    metadata::{Image, generation::Generation},
+    metadata::{Image, configs::keys, generation::Generation},
     runtime::{Runtime, create_dir_durably},
 };
 
@@ -234,6 +242,9 @@ fn spawn(broker: &Broker, parts: &Parts, opened: OpenedDirectories) {
     broker.spawn_disk_thread("disk-policy", disk_policy::run(parts.storage.clone()));
     parts.metadata_log.spawn();
     tasks.spawn(roles::follow(parts.controller_server.clone()));
+    if broker.config.roles.controller && broker.value(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE) {
+        tasks.spawn(auto_join::run(parts.controller_client.clone(), parts.metadata_log.clone()));
+    }
     if broker.config.roles.broker {
         tasks.spawn_thread("heartbeat", heartbeat::run(parts.controller_client.clone()));
         let stored = parts.storage.spawn(opened);
@@ -277,6 +288,12 @@ impl Started {
     #[must_use]
     pub fn broker(&self) -> &Arc<Broker> {
         &self.broker
+    }
+
+    /// Keeps serving for at most `quorate.shutdown.wait.ms`, while a stop would take a partition below its minimum ISR. The
+    /// controller begins the shutdown as soon as it is safe, so [`Started::stop`] must follow, also if this future is dropped.
+    pub async fn wait_until_safe_to_stop(&self) {
+        deferred_shutdown::wait(&self.broker, &self.broker.lifecycle).await;
     }
 
     /// Shuts down cleanly: the controller moves this broker's leaderships away while it still serves, then the backend
@@ -349,6 +366,7 @@ impl Started {
             return;
         }
         tracing::info!("controlled shutdown requested");
+        broker.lifecycle.is_shutdown_deferrable.store(false, SeqCst);
         broker.lifecycle.wants_shutdown.send_replace(true);
         let timings = &broker.config.timings;
         let clock = &broker.runtime.clock;

@@ -1,12 +1,15 @@
 //! The active controller's state, which its driver and the requests to it share.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::mirrors::Turns;
-use crate::{controller::Liveness, ids::Epoch};
+use super::{accept_loss::WaitingBrokers, mirrors::Turns};
+use crate::{
+    controller::{DeferredShutdowns, Liveness},
+    ids::{Epoch, NodeId},
+};
 
 /// Exists while this node leads the metadata log as the active controller.
 pub(crate) struct ActiveController {
@@ -14,11 +17,16 @@ pub(crate) struct ActiveController {
     pub(crate) epoch: Epoch,
     /// The sessions of the brokers.
     pub(crate) liveness: Mutex<Liveness>,
+    /// Locked after `liveness`.
+    pub(super) deferred_shutdowns: Mutex<DeferredShutdowns>,
     /// Wakes the driver when a decision may be due.
     pub(crate) wake: Notify,
     /// The problems that delay the preparation of a switch.
     pub(super) switch_waits_for: Mutex<Vec<String>>,
     pub(super) mirror_turns: Turns,
+    pub(super) waiting_brokers: Mutex<WaitingBrokers>,
+    /// The node that is being added or replaced at its own request.
+    pub(super) joining: Mutex<Weak<NodeId>>,
     /// Each request that changes the voters holds a clone.
     voter_changes: Arc<()>,
 }
@@ -28,9 +36,12 @@ impl ActiveController {
         Self {
             epoch,
             liveness: Mutex::new(liveness),
+            deferred_shutdowns: Mutex::default(),
             wake: Notify::new(),
             switch_waits_for: Mutex::default(),
             mirror_turns: Turns::default(),
+            waiting_brokers: Mutex::default(),
+            joining: Mutex::default(),
             voter_changes: Arc::default(),
         }
     }

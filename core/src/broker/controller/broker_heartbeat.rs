@@ -29,6 +29,10 @@ pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
 pub(crate) const TAG_DISK_FULL: i32 = 10_000;
 /// Tagged field without content: see [`Heartbeat::delays_fencing`].
 pub(crate) const TAG_DELAYS_FENCING: i32 = 10_001;
+/// Tagged field without content: the requested shutdown must keep the minimum ISRs. A controller of an earlier release ignores it.
+pub(crate) const TAG_DEFERRABLE: i32 = 10_002;
+/// Tagged field of the response: the first partitions that defer the shutdown, as text.
+pub(crate) const TAG_DEFERRED: i32 = 10_000;
 
 impl BrokerRequest for BrokerHeartbeatRequest {
     async fn serve(
@@ -37,7 +41,7 @@ impl BrokerRequest for BrokerHeartbeatRequest {
         request: Self,
     ) -> Result<ControllerResponse<Self::Response>, ServeError> {
         let node = NodeId(request.broker_id.0);
-        let heartbeat = Heartbeat {
+        let mut heartbeat = Heartbeat {
             node,
             epoch: BrokerEpoch(request.broker_epoch),
             applied: LogIndex(u64::try_from(request.current_metadata_offset).unwrap_or_default()),
@@ -46,20 +50,30 @@ impl BrokerRequest for BrokerHeartbeatRequest {
             delays_fencing: request.unknown_tagged_fields.contains_key(&TAG_DELAYS_FENCING),
             is_disk_full: request.unknown_tagged_fields.contains_key(&TAG_DISK_FULL),
         };
+        let mut endangered = Vec::new();
         let result = if node == peer.node {
-            let now = context.server.node.runtime.clock.now();
-            context.controller.liveness.lock().heartbeat(&context.image, &heartbeat, now)
+            let (controller, now) = (&context.controller, context.server.node.runtime.clock.now());
+            let mut liveness = controller.liveness.lock();
+            if heartbeat.wants_shutdown && request.unknown_tagged_fields.contains_key(&TAG_DEFERRABLE) {
+                endangered =
+                    controller.deferred_shutdowns.lock().request(&context.image, &liveness, &heartbeat, now);
+                heartbeat.wants_shutdown = endangered.is_empty();
+            }
+            liveness.heartbeat(&context.image, &heartbeat, now)
         } else {
             Err(not_sender())
         };
         context.controller.wake.notify_one();
-        let response = match result {
+        let mut response = match result {
             Ok(session) => BrokerHeartbeatResponse::default()
                 .with_is_caught_up(session.caught_up)
                 .with_is_fenced(session.fenced)
                 .with_should_shut_down(session.should_shut_down),
             Err(error) => Self::error_response(error.code).with_is_fenced(true),
         };
+        if !endangered.is_empty() {
+            response.unknown_tagged_fields.insert(TAG_DEFERRED, endangered.join(", ").into());
+        }
         Ok(ControllerResponse { body: response, index: None })
     }
 

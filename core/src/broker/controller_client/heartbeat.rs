@@ -1,7 +1,10 @@
 //! Registers this broker and sends its heartbeats to the active controller. Runs on a thread of its own with a connection of
 //! its own, so that no other work delays a heartbeat. A hanging disk suppresses the heartbeats on purpose.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::SeqCst},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use quorate_protocol::{
@@ -12,11 +15,12 @@ use quorate_protocol::{
 use super::{ControllerClient, channel::ControllerChannel, lifecycle::BrokerState, registration::register};
 use crate::{
     broker::{
-        controller::broker_heartbeat::{TAG_DELAYS_FENCING, TAG_DISK_FULL},
+        controller::broker_heartbeat::{TAG_DEFERRABLE, TAG_DEFERRED, TAG_DELAYS_FENCING, TAG_DISK_FULL},
         node::{ControllerLocation, NodeContext},
         storage::identity::broker_epoch_file,
     },
     ids::BrokerEpoch,
+    metadata::configs::keys,
     runtime::{Moment, Runtime},
 };
 
@@ -32,6 +36,7 @@ pub(crate) async fn run(client: Arc<ControllerClient>) {
         epoch: BrokerEpoch::NONE,
         is_epoch_stored: false,
         shutdown_requested: None,
+        is_deferral_logged: false,
         client: client.clone(),
     };
     let mut applied = node.applied();
@@ -71,8 +76,9 @@ struct BrokerSession {
     epoch: BrokerEpoch,
     /// The log directories have the epoch, so that a heartbeat may unfence the broker.
     is_epoch_stored: bool,
-    /// The time of the first heartbeat that requested the controlled shutdown.
+    /// The time of the first heartbeat that requested the controlled shutdown unconditionally.
     shutdown_requested: Option<Moment>,
+    is_deferral_logged: bool,
 }
 
 impl BrokerSession {
@@ -161,35 +167,44 @@ impl BrokerSession {
             }
             // Logged by `NodeContext::fail`.
             Err(_) if self.node.fatal().borrow().is_some() => {}
+            Err(_) if self.client.lifecycle.unaccepted_loss.lock().is_some() => {}
             Err(reason) => tracing::info!(%reason, "broker not registered yet"),
         }
     }
 
+    fn request(&mut self, now: Moment) -> BrokerHeartbeatRequest {
+        let (node, lifecycle) = (&self.client.node, &self.client.lifecycle);
+        let wants_shutdown = *lifecycle.wants_shutdown.borrow();
+        let is_deferrable = wants_shutdown && lifecycle.is_shutdown_deferrable.load(SeqCst);
+        if wants_shutdown && !is_deferrable {
+            self.shutdown_requested.get_or_insert(now);
+        }
+        let delays_fencing =
+            wants_shutdown && lifecycle.fencing_delay.applies(node, self.shutdown_requested.unwrap_or(now));
+        let tags = [
+            (TAG_DISK_FULL, self.client.storage.full_directories().next().is_some()),
+            (TAG_DELAYS_FENCING, delays_fencing),
+            (TAG_DEFERRABLE, is_deferrable),
+        ];
+        let tags = tags.into_iter().filter(|(_, is_set)| *is_set).map(|(tag, _)| (tag, Bytes::new()));
+        BrokerHeartbeatRequest::default()
+            .with_broker_id(BrokerId(node.id().0))
+            .with_broker_epoch(self.epoch.0)
+            .with_current_metadata_offset(i64::try_from(node.image().index.0).unwrap_or(i64::MAX))
+            .with_want_fence(false)
+            .with_want_shut_down(wants_shutdown)
+            .with_unknown_tagged_fields(tags.collect())
+    }
+
     async fn heartbeat(&mut self, interval: Duration) -> Option<Duration> {
-        let client = &self.client;
-        let session = client.node.config.timings.session;
-        if let Some(warning) = client.node.hanging_disk_warning() {
+        let session = self.node.config.timings.session;
+        if let Some(warning) = self.node.hanging_disk_warning() {
             tracing::warn!("{warning}");
             return Some(interval);
         }
-        let wants_shutdown = *client.lifecycle.wants_shutdown.borrow();
-        let index = i64::try_from(client.node.image().index.0).unwrap_or(i64::MAX);
-        let disk_full = client.storage.full_directories().next().map(|_| TAG_DISK_FULL);
-        let sent = client.node.runtime.clock.now();
-        let delays_fencing = (wants_shutdown
-            && client
-                .lifecycle
-                .fencing_delay
-                .applies(&client.node, *self.shutdown_requested.get_or_insert(sent)))
-        .then_some(TAG_DELAYS_FENCING);
-        let tags = disk_full.into_iter().chain(delays_fencing).map(|tag| (tag, Bytes::new()));
-        let request = BrokerHeartbeatRequest::default()
-            .with_broker_id(BrokerId(client.node.id().0))
-            .with_broker_epoch(self.epoch.0)
-            .with_current_metadata_offset(index)
-            .with_want_fence(false)
-            .with_want_shut_down(wants_shutdown)
-            .with_unknown_tagged_fields(tags.collect());
+        let sent = self.node.runtime.clock.now();
+        let request = self.request(sent);
+        let client = &self.client;
         let deadline = sent.plus(session / 2);
         let response: Result<(BrokerHeartbeatResponse, _), _> =
             client.send_over(&self.channel, &self.runtime, &request, true, deadline).await;
@@ -202,6 +217,18 @@ impl BrokerSession {
                 if !response.is_fenced {
                     client.lifecycle.record_heartbeat(sent);
                 }
+                let endangered = response.unknown_tagged_fields.get(&TAG_DEFERRED);
+                if let Some(partitions) = endangered
+                    && !std::mem::replace(&mut self.is_deferral_logged, true)
+                {
+                    tracing::info!(
+                        partitions = ?String::from_utf8_lossy(partitions),
+                        "shutdown deferred for up to {} ms, until other replicas are in the ISR: these partitions, and \
+                         perhaps more, would be below their minimum. A second signal ends the wait",
+                        client.node.value(keys::QUORATE_SHUTDOWN_WAIT_MS).as_millis()
+                    );
+                }
+                let wants_shutdown = request.want_shut_down && endangered.is_none();
                 client.lifecycle.set_state(match (wants_shutdown, response.is_fenced) {
                     (true, _) => BrokerState::Stopping,
                     (false, true) => BrokerState::Fenced,

@@ -1,6 +1,8 @@
 //! The progress of this broker from its registration to its controlled shutdown.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+use parking_lot::Mutex;
 
 use super::fencing_delay::FencingDelay;
 use crate::runtime::{Moment, watch};
@@ -25,7 +27,13 @@ pub enum BrokerState {
 #[derive(Default)]
 pub(crate) struct Lifecycle {
     pub(crate) wants_shutdown: watch::Sender<bool>,
+    /// The controller defers the requested shutdown while a partition needs this broker. Set before `wants_shutdown`.
+    pub(crate) is_shutdown_deferrable: AtomicBool,
     pub(crate) fencing_delay: FencingDelay,
+    /// Describes the loss whose acceptance this broker waits for.
+    pub(crate) unaccepted_loss: Mutex<Option<String>>,
+    /// The reason why this controller has not joined the voters yet.
+    pub(crate) join_problem: Mutex<Option<String>>,
     state: watch::Sender<BrokerState>,
     last_heartbeat: AtomicU64,
 }

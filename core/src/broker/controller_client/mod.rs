@@ -1,7 +1,9 @@
 //! Requests that this broker sends to the active controller: registration, heartbeats, producer id blocks, and clients'
 //! requests that it forwards.
 
+pub(crate) mod auto_join;
 pub(crate) mod channel;
+pub(crate) mod deferred_shutdown;
 mod fencing_delay;
 pub(crate) mod forwarding;
 pub(crate) mod heartbeat;
