@@ -15,9 +15,11 @@ use quorate_tests::{
     history::{PARTITIONS, check_history},
 };
 
-/// The duration of the load, which must outlast the five restarts.
+/// The duration of the load, which must outlast the restarts.
 const SECONDS: u64 = 120;
 const TIMEOUT: Duration = Duration::from_mins(2);
+/// The last release may not know these keys, and its controller may not defer a shutdown.
+const HELD: &str = "quorate.metadata.version.auto.upgrade=false\nquorate.shutdown.wait.ms=20000\n";
 
 #[test]
 fn a_rolling_upgrade_loses_nothing_on_raftrs() {
@@ -35,18 +37,123 @@ fn a_rolling_upgrade_loses_nothing_on_etcd() {
     upgrade(&Backend::etcd(&etcd.address()), "etcd");
 }
 
-fn upgrade(backend: &Backend, name: &str) {
-    let old = PathBuf::from(std::env::var_os("LAST_RELEASE_BINARY").expect("run `make upgrade`"));
-    let mut cluster = Cluster::prepare_with(3, backend, "offsets.topic.num.partitions=3\n");
+#[test]
+fn a_held_rolling_upgrade_is_rolled_back_on_raftrs() {
+    roll_back(&Backend::Raftrs, "raftrs");
+}
+
+#[test]
+fn a_held_rolling_upgrade_is_rolled_back_on_openraft() {
+    roll_back(&Backend::Openraft, "openraft");
+}
+
+#[test]
+fn a_held_rolling_upgrade_is_rolled_back_on_etcd() {
+    let etcd = EtcdServer::start();
+    roll_back(&Backend::etcd(&etcd.address()), "etcd");
+}
+
+#[test]
+fn a_rolling_upgrade_is_not_finalized_before_its_dedicated_controllers() {
+    let (old, mut cluster) = (last_release(), Cluster::prepare_apart(3, 1, &Backend::Raftrs, HELD));
+    cluster.ids().into_iter().for_each(|id| cluster.node(id).start_binary(&old));
+    cluster.wait_ready();
+    if finalized(&cluster, FEATURE) == MetadataVersion::LATEST.level() {
+        return;
+    }
+    assert_refused(&cluster, "controllers and broker 4 first");
+    for id in [1, 2, 4] {
+        replace(&mut cluster, id, &binary());
+    }
+    while cluster.controller() == 3 {
+        replace(&mut cluster, 3, &old);
+    }
+    assert_refused(&cluster, "do not respond: 3.");
+    replace(&mut cluster, 3, &binary());
+    assert!(cluster.quorate(&["feature", "upgrade"], "").ok);
+    assert_eq!(finalized(&cluster, FEATURE), MetadataVersion::LATEST.level());
+}
+
+fn assert_refused(cluster: &Cluster, reason: &str) {
+    let refused = cluster.quorate(&["feature", "upgrade"], "");
+    assert!(!refused.ok && refused.stderr.contains(reason), "{refused:?}");
+}
+
+fn last_release() -> PathBuf {
+    PathBuf::from(std::env::var_os("LAST_RELEASE_BINARY").expect("run `make upgrade`"))
+}
+
+/// Starts three nodes of the last release, with records and transactions.
+fn old_cluster(backend: &Backend, configs: &str) -> Cluster {
+    let mut cluster =
+        Cluster::prepare_with(3, backend, &format!("offsets.topic.num.partitions=3\n{configs}"));
     for id in cluster.ids() {
-        cluster.node(id).start_binary(&old);
+        cluster.node(id).start_binary(&last_release());
     }
     cluster.wait_ready();
     cluster.create_topic("history", PARTITIONS as u32, 3);
     cluster.create_topic("steps", 1, 3);
     cluster.create_topic("old", 1, 3);
     assert!(cluster.quorate(&["produce", "old"], "first").ok);
-    fill_transactions(&cluster);
+    fill_transactions(&cluster, "old");
+    cluster
+}
+
+/// Upgrades all nodes with a held metadata version, rolls all back, upgrades them again, and finalizes.
+fn roll_back(backend: &Backend, name: &str) {
+    let (old, new, mut cluster) = (last_release(), binary(), old_cluster(backend, HELD));
+    let (old_version, latest) = (finalized(&cluster, FEATURE), MetadataVersion::LATEST.level());
+    let acknowledged = check_history(&mut cluster, name, SECONDS, |cluster| {
+        let started = Instant::now();
+        for (round, binary) in [&new, &old, &new].into_iter().enumerate() {
+            for id in cluster.ids() {
+                let can_stop = cluster.quorate(&["broker", "can-stop", "--each", "--timeout", "60"], "");
+                assert!(can_stop.ok, "{can_stop:?}");
+                if (round, id) == (1, 2) {
+                    // The old release also replays the write-ahead log of the new one.
+                    cluster.node(id).kill();
+                    cluster.node(id).start_binary(binary);
+                    cluster.node(id).wait_ready();
+                }
+                replace(cluster, id, binary);
+                group_continues(cluster, &format!("{round}-{id}"));
+            }
+            if round == 0 {
+                check_held(cluster, latest > old_version);
+            }
+            assert_eq!(finalized(cluster, FEATURE), old_version);
+        }
+        assert!(cluster.quorate(&["feature", "upgrade"], "").ok);
+        assert!(started.elapsed().as_secs() < SECONDS, "the load has ended before the upgrade");
+        started.elapsed()
+    });
+    assert!(acknowledged > 1_000, "only {acknowledged} records were acknowledged");
+    assert_eq!(finalized(&cluster, FEATURE), latest);
+    let again = cluster.quorate(&["feature", "upgrade"], "");
+    assert!(again.ok && again.stdout.starts_with("nothing to upgrade"), "{again:?}");
+    assert_eq!(
+        cluster.quorate(&["consume", "new", "--isolation", "read_committed"], "").stdout.lines().count(),
+        3
+    );
+    transactions_work(&cluster);
+}
+
+/// Lets the new release write a topic, configs, a cordon and transactions, and checks the reports of the held version.
+fn check_held(cluster: &Cluster, is_held: bool) {
+    cluster.create_topic("new", 1, 3);
+    assert!(cluster.quorate(&["topic", "alter", "new", "--config", "retention.ms=-1"], "").ok);
+    fill_transactions(cluster, "new");
+    assert!(cluster.quorate(&["feature", "upgrade", "--dry-run"], "").ok);
+    let (address, described) = (cluster.bootstrap(), cluster.quorate(&["feature", "describe"], ""));
+    let doctor = quorate(&["doctor", address.split(',').next().expect("a broker")], "");
+    for report in [described, doctor] {
+        assert_eq!(report.stdout.contains("quorate feature upgrade"), is_held, "{report:?}");
+    }
+    assert!(cluster.quorate(&["broker", "cordon", "3"], "").ok);
+}
+
+fn upgrade(backend: &Backend, name: &str) {
+    let (old, mut cluster) = (last_release(), old_cluster(backend, ""));
     let old_version = finalized(&cluster, FEATURE);
 
     // The first node returns to the old release once, as it can until the last node is upgraded.
@@ -104,16 +211,16 @@ fn group_continues(cluster: &Cluster, value: &str) {
 }
 
 /// Appends an aborted and a committed transaction of three records each.
-fn fill_transactions(cluster: &Cluster) {
+fn fill_transactions(cluster: &Cluster, topic: &str) {
     let mut fill = Command::new(installed("bin/quorate-go-client"));
-    let filled = run(fill.args(["fill-transactions", &cluster.bootstrap(), "old", "2", "3"]), "", TIMEOUT);
+    let filled = run(fill.args(["fill-transactions", &cluster.bootstrap(), topic, "2", "3"]), "", TIMEOUT);
     assert!(filled.ok, "{filled:?}\n{}", cluster.logs());
 }
 
 /// Continues a log with transactions of the last release.
 fn transactions_work(cluster: &Cluster) {
     assert_eq!(finalized(cluster, "transaction.version"), 2);
-    fill_transactions(cluster);
+    fill_transactions(cluster, "old");
     let count =
         |isolation| cluster.quorate(&["consume", "old", "--isolation", isolation], "").stdout.lines().count();
     wait_for("the committed records", TIMEOUT, || (count("read_committed") == 7).then_some(()));

@@ -36,18 +36,17 @@ pub fn next_upgrade_step(image: &Image, controllers: &BTreeMap<NodeId, u32>) -> 
         .collect();
         return if missing.is_empty() { UpgradeStep::Complete } else { finalize(&missing) };
     }
-    let brokers = image.brokers.values().map(|broker| (broker, version::supported_level(&broker.features)));
-    let brokers = brokers
-        .filter(|(broker, level)| *level > finalized || !image.may_be_removed(broker))
-        .map(|(broker, level)| (broker.node, level));
-    let supported: Vec<(NodeId, u32)> =
-        controllers.iter().map(|(node, level)| (*node, *level)).chain(brokers).collect();
-    let old: BTreeSet<NodeId> =
-        supported.iter().filter(|(_, level)| *level <= finalized).map(|(node, _)| *node).collect();
+    let old = nodes_below(image, controllers, finalized + 1);
     if !old.is_empty() {
         return UpgradeStep::WaitFor(old);
     }
-    let level = supported.iter().map(|(_, level)| *level).fold(latest, u32::min);
+    let brokers = image.brokers.values().map(|broker| version::supported_level(&broker.features));
+    let level = controllers
+        .values()
+        .copied()
+        .chain(brokers)
+        .filter(|level| *level > finalized)
+        .fold(latest, u32::min);
     let mut features = vec![(version::FEATURE, level)];
     if supports_groups(image) {
         features.push(version::GROUP_VERSION);
@@ -56,6 +55,16 @@ pub fn next_upgrade_step(image: &Image, controllers: &BTreeMap<NodeId, u32>) -> 
         features.push(version::TRANSACTION_VERSION);
     }
     finalize(&features)
+}
+
+/// Returns the nodes that do not support the metadata version `level`, without brokers that may have been removed.
+#[must_use]
+pub fn nodes_below(image: &Image, controllers: &BTreeMap<NodeId, u32>, level: u32) -> BTreeSet<NodeId> {
+    let brokers = image.brokers.values();
+    let brokers = brokers
+        .filter(|broker| version::supported_level(&broker.features) < level && !image.may_be_removed(broker));
+    let controllers = controllers.iter().filter(|(_, supported)| **supported < level).map(|(node, _)| *node);
+    brokers.map(|broker| broker.node).chain(controllers).collect()
 }
 
 fn finalize(features: &[(&str, u32)]) -> UpgradeStep {

@@ -110,7 +110,7 @@ fn find(image: &Image, topic: InternalTopic, key: &str, listener: &str) -> Resul
 fn report_pending_upgrade(image: &Image) -> Option<String> {
     let (finalized, required) = (version::of(image).level(), MetadataVersion::Transactions.level());
     (finalized < required).then(|| {
-        let reason = format!("a transaction requires metadata version {required}, and the cluster has {finalized}: upgrade all nodes");
+        let reason = format!("a transaction requires metadata version {required}, and the cluster has {finalized}: upgrade all nodes, then run 'quorate feature upgrade'");
         tracing::warn!("transactions are not available: {reason}");
         reason
     })

@@ -39,7 +39,8 @@ fn an_invalid_request_is_rejected_with_its_remedy() {
         assert_eq!(SwitchPlanner::check(&image, name), Err(SwitchError::InvalidName.into()));
     }
     let old = SwitchPlanner::check(&TestMetadata::of_initial_version(1, &[]).image, "etcd").unwrap_err();
-    assert!(old.to_string().ends_with("version 14, and the cluster has version 0: upgrade all nodes"));
+    let remedy = "upgrade all nodes, then run 'quorate feature upgrade'";
+    assert!(old.to_string().ends_with(&format!("version 14, and the cluster has version 0: {remedy}")));
     let changing = SourceVoters { change: Some("adding node 4".to_owned()), ..to("etcd").voters };
     for (planner, remedy) in [
         (to("raftrs"), "already runs on raftrs: name another backend"),

@@ -13,7 +13,7 @@ use quorate_protocol::{
     apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     bodies::{DescribeQuorumRequest, DescribeQuorumResponse, describe_quorum_response::*, text, topic_name},
     errors::ErrorCode,
-    tags::TAG_REPORT,
+    tags::{TAG_HELD_VERSION, TAG_REPORT},
 };
 use uuid::Uuid;
 
@@ -22,6 +22,7 @@ use super::{
     client_request::ClientRequest,
     forwarded::{Forwarded, ForwardedHandler},
     request::ControllerResponse,
+    upgrade::held_version,
 };
 use crate::{
     broker::node::{ControllerLocation, HasPart, NodeContext},
@@ -90,7 +91,8 @@ pub(super) fn describe(
         .with_topic_name(topic_name(METADATA_TOPIC))
         .with_partitions(vec![quorum.partition()]);
     let warning = store_warning(&status).or_else(|| even_voters(&status));
-    let texts = [(TAG_CHANGE, status.change.clone()), (TAG_WARNING, warning)];
+    let held = held_version(node).filter(|_| quorum.leader.is_some_and(|(leader, _)| leader == node.id()));
+    let texts = [(TAG_CHANGE, status.change.clone()), (TAG_WARNING, warning), (TAG_HELD_VERSION, held)];
     let fields = texts.into_iter().filter_map(|(tag, text)| Some((tag, Bytes::from(text?))));
     let fields = fields.chain(server.map(|server| (TAG_REPORT, report(server).to_bytes())));
     DescribeQuorumResponse::default()

@@ -15,15 +15,16 @@ use super::{
     client_request::{ClientRequest, Plan},
     forwarded::{Forwarded, ForwardedHandler},
     request::ControllerResponse,
+    upgrade::controller_levels,
 };
 use crate::{
-    controller::RequestError,
+    controller::{RequestError, nodes_below},
     ids::LogIndex,
     metadata::{
         Command, Image,
         apply::{self, Rejection},
         command::{FeatureLevel, UpdateFeatures},
-        version::FEATURES,
+        version::{self, FEATURES, MetadataVersion},
     },
 };
 
@@ -86,12 +87,35 @@ async fn update(
     client: &ClientRequest<'_>,
     request: &UpdateFeaturesRequest,
 ) -> Result<Option<LogIndex>, RequestError> {
+    check_nodes(client, request).await?;
     let plan = |image: &Image| -> Plan<()> { Ok(((), plan(image, request)?)) };
     let planned = plan(&client.context.image);
     if request.validate_only {
         return planned.map(|_| None);
     }
     client.apply(0, planned, plan).await.map(|(index, _)| Some(index))
+}
+
+/// Names all nodes that lack a requested metadata version. `apply` cannot check controllers, which have no registration.
+async fn check_nodes(
+    client: &ClientRequest<'_>,
+    request: &UpdateFeaturesRequest,
+) -> Result<(), RequestError> {
+    let image = &client.context.image;
+    let raised = version::of(image).level() + 1..=MetadataVersion::LATEST.level();
+    let updates = request.feature_updates.iter().filter(|update| update.feature.as_str() == version::FEATURE);
+    let levels = updates.filter_map(|update| u32::try_from(update.max_version_level).ok());
+    let Some(level) = levels.filter(|level| raised.contains(level)).max() else { return Ok(()) };
+    let old = nodes_below(image, &controller_levels(client.context.server).await, level);
+    if old.is_empty() {
+        return Ok(());
+    }
+    let old: Vec<String> = old.iter().map(ToString::to_string).collect();
+    let message = format!(
+        "These nodes do not support metadata version {level}, or do not respond: {}. Start them on the new release first.",
+        old.join(", ")
+    );
+    Err(RequestError::new(ErrorCode::INVALID_UPDATE_VERSION, message))
 }
 
 fn plan(image: &Image, request: &UpdateFeaturesRequest) -> Result<Command, RequestError> {

@@ -1,4 +1,4 @@
-//! Raises the metadata version once every node supports the next one.
+//! Raises the metadata version once every node supports the next one, unless it is held.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -13,7 +13,11 @@ use crate::{
     broker::node::NodeContext,
     controller::{UpgradeStep, next_upgrade_step},
     ids::{Epoch, NodeId},
-    metadata::{ApplyResult, Command, version},
+    metadata::{
+        ApplyResult, Command,
+        configs::keys,
+        version::{self, MetadataVersion},
+    },
     runtime::NodeListener,
 };
 
@@ -23,9 +27,15 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) async fn run(server: &Arc<ControllerServer>, epoch: Epoch) {
     let mut last = UpgradeStep::Complete;
     let mut finalized = version::of(&server.node.image());
+    if let Some(held) = held_version(&server.node) {
+        tracing::info!("{held}");
+    }
     loop {
         let image = server.node.image_arc();
-        let mut step = next_upgrade_step(&image, &BTreeMap::new());
+        let mut step = match held_version(&server.node) {
+            Some(_) => UpgradeStep::Complete,
+            None => next_upgrade_step(&image, &BTreeMap::new()),
+        };
         if let UpgradeStep::Finalize(_) = step {
             step = next_upgrade_step(&image, &controller_levels(server).await);
         }
@@ -52,6 +62,19 @@ pub(super) async fn run(server: &Arc<ControllerServer>, epoch: Epoch) {
     }
 }
 
+/// Describes a metadata version that this node, as the active controller, does not raise by itself.
+pub(super) fn held_version(node: &NodeContext) -> Option<String> {
+    let key = keys::QUORATE_METADATA_VERSION_AUTO_UPGRADE;
+    let (finalized, latest) = (version::of(&node.image()).level(), MetadataVersion::LATEST.level());
+    (finalized < latest && !node.value(key)).then(|| {
+        format!(
+            "the metadata version is held at {finalized} ({}=false), so the upgrade can be rolled back. When all nodes run the new \
+             release, raise it to {latest}: quorate feature upgrade",
+            key.name
+        )
+    })
+}
+
 async fn finalize(server: &Arc<ControllerServer>, epoch: Epoch, command: &Command) {
     match server.log.propose(epoch, command.to_entry()).await {
         Ok((index, ApplyResult::Rejected(rejection))) => {
@@ -67,7 +90,7 @@ async fn finalize(server: &Arc<ControllerServer>, epoch: Epoch, command: &Comman
 
 /// Returns the highest supported level of each controller that is not a broker, and therefore has no registration; 0 if it
 /// does not respond.
-async fn controller_levels(server: &Arc<ControllerServer>) -> BTreeMap<NodeId, u32> {
+pub(super) async fn controller_levels(server: &Arc<ControllerServer>) -> BTreeMap<NodeId, u32> {
     let controllers = controllers::listeners(server, &server.log.consensus.status());
     let image = server.node.image_arc();
     let unregistered = controllers

@@ -15,7 +15,7 @@ use quorate_protocol::{
     },
     client::{Client, ClientError},
     errors::ErrorCode,
-    tags::{TAG_PROBLEM, TAG_REPORT, TAG_WARNING},
+    tags::{TAG_HELD_VERSION, TAG_PROBLEM, TAG_REPORT, TAG_WARNING},
 };
 
 use super::metadata::topics_request;
@@ -65,10 +65,11 @@ pub(crate) fn tagged_report(quorum: &DescribeQuorumResponse) -> Option<NodeRepor
     NodeReport::from_bytes(quorum.unknown_tagged_fields.get(&TAG_REPORT)?)
 }
 
-/// Returns the warning of the active controller, and the advice for an unfinished switch.
+/// Returns the warning of the active controller, and the advice for an unfinished switch or upgrade.
 pub(crate) fn warnings(quorum: &DescribeQuorumResponse) -> impl Iterator<Item = String> {
     let switch = tagged_report(quorum).and_then(|report| switch_advice(&report.switch?));
-    tagged_text(&quorum.unknown_tagged_fields, TAG_WARNING).into_iter().chain(switch)
+    let held = tagged_text(&quorum.unknown_tagged_fields, TAG_HELD_VERSION);
+    tagged_text(&quorum.unknown_tagged_fields, TAG_WARNING).into_iter().chain(switch).chain(held)
 }
 
 /// Recommends the next action for a switch that is not over.

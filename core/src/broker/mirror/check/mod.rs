@@ -77,7 +77,7 @@ async fn examine(
     }
     if version::of(&image) < MetadataVersion::Mirrors {
         findings
-            .error("", "this cluster has nodes of an earlier release, which lack mirrors: upgrade all nodes");
+            .error("", "the metadata version of this cluster lacks mirrors: upgrade all nodes, then run 'quorate feature upgrade'");
     }
     let brokers = brokers::connect(node.id(), &source, &metadata, findings).await;
     report.source_version = brokers::check_versions(&brokers, findings);
