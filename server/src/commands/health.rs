@@ -13,19 +13,23 @@ use crate::{
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// # Errors
-/// Unless the node in this container is ready.
-pub(crate) fn run() -> Result<(), Failure> {
+/// Unless the node in this container is ready, and with `caught_up` has caught up since its start.
+pub(crate) fn run(caught_up: bool) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
     let response =
         runtime.block_on(async { Clock::system().timeout(RESPONSE_TIMEOUT, socket::query()).await });
     match response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-        Ok(State::Ready) => {
+        Ok((State::Ready, _, Some(awaited))) if caught_up => {
+            Err(Failure::Failed(format!("the node has not caught up since its start: {awaited}")))
+        }
+        Ok((State::Ready, ..)) => {
             outputln!("ready");
             Ok(())
         }
-        Ok(state) => Err(Failure::Failed(format!(
-            "the node is not ready: its state is {}, and its log has the reason",
-            serde_json::json!(state)
+        Ok((state, reason, _)) => Err(Failure::Failed(format!(
+            "the node is not ready: its state is {}: {}",
+            serde_json::json!(state),
+            reason.as_deref().unwrap_or("its log has the reason")
         ))),
         Err(error) => Err(Failure::Failed(format!(
             "no node responds in this container: {error}; outside of the image, use /readyz or 'quorate doctor'"

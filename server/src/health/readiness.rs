@@ -71,6 +71,10 @@ pub(crate) struct Progress {
     pub(crate) is_stopping: bool,
     /// The reason of a fatal error outside of the consensus backend.
     pub(crate) fatal: Option<String>,
+    /// Describes the loss whose acceptance the broker waits for.
+    pub(crate) unaccepted_loss: Option<String>,
+    /// The reason why the controller has not joined the voters by itself yet.
+    pub(crate) join_problem: Option<String>,
     /// Log directories with less free space than `quorate.log.reserve.bytes`.
     pub(crate) full_dirs: Vec<PathBuf>,
     /// Warnings about partitions and voters.
@@ -103,6 +107,9 @@ pub(crate) struct Readiness {
     /// The condition that the node waits for. A ready node may wait for an election.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<String>,
+    /// The replicas or the vote that the node still lacks; absent once it has caught up after its start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) catching_up: Option<String>,
     pub(crate) node: i32,
     pub(crate) pid: u32,
     /// The consensus backend; absent before its start.
@@ -134,6 +141,16 @@ pub(crate) struct Readiness {
     pub(crate) warnings: Vec<String>,
 }
 
+impl Readiness {
+    /// Returns the response of `/readyz?caught-up`.
+    pub(crate) fn once_caught_up(self) -> Self {
+        match self.catching_up.clone().filter(|_| self.ready) {
+            Some(reason) => Self { ready: false, state: State::CatchingUp, reason: Some(reason), ..self },
+            None => self,
+        }
+    }
+}
+
 const NO_CONTROLLER: &str = "no active controller: leaderships cannot move, so stop no healthy node";
 const RECOVERY: &str =
     "started with --recovery: waiting for 'quorate consensus recover' on a controller, and its start";
@@ -152,6 +169,7 @@ pub(crate) fn readiness(node: NodeId, progress: &Progress) -> Readiness {
         ready: state == State::Ready,
         state,
         reason,
+        catching_up: None,
         node: node.0,
         pid: std::process::id(),
         backend: status.map(|status| status.backend.to_owned()),
@@ -180,6 +198,7 @@ pub(crate) fn all_warnings(progress: &Progress) -> Vec<Warning> {
     let running = progress.generation.as_ref().filter(|report| report.stage == Stage::Running);
     let derived = with_runbooks(vec![
         (Runbook::Voters, running.and_then(|report| report.problem.clone())),
+        (Runbook::Voters, progress.join_problem.clone()),
         (store, status.and_then(store_warning)),
         (Runbook::NoActiveController, progress.leader.leaderless.map(|_| NO_CONTROLLER.to_owned())),
         (Runbook::HangingDisk, volatile.map(|_| METADATA_DISK.to_owned())),
@@ -227,11 +246,15 @@ fn state_and_reason(progress: &Progress) -> (State, Option<String>) {
         }
         _ => {}
     }
+    if let Some(loss) = &progress.unaccepted_loss {
+        return (State::Registering, Some(loss.clone()));
+    }
     if let Some(bootstrap) = &status.bootstrap
         && progress.cluster.is_some()
     {
         let peers: String = bootstrap.missing.iter().map(|peer| format!("; {peer}")).collect();
-        return (State::Joining, Some(format!("waiting to join the quorum of the existing cluster{peers}")));
+        let by_hand = format!("waiting to join the quorum of the existing cluster{peers}");
+        return (State::Joining, progress.join_problem.clone().or(Some(by_hand)));
     }
     if status.bootstrap.is_some() {
         return (State::Bootstrapping, Some(format!("waiting for {}", status.waiting_for())));

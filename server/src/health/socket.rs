@@ -5,20 +5,26 @@
 use std::{fs, io, time::Duration};
 
 use quorate_consensus::runtime::{Clock, TaskScope};
+use rustix::process::geteuid;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{UnixListener, UnixStream},
 };
 
-use super::readiness::State;
+use super::readiness::{Readiness, State};
 
 /// An `accept` that fails for lack of descriptors fails again at once.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
-/// The response is one word.
-const RESPONSE_BYTES_MAX: u64 = 64;
+/// A reason may name any number of peers.
+const REASON_CHARS_MAX: usize = 4096;
+/// Holds the longest reason with JSON's escapes.
+const RESPONSE_BYTES_MAX: u64 = 32 << 10;
 
-/// Sends the state to each connection until `scope` stops.
-pub(crate) fn serve(state: impl Fn() -> State + Send + 'static, scope: &TaskScope) -> io::Result<()> {
+/// The `state`, `reason` and `catching_up` of [`Readiness`].
+pub(crate) type Response = (State, Option<String>, Option<String>);
+
+/// Sends the [`Response`] to each connection until `scope` stops.
+pub(crate) fn serve(readiness: impl Fn() -> Readiness + Send + 'static, scope: &TaskScope) -> io::Result<()> {
     let (listener, tasks) = (UnixListener::bind(address()?)?, scope.clone());
     scope.spawn(async move {
         loop {
@@ -30,7 +36,12 @@ pub(crate) fn serve(state: impl Fn() -> State + Send + 'static, scope: &TaskScop
                 Clock::system().sleep(ACCEPT_BACKOFF).await;
                 continue;
             };
-            let response = serde_json::json!(state()).to_string();
+            let Readiness { state, reason, catching_up, .. } = readiness();
+            // A reason may name topics, and every process in the network namespace can connect.
+            let is_owner = stream.peer_cred().is_ok_and(|peer| [0, geteuid().as_raw()].contains(&peer.uid()));
+            let reason: Option<String> =
+                reason.filter(|_| is_owner).map(|text| text.chars().take(REASON_CHARS_MAX).collect());
+            let response = serde_json::json!((state, reason, catching_up)).to_string();
             // It fits into the buffer of the socket. The command may have timed out.
             let _ = stream.write_all(response.as_bytes()).await;
         }
@@ -39,7 +50,7 @@ pub(crate) fn serve(state: impl Fn() -> State + Send + 'static, scope: &TaskScop
 }
 
 /// Returns the state of the node in this container. The caller sets a timeout.
-pub(crate) async fn query() -> io::Result<State> {
+pub(crate) async fn query() -> io::Result<Response> {
     let mut response = Vec::new();
     UnixStream::connect(address()?).await?.take(RESPONSE_BYTES_MAX).read_to_end(&mut response).await?;
     Ok(serde_json::from_slice(&response)?)

@@ -15,6 +15,7 @@ impl StatusSource for Fixed {
     fn readiness(&self) -> Readiness {
         let mut response = readiness(NodeId(1), &Progress::default());
         response.ready = self.0;
+        response.catching_up = Some("3 replicas".to_owned());
         response
     }
     fn client_metrics(&self, _: Format) -> Option<Page> {
@@ -48,6 +49,23 @@ async fn readyz_returns_200_if_ready_and_503_otherwise() {
         assert_eq!((response.ready, response.node), (ready, 1));
         scope.stop().await;
     }
+}
+
+#[tokio::test]
+async fn readyz_waits_for_the_catch_up_only_on_request() {
+    let (address, scope) = start(true).await;
+    for (query, code) in
+        [("caught-up", 503), ("a=%&caught-up=true", 503), ("caught-up=false", 200), ("a", 200)]
+    {
+        let page = get(&address, &format!("/readyz?{query}")).await.unwrap();
+        let response: Readiness = serde_json::from_slice(&page.body).unwrap();
+        assert_eq!(
+            (page.code, response.reason.as_deref() == Some("3 replicas")),
+            (code, code == 503),
+            "{query}"
+        );
+    }
+    scope.stop().await;
 }
 
 #[tokio::test]

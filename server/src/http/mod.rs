@@ -7,7 +7,7 @@ use std::{fmt, io, net::TcpListener as StdListener, sync::Arc, time::Duration};
 
 use axum::{
     Json, Router,
-    extract::{Request, State},
+    extract::{RawQuery, Request, State},
     http::{HeaderMap, StatusCode, header},
     middleware,
     response::{IntoResponse, Response},
@@ -207,8 +207,13 @@ async fn livez(State(server): State<Arc<Server>>) -> impl IntoResponse {
     (StatusCode::OK, "alive\n".to_owned())
 }
 
-async fn readyz(State(server): State<Arc<Server>>) -> impl IntoResponse {
-    let readiness = server.status.readiness();
+async fn readyz(State(server): State<Arc<Server>>, RawQuery(query): RawQuery) -> impl IntoResponse {
+    let mut readiness = server.status.readiness();
+    let mut parameters =
+        query.iter().flat_map(|query| query.split('&')).map(|one| one.split_once('=').unwrap_or((one, "")));
+    if parameters.any(|(name, value)| name == "caught-up" && value != "false") {
+        readiness = readiness.once_caught_up();
+    }
     let code = if readiness.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, Json(readiness))
 }

@@ -1,5 +1,6 @@
 //! The life cycle of a node: binds listeners, constructs the broker, starts it and shuts it down.
 
+pub(crate) mod added_users;
 mod console;
 pub(crate) mod directories;
 pub(crate) mod generation;
@@ -11,6 +12,7 @@ mod network;
 mod reload;
 mod security;
 mod security_check;
+mod started_messages;
 mod status;
 
 use std::{io, sync::Arc};
@@ -53,6 +55,8 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     Normal,
+    /// As `Normal`, and the node prints Kafka's messages when it is ready.
+    AsKafka,
     /// The node waits for the next generation if it has no metadata, or if its backend does not run.
     Recovery,
 }
@@ -127,6 +131,10 @@ pub(crate) fn run(
     let reload = Reload { load, logins, broker: node.broker().clone() };
     let node_io = NodeIo::open(config, sockets, security.listeners, &handlers, &routes, reload)
         .map_err(Failure::new)?;
+    added_users::spawn_removal(config, node.broker().clone(), &node_io.connections);
+    if mode == Mode::AsKafka {
+        started_messages::spawn(config, node_io.status.clone(), &node_io.connections);
+    }
     drop(entered);
     let outcome = tokio_runtime.block_on(run_broker(node, dirs, node_io));
     audit.flush();
@@ -194,7 +202,7 @@ impl NodeIo {
 /// Responds to `quorate health`, if the node runs in the container image.
 fn serve_health_check(status: Arc<NodeStatus>, scope: &TaskScope) {
     if container::is_active(&environment())
-        && let Err(error) = socket::serve(move || status.readiness().state, scope)
+        && let Err(error) = socket::serve(move || status.readiness(), scope)
     {
         warn!("'quorate health' cannot reach this node: {error}");
     }
@@ -220,7 +228,13 @@ async fn run_broker(node: Bound, dirs: Vec<MetaProperties>, mut node_io: NodeIo)
     heap::spawn_trimming(tasks);
     let status = node_io.status.clone();
     readiness_log::spawn(move || status.readiness(), tasks);
-    let outcome = wait_for_shutdown(&mut node_io, &broker).await;
+    let mut outcome = wait_for_shutdown(&mut node_io, &broker).await;
+    if outcome.is_ok() {
+        tokio::select! { biased;
+            () = started.wait_until_safe_to_stop() => {}
+            ended = wait_for_shutdown(&mut node_io, &broker) => outcome = ended,
+        }
+    }
     node_io.status.is_stopping.cancel();
     match outcome {
         Ok(()) => stop(started, node_io).await,

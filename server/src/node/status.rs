@@ -1,6 +1,12 @@
 //! The state of a node, as its HTTP listener and DescribeStatus report it.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -19,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     health::{
+        catch_up,
         leader_tracker::LeaderTracker,
         readiness::{Progress, Readiness, all_warnings, readiness},
         warnings,
@@ -38,6 +45,8 @@ pub(super) struct NodeStatus {
     exporter: Arc<Exporter>,
     certificates: Arc<Certificates>,
     pub(super) is_stopping: CancellationToken,
+    /// Stays set, so that the failure of another node does not make this one unready. The readiness log polls it.
+    has_caught_up: AtomicBool,
     /// The warnings about partitions, for the image of this index.
     partition_warnings: Mutex<(LogIndex, Vec<Warning>)>,
     started: Moment,
@@ -56,6 +65,7 @@ impl NodeStatus {
             exporter,
             certificates,
             is_stopping: CancellationToken::new(),
+            has_caught_up: AtomicBool::new(false),
             partition_warnings: Mutex::default(),
         }
     }
@@ -135,6 +145,8 @@ impl NodeStatus {
                 || (state == BrokerState::Running && hanging_disk.is_none()),
             is_stopping: self.is_stopping.is_cancelled(),
             fatal: broker.fatal().borrow().clone(),
+            unaccepted_loss: broker.unaccepted_loss(),
+            join_problem: broker.join_problem(),
             full_dirs: broker.full_directories(),
             warnings: self
                 .partition_warnings()
@@ -153,7 +165,12 @@ impl NodeStatus {
 
 impl StatusSource for NodeStatus {
     fn readiness(&self) -> Readiness {
-        readiness(self.broker.node(), &self.progress())
+        let mut readiness = readiness(self.broker.node(), &self.progress());
+        if !self.has_caught_up.load(Relaxed) {
+            readiness.catching_up = catch_up::awaited(&self.broker);
+            self.has_caught_up.fetch_or(readiness.ready && readiness.catching_up.is_none(), Relaxed);
+        }
+        readiness
     }
 
     fn metrics(&self, format: Format) -> BoxFuture<'_, Page> {
