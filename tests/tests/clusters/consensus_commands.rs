@@ -48,6 +48,12 @@ fn a_backup_at_any_broker_is_current_and_private_and_a_failed_one_changes_no_fil
     assert_fails(&back_up(&config, &address, "60"), "the file exists and is not a backup");
     assert_fails(&back_up(&link, &address, "60"), "not a regular file");
     assert_fails(&back_up(&dir.path().join("missing/file"), &address, "60"), "No such file or directory");
+    for pipe in ["-", "/dev/stdout", "/dev/fd/1"] {
+        let output =
+            Command::new(binary()).args(["consensus", "backup", pipe, "-b", &address]).output().unwrap();
+        assert!(output.status.success() && !output.stderr.is_empty(), "{pipe}");
+        assert!(backup::decode(&output.stdout).unwrap().image.topic("topic-3").is_some());
+    }
     cluster.node(1).kill();
     assert_fails(&back_up(&path, &address, "1"), "no active controller");
     assert_eq!(fs::read(&path).unwrap(), good);
