@@ -2,6 +2,9 @@
 #![expect(clippy::disallowed_methods, reason = "real processes run on real time")]
 #![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
+#[path = "cli/kafka_storage.rs"]
+mod kafka_storage;
+
 use std::{
     fs,
     io::{BufRead as _, BufReader, Write as _},

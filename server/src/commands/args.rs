@@ -37,7 +37,14 @@ pub(crate) enum Command {
     #[command(subcommand)]
     LogDirs(LogDirsCommand),
     /// Check that the node in this container is ready: the health check of the image.
-    Health,
+    Health {
+        /// After a start, also fail until the node's replicas are in the ISR, and a listed controller is a voter: the
+        /// readiness probe of a rolling update
+        #[arg(long)]
+        caught_up: bool,
+    },
+    /// Run one of Kafka's scripts, with its flags, output and exit codes.
+    Tool(ToolArgs),
     /// Print the versions of this build, its protocols and its on-disk format.
     Version(VersionArgs),
     /// Test a consensus backend: run the conformance suite on it, with a process for each node. Exit codes: 0 all cases
@@ -87,7 +94,7 @@ pub(crate) struct DevArgs {
     pub(crate) overrides: Vec<String>,
 }
 
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 pub(crate) struct ServerArgs {
     /// The configuration file, in the format of Kafka's server.properties [default: only the environment]
     #[arg(value_name = "FILE")]
@@ -109,6 +116,9 @@ pub(crate) struct ServerArgs {
     /// Kill this process when its parent process, which has this id, ends
     #[arg(long, value_name = "PID", hide = true)]
     pub(crate) parent: Option<u32>,
+    /// Print Kafka's messages when the node is ready
+    #[arg(skip)]
+    pub(crate) as_kafka: bool,
 }
 
 impl ServerArgs {
@@ -137,6 +147,21 @@ pub(crate) struct AcceptLossArgs {
     /// A config that overrides the file and the environment; may be repeated
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub(crate) overrides: Vec<String>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ToolArgs {
+    /// Print the names of the scripts
+    #[arg(long, conflicts_with = "command")]
+    pub(crate) list: bool,
+    /// The name of the script, such as kafka-topics or kafka-topics.sh, and its arguments
+    #[arg(
+        value_name = "NAME",
+        trailing_var_arg = true,
+        allow_hyphen_values = true,
+        required_unless_present = "list"
+    )]
+    pub(crate) command: Vec<std::ffi::OsString>,
 }
 
 #[derive(Args, Debug)]

@@ -10,6 +10,7 @@ mod health;
 mod log_dirs;
 mod secure;
 mod server;
+mod tool;
 mod version;
 
 use clap::Parser as _;
@@ -29,7 +30,8 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Client(command) => quorate_client::commands::run(&command).map_err(Failure::Failed),
         Command::Consensus(command) => consensus::run(&command),
         Command::LogDirs(command) => log_dirs::run(&command),
-        Command::Health => health::run(),
+        Command::Health { caught_up } => health::run(caught_up),
+        Command::Tool(args) => tool::run(&args),
         Command::Version(args) => {
             outputln!("{}", version::text(args.json));
             Ok(())

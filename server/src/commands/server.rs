@@ -47,7 +47,11 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
     );
     // They contain the secrets.
     drop(settings);
-    let mode = if args.recovery { Mode::Recovery } else { Mode::Normal };
+    let mode = match (args.recovery, args.as_kafka) {
+        (true, _) => Mode::Recovery,
+        (false, true) => Mode::AsKafka,
+        (false, false) => Mode::Normal,
+    };
     // A pipe has no second content, and a named one would block.
     if args.file.as_ref().is_some_and(|file| !file.is_file()) {
         let first = config.clone();
@@ -57,6 +61,7 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
     let reload = move || match load(args.file.as_deref(), &args.all_overrides(), config::environment()) {
         Ok((_, config)) => Ok(config),
         Err(Failure::Config(error) | Failure::Usage(error) | Failure::Failed(error)) => Err(error),
+        Err(Failure::Reported(code)) => Err(format!("exit code {code}")),
     };
     node::run(&config, mode, log_filter, Arc::new(reload))
 }
@@ -70,7 +75,8 @@ pub(crate) fn load(
     overrides: &[String],
     environment: Vec<(String, String)>,
 ) -> Result<(Settings, ServerConfig), Failure> {
-    let path = path.or(config::container::default_file(&environment));
+    let default = config::container::default_file(&environment, Path::new("/"));
+    let path = path.or(default.as_deref());
     let read = |path: &Path| fs::read(path).map_err(|error| format!("{}: {error}", path.display()));
     let text = path.map(read).transpose().map_err(Failure::Config)?.map(|bytes| properties::decode(&bytes));
     let sources = Sources { file: path.zip(text.as_deref()), environment, overrides };

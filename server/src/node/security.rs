@@ -11,7 +11,7 @@ use quorate_core::{
 use quorate_sasl::{KeyFetcher, Login};
 use quorate_tls::{Acceptor, Authentication, Connector};
 
-use super::{console::ConsoleConfig, network::Credentials};
+use super::{added_users, console::ConsoleConfig, network::Credentials};
 use crate::{
     audit::AuditLog,
     config::{ServerConfig, security::HTTP_LISTENER},
@@ -115,18 +115,26 @@ pub(super) fn removed_first_users(config: &ServerConfig) -> Option<&str> {
         .then_some(path)
 }
 
+/// The users of the configured file, followed by those of `kafka-storage format` and of the environment.
 fn first_users(config: &ServerConfig) -> Result<Option<FirstUsers>, InvalidProperty> {
-    if removed_first_users(config).is_some() {
-        return Ok(None);
-    }
     let (properties, key) = (&config.security.properties, keys::QUORATE_FIRST_USERS_FILE.name);
-    let Some(path) = properties.get(key).filter(|path| !path.is_empty()) else { return Ok(None) };
-    let text = fs::read_to_string(path).map(Secret::new).map_err(|error| {
-        properties.invalid(key, format!("{path}: {error}; if the cluster has its users, remove the config"))
-    })?;
-    FirstUsers::parse(text.expose())
-        .map(Some)
-        .map_err(|error| properties.invalid(key, format!("{path}: {error}")))
+    let path = properties.get(key).filter(|path| !path.is_empty() && removed_first_users(config).is_none());
+    let read = |path: &str| {
+        fs::read_to_string(path).map(Secret::new).map_err(|error| {
+            properties
+                .invalid(key, format!("{path}: {error}; if the cluster has its users, remove the config"))
+        })
+    };
+    let added_path = added_users::path(config).display().to_string();
+    let added = added_users::read(config)
+        .map_err(|error| properties.invalid(key, format!("{added_path}: {error}")))?;
+    let of_variables = config.security.first_users.clone();
+    let texts: Vec<Secret> =
+        path.map(read).transpose()?.into_iter().chain(added).chain(of_variables).collect();
+    let text = Secret::new(texts.iter().map(Secret::expose).collect::<Vec<_>>().join("\n"));
+    let users = FirstUsers::parse(text.expose())
+        .map_err(|error| properties.invalid(key, format!("{}: {error}", path.unwrap_or(&added_path))))?;
+    Ok((!texts.is_empty()).then_some(users))
 }
 
 /// Loads the stores of each listener once, for both directions.

@@ -8,12 +8,10 @@ pub(crate) enum Failure {
     /// The configuration must be changed first; a restart does not help.
     Config(String),
     /// Invalid arguments.
-    #[cfg_attr(
-        not(feature = "conformance"),
-        expect(dead_code, reason = "only one command validates arguments itself")
-    )]
     Usage(String),
     Failed(String),
+    /// One of Kafka's scripts has printed its own message, and ends with this code.
+    Reported(u8),
 }
 
 impl Failure {
@@ -42,6 +40,7 @@ const USAGE_CODE: u8 = 2;
 pub(crate) fn report(outcome: Result<(), Failure>) -> u8 {
     let (problem, code) = match outcome {
         Ok(()) => return 0,
+        Err(Failure::Reported(code)) => return code,
         Err(Failure::Failed(problem)) => (problem, FAILED_CODE),
         Err(Failure::Usage(problem)) => (problem, USAGE_CODE),
         Err(Failure::Config(problem)) => (problem, CONFIG_CODE),
