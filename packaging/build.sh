@@ -92,6 +92,8 @@ tarball() {
 require dpkg-shlibdeps dpkg-dev
 require python3 python3
 require jq jq
+require bash-static bash-static
+[ -d /usr/share/doc/busybox-static ] || fail "the static busybox is missing: run 'apt-get install busybox-static'"
 if [ $# = 0 ]; then
     compile
     set -- "$root/target/packages/quorate" "$root/target/$static_target/packages/quorate"
@@ -115,7 +117,9 @@ install -D --strip "$glibc_binary" "$dist/$name-gnu"
 debian_package "$dist/$name-gnu"
 tarball "$static_binary" "$name-musl"
 packaging/image/build.sh "$static_binary" "$dist/$name.oci.tar"
+packaging/image/build.sh "$static_binary" "$dist/$name-tools.oci.tar" tools
 packaging/sbom.py >"$dist/$name-gnu.cdx.json"
 with_static_options packaging/sbom.py >"$dist/$name-musl.cdx.json"
+with_static_options packaging/sbom.py --tools >"$dist/$name-tools.cdx.json"
 (cd "$dist" && sha256sum quorate* >SHA256SUMS)
 ls -lh "$dist"

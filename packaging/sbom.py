@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Prints the CycloneDX SBOM of the binary `quorate`. The arguments select target and features, as for cargo."""
+"""Prints the CycloneDX SBOM of the binary `quorate`. The arguments select target and features, as for cargo.
+
+A first argument `--tools` adds the programs of the image `quorate:tools`.
+"""
 
 import json
 import re
@@ -11,6 +14,8 @@ from urllib.parse import quote
 
 ROOT = Path(__file__).resolve().parent.parent
 TREE_LINE = re.compile(r"(\d+)(\S+) v([^ |]+).*\|(.*)\|")
+
+DEBIAN_LICENCES = {"bash": "GPL-3.0-or-later", "busybox": "GPL-2.0-only", "glibc": "LGPL-2.1-or-later"}
 
 
 def linked_crates(cargo_options):
@@ -40,10 +45,20 @@ def component(name, version, licence, checksum):
     return described
 
 
+def debian_components():
+    """Yields the source packages of the static bash and busybox, and of the C library in them."""
+    command = ["dpkg-query", "--show", "--showformat=${source:Package} (= ${source:Version}), ${Built-Using}\n"]
+    sources = subprocess.check_output([*command, "bash-static", "busybox-static"], text=True)
+    for name, version in re.findall(r"(\S+) \(= (\S+)\)", sources):
+        reference = f"pkg:deb/debian/{name}@{quote(version)}?arch=source"
+        yield component(name, version, DEBIAN_LICENCES[name], None) | {"bom-ref": reference, "purl": reference}
+
+
 def main():
+    has_tools = sys.argv[1:2] == ["--tools"]
     locked = checksums()
     components, dependencies, ancestors = {}, {}, []
-    for depth, name, version, licence in linked_crates(sys.argv[1:]):
+    for depth, name, version, licence in linked_crates(sys.argv[1 + has_tools :]):
         described = component(name, version, licence, locked[name, version])
         reference = described["bom-ref"]
         components[reference] = described
@@ -60,6 +75,8 @@ def main():
             components[sources["bom-ref"]] = sources
             dependencies[sources["bom-ref"]] = set()
             dependencies[application["bom-ref"]].add(sources["bom-ref"])
+    if has_tools:
+        components |= {described["bom-ref"]: described for described in debian_components()}
     bom = {
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",

@@ -1,12 +1,13 @@
 #!/bin/sh
-# Usage: SOURCE_DATE_EPOCH=SECONDS packaging/image/build.sh STATIC_BINARY ARCHIVE
-# Writes the image quorate:latest as an OCI archive. It also has Docker's manifest.json, as the output of `docker save` does.
-# umoci and buildah are not used because they omit the health check from an OCI image.
+# Usage: SOURCE_DATE_EPOCH=SECONDS packaging/image/build.sh STATIC_BINARY ARCHIVE [tools]
+# Writes the image quorate:latest or quorate:tools as an OCI archive. It also has Docker's manifest.json, as the output of
+# `docker save` does. umoci and buildah are not used because they omit the health check from an OCI image.
 set -eu
 umask 022
 
 here=$(dirname "$0")
-name=quorate:latest
+variant=${3:-}
+name=quorate:${variant:-latest}
 media_type=application/vnd.oci.image
 version=$("$1" --version)
 layout=$(mktemp -d)
@@ -24,7 +25,7 @@ store() {
 }
 
 mkdir -p "$layout/blobs/sha256"
-"$here/rootfs.sh" "$1" "$layout/layer"
+"$here/rootfs.sh" "$1" "$layout/layer" "$variant"
 jq -c --arg architecture "$(dpkg --print-architecture)" --arg layer "sha256:$(sha256 "$layout/layer")" \
     --arg version "${version#quorate }" --argjson time "$SOURCE_DATE_EPOCH" '{
         created: ($time | todate),
@@ -33,7 +34,7 @@ jq -c --arg architecture "$(dpkg --print-architecture)" --arg layer "sha256:$(sh
         config: (.Labels["org.opencontainers.image.version"] = $version),
         rootfs: {type: "layers", diff_ids: [$layer]},
         history: [{created: ($time | todate), created_by: "make package"}]
-    }' "$here/config.json" >"$layout/config"
+    }' "$here/$variant/config.json" >"$layout/config"
 config=$(store config config.v1+json)
 gzip --no-name "$layout/layer"
 layer=$(store layer.gz layer.v1.tar+gzip)

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Usage: packaging/image/rootfs.sh STATIC_BINARY LAYER
-# Writes the files of the image to the tar archive LAYER, for build.sh and the Dockerfile. It needs no root.
+# Usage: packaging/image/rootfs.sh STATIC_BINARY LAYER [tools]
+# Writes the files of an image to the tar archive LAYER, for build.sh and the Dockerfile. It needs no root.
 set -eu
 umask 022
 
@@ -18,17 +18,29 @@ archive() {
 
 install -D --strip "$1" "$tree/usr/bin/quorate"
 install -D -m 644 -t "$tree/usr/share/doc/quorate" "$root/LICENSE"
-mkdir -p "$tree/etc/ssl/certs" "$tree/etc/kafka/secrets" "$tree/mnt/shared/config" "$tree/var/lib/kafka"
+mkdir -p "$tree/etc/ssl/certs" "$tree/etc/kafka/secrets" "$tree/mnt/shared/config" "$tree/var/lib" "$tree/opt/kafka"
 mkdir -m 1777 "$tree/tmp"
 # Only the public CAs of the package ca-certificates: the bundle in /etc also has the private ones of this machine.
 LC_ALL=C sh -c 'cat /usr/share/ca-certificates/mozilla/*.crt' >"$tree/etc/ssl/certs/ca-certificates.crt"
 printf '%s\n' root:x:0:0::/:/sbin/nologin "quorate:x:$user:$user::/tmp:/sbin/nologin" >"$tree/etc/passwd"
 printf '%s\n' root:x:0: "quorate:x:$user:" >"$tree/etc/group"
-archive --create --owner=0 --group=0 etc mnt tmp usr var
 
-# The default of log.dirs, and the values that are common with Kafka's image. A new volume inherits owner and mode. An
-# engine that runs the image as another user gives it the group 0.
-for directory in var/lib/quorate var/lib/kafka/data tmp/kafka-logs tmp/kraft-combined-logs; do
-    mkdir -m 775 "$tree/$directory"
-    archive --append --owner="$user" --group=0 "$directory"
+# The default of log.dirs, and the places of volumes for Kafka's images. A new volume inherits owner and mode, and
+# definitions run those images as any user.
+for directory in var/lib/quorate var/lib/kafka var/lib/kafka/data var/lib/kraft-combined-logs tmp/kafka-logs \
+    tmp/kraft-combined-logs bitnami bitnami/kafka bitnami/kafka/data kafka opt/kafka/data data; do
+    mkdir -m 1777 "$tree/$directory"
 done
+mkdir -p "$tree/bitnami/kafka/config" "$tree/opt/bitnami/kafka/config/certs"
+if [ "${3:-}" = tools ]; then
+    "$root/packaging/image/tools/install.sh" "$tree"
+fi
+
+# The user owns the directories that it may write to, with their content. An engine that runs the image as another user
+# gives it the group 0.
+owned=$(cd "$tree" && find . -mindepth 1 -type d -perm -g+w ! -path ./tmp -prune -printf '%P\n' | LC_ALL=C sort)
+(cd "$tree" && find . -mindepth 1 -maxdepth 1 -printf '%P\n' | LC_ALL=C sort) |
+    archive --create --owner=0 --group=0 --anchored --exclude-from /dev/fd/3 --files-from - 3<<END
+$owned
+END
+echo "$owned" | archive --append --owner="$user" --group=0 --files-from -
