@@ -18,7 +18,7 @@ use quorate_tests::{
 /// The duration of the load, which must outlast the restarts.
 const SECONDS: u64 = 120;
 const TIMEOUT: Duration = Duration::from_mins(2);
-/// The last release may not know these keys, and its controller may not defer a shutdown.
+/// Only for the new release: a node rejects a key of Quorate that it does not know.
 const HELD: &str = "quorate.metadata.version.auto.upgrade=false\nquorate.shutdown.wait.ms=20000\n";
 
 #[test]
@@ -55,23 +55,30 @@ fn a_held_rolling_upgrade_is_rolled_back_on_etcd() {
 
 #[test]
 fn a_rolling_upgrade_is_not_finalized_before_its_dedicated_controllers() {
-    let (old, mut cluster) = (last_release(), Cluster::prepare_apart(3, 1, &Backend::Raftrs, HELD));
+    let (old, mut cluster) = (last_release(), Cluster::prepare_apart(3, 1, &Backend::Raftrs, ""));
     cluster.ids().into_iter().for_each(|id| cluster.node(id).start_binary(&old));
     cluster.wait_ready();
-    if finalized(&cluster, FEATURE) == MetadataVersion::LATEST.level() {
+    if metadata_version(&cluster) == MetadataVersion::LATEST.level() {
         return;
     }
     assert_refused(&cluster, "controllers and broker 4 first");
     for id in [1, 2, 4] {
+        configure(&mut cluster, id, HELD);
         replace(&mut cluster, id, &binary());
     }
     while cluster.controller() == 3 {
         replace(&mut cluster, 3, &old);
     }
     assert_refused(&cluster, "do not respond: 3.");
+    configure(&mut cluster, 3, HELD);
     replace(&mut cluster, 3, &binary());
     assert!(cluster.quorate(&["feature", "upgrade"], "").ok);
-    assert_eq!(finalized(&cluster, FEATURE), MetadataVersion::LATEST.level());
+    assert_eq!(metadata_version(&cluster), MetadataVersion::LATEST.level());
+}
+
+/// Adds or removes the keys of [`HELD`] for the next start.
+fn configure(cluster: &mut Cluster, id: u32, keys: &str) {
+    cluster.node(id).configure(|text| text.replace(HELD, "") + keys);
 }
 
 fn assert_refused(cluster: &Cluster, reason: &str) {
@@ -79,14 +86,22 @@ fn assert_refused(cluster: &Cluster, reason: &str) {
     assert!(!refused.ok && refused.stderr.contains(reason), "{refused:?}");
 }
 
+fn metadata_version(cluster: &Cluster) -> u32 {
+    let described = cluster.quorate(&["feature", "describe"], "");
+    let level = described
+        .stdout
+        .lines()
+        .find_map(|line| line.strip_prefix(FEATURE)?.split_whitespace().next()?.parse().ok());
+    level.unwrap_or_else(|| panic!("{described:?}"))
+}
+
 fn last_release() -> PathBuf {
     PathBuf::from(std::env::var_os("LAST_RELEASE_BINARY").expect("run `make upgrade`"))
 }
 
 /// Starts three nodes of the last release, with records and transactions.
-fn old_cluster(backend: &Backend, configs: &str) -> Cluster {
-    let mut cluster =
-        Cluster::prepare_with(3, backend, &format!("offsets.topic.num.partitions=3\n{configs}"));
+fn old_cluster(backend: &Backend) -> Cluster {
+    let mut cluster = Cluster::prepare_with(3, backend, "offsets.topic.num.partitions=3\n");
     for id in cluster.ids() {
         cluster.node(id).start_binary(&last_release());
     }
@@ -101,14 +116,15 @@ fn old_cluster(backend: &Backend, configs: &str) -> Cluster {
 
 /// Upgrades all nodes with a held metadata version, rolls all back, upgrades them again, and finalizes.
 fn roll_back(backend: &Backend, name: &str) {
-    let (old, new, mut cluster) = (last_release(), binary(), old_cluster(backend, HELD));
-    let (old_version, latest) = (finalized(&cluster, FEATURE), MetadataVersion::LATEST.level());
+    let (old, new, mut cluster) = (last_release(), binary(), old_cluster(backend));
+    let (old_version, latest) = (metadata_version(&cluster), MetadataVersion::LATEST.level());
     let acknowledged = check_history(&mut cluster, name, SECONDS, |cluster| {
         let started = Instant::now();
-        for (round, binary) in [&new, &old, &new].into_iter().enumerate() {
+        for (round, (binary, keys)) in [(&new, HELD), (&old, ""), (&new, HELD)].into_iter().enumerate() {
             for id in cluster.ids() {
                 let can_stop = cluster.quorate(&["broker", "can-stop", "--each", "--timeout", "60"], "");
                 assert!(can_stop.ok, "{can_stop:?}");
+                configure(cluster, id, keys);
                 if (round, id) == (1, 2) {
                     // The old release also replays the write-ahead log of the new one.
                     cluster.node(id).kill();
@@ -121,14 +137,14 @@ fn roll_back(backend: &Backend, name: &str) {
             if round == 0 {
                 check_held(cluster, latest > old_version);
             }
-            assert_eq!(finalized(cluster, FEATURE), old_version);
+            assert_eq!(metadata_version(cluster), old_version);
         }
         assert!(cluster.quorate(&["feature", "upgrade"], "").ok);
         assert!(started.elapsed().as_secs() < SECONDS, "the load has ended before the upgrade");
         started.elapsed()
     });
     assert!(acknowledged > 1_000, "only {acknowledged} records were acknowledged");
-    assert_eq!(finalized(&cluster, FEATURE), latest);
+    assert_eq!(metadata_version(&cluster), latest);
     let again = cluster.quorate(&["feature", "upgrade"], "");
     assert!(again.ok && again.stdout.starts_with("nothing to upgrade"), "{again:?}");
     assert_eq!(
@@ -153,7 +169,7 @@ fn check_held(cluster: &Cluster, is_held: bool) {
 }
 
 fn upgrade(backend: &Backend, name: &str) {
-    let (old, mut cluster) = (last_release(), old_cluster(backend, ""));
+    let (old, mut cluster) = (last_release(), old_cluster(backend));
     let old_version = finalized(&cluster, FEATURE);
 
     // The first node returns to the old release once, as it can until the last node is upgraded.

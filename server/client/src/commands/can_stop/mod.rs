@@ -54,7 +54,7 @@ pub(super) async fn run(args: &CanStopArgs, mut cluster: ClusterClient) -> Resul
         }
         cluster.runtime.clock.sleep(POLL_INTERVAL).await;
         Err(AttemptError::Retriable(format!(
-            "{obstacles}. Start the nodes that are down, and let them catch up: 'quorate doctor' names them"
+            "{obstacles}. Stop fewer nodes at a time, or wait until the others are back: see 'quorate doctor'"
         )))
     });
     let (stops, warnings) = checked.await?;
