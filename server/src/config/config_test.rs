@@ -198,8 +198,7 @@ fn a_misspelled_protection_is_an_error_in_a_file_and_in_the_environment() {
         let environment = variables.iter().map(|name| ((*name).to_owned(), "1".to_owned())).collect();
         Settings::gather(&Sources { environment, ..Sources::default() }).map(drop)
     };
-    for variable in
-        ["KAFKA_LISTENERS_SECURITY_PROTOCOL_MAP", "KAFKA_MIN_INSYNC_REPLICA", "KAFKA_CFG_LOG_DIRS"]
+    for variable in ["KAFKA_LISTENERS_SECURITY_PROTOCOL_MAP", "KAFKA_MIN_INSYNC_REPLICA", "KAFKA_CFG_LOG_DRS"]
     {
         assert!(with(&[variable]).unwrap_err().to_string().contains(variable));
     }
@@ -286,4 +285,13 @@ async fn the_listed_defaults_of_etcd_are_those_of_the_backend() {
     ] {
         assert_eq!(Settings::default().get(name).unwrap().value, default, "{name}");
     }
+}
+
+#[test]
+fn cordoned_log_directories_are_among_those_of_the_broker() {
+    let file = |value| format!("node.id=1\nlog.dirs=/a,b\ncordoned.log.dirs={value}");
+    let config = config(&file("./b/")).unwrap();
+    assert_eq!(Path::new(&config.file["cordoned.log.dirs"]), config.log_dirs[1]);
+    assert!(rejected(&file("/a,/c")).contains("'/c' is not in the broker's log.dirs"));
+    assert!(rejected(&file("*,/a")).contains("* must not be combined"));
 }

@@ -26,6 +26,10 @@ impl JaasFile {
         Some(Self { path: path.strip_prefix("file:").unwrap_or(path).to_owned(), system_properties })
     }
 
+    pub(super) fn at(path: String) -> Self {
+        Self { path, system_properties: Properties::default() }
+    }
+
     /// Returns the text, with the system properties that are defined.
     pub(super) fn read(&self) -> Result<String, ConfigError> {
         let failed =

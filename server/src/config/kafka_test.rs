@@ -135,12 +135,11 @@ const LINES: &str = r"
     min.insync.replica=2";
 
 /// The protections whose loss is an error: the role, and a part of the error.
-const PROTECTIONS: [(&str, &str); 8] = [
+const PROTECTIONS: [(&str, &str); 7] = [
     ("", "broker.rack: ${vault:a:b}"),
     ("controller", "without the ids of the controllers"),
     ("", "did you mean 'min.insync.replicas'"),
     ("controller", "policy.class.name="),
-    ("broker", "cordoned.log.dirs="),
     ("broker", "max.decompressed.message.bytes="),
     ("broker", "remote.log.storage.system.enable="),
     ("broker", "security.inter.broker.protocol: "),

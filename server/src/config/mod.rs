@@ -30,7 +30,11 @@ pub(crate) type LoadConfig = std::sync::Arc<dyn Fn() -> Result<ServerConfig, Str
 #[cfg(test)]
 mod config_test;
 #[cfg(test)]
+mod container_security_test;
+#[cfg(test)]
 mod container_test;
+#[cfg(test)]
+mod container_volumes_test;
 #[cfg(test)]
 mod kafka_test;
 #[cfg(test)]

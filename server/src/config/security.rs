@@ -7,7 +7,7 @@ use quorate_core::{
         command::SecurityProtocol,
         configs::{self, Key, keys},
     },
-    security::{Properties, jaas, sasl},
+    security::{Properties, Secret, jaas, sasl},
 };
 
 use super::{
@@ -34,6 +34,8 @@ pub(crate) struct SecurityConfig {
     pub(crate) has_https: bool,
     /// The warnings about security configs that have no effect in Kafka either, by key. `properties` lacks those.
     pub(crate) ignored: BTreeMap<String, String>,
+    /// The SCRAM users that variables define, in the syntax of `quorate.first.users.file`.
+    pub(crate) first_users: Option<Secret>,
     has_authorizer: bool,
     /// The protocols of the node's own listeners and of `controller_listener`.
     protocols: BTreeMap<String, SecurityProtocol>,
@@ -60,6 +62,7 @@ impl SecurityConfig {
             controller_listener: controller.unwrap_or_default(),
             has_https: text(keys::QUORATE_HTTP_SSL_ENABLE) == "true",
             ignored: BTreeMap::new(),
+            first_users: settings.first_users.clone(),
             has_authorizer: !text(keys::AUTHORIZER_CLASS_NAME).is_empty(),
             protocols: names.map(|name| (name.clone(), mapped(&name).unwrap_or_default())).collect(),
             map: map.clone(),

@@ -10,6 +10,7 @@ use quorate_core::{
     broker::config::ListenerPurpose,
     metadata::{
         configs::{AddressLimits, Key, Values, keys},
+        cordon,
         image::{Configs, ProcessRoles},
     },
 };
@@ -18,7 +19,7 @@ use super::{
     consensus::ConsensusConfig,
     endpoints::{self, Endpoint, items},
     keys::{BACKEND_PREFIX, find},
-    origin::{ConfigError, ConfigErrors},
+    origin::{ConfigError, ConfigErrors, Origin},
     security::SecurityConfig,
     settings::Settings,
 };
@@ -48,6 +49,8 @@ pub(crate) struct ServerConfig {
     pub(crate) consensus: ConsensusConfig,
     /// `quorate.http.listener`: the address for `/livez`, `/readyz` and `/metrics`.
     pub(crate) http: Option<Endpoint>,
+    /// The address is a default, so the node also starts if it is in use.
+    pub(crate) is_http_optional: bool,
     /// `quorate.shards`: the number of network threads, each with an event loop; by default the number of cores.
     pub(crate) network_threads: Option<usize>,
     /// `max.connections.per.ip` and its overrides.
@@ -101,6 +104,11 @@ struct Reader<'a> {
     errors: Vec<ConfigError>,
 }
 
+/// Kafka's tools compare log directories as text with the absolute paths of a reassignment.
+fn absolute(dir: &str) -> PathBuf {
+    std::path::absolute(dir).unwrap_or_else(|_| PathBuf::from(dir)).components().collect()
+}
+
 impl Reader<'_> {
     fn read(&mut self) -> ServerConfig {
         let node = self.node();
@@ -111,7 +119,10 @@ impl Reader<'_> {
         let log_dirs = self.log_dirs();
         let metadata_dir = self.text(keys::METADATA_LOG_DIR).map(PathBuf::from);
         let metadata_dir = metadata_dir.or_else(|| log_dirs.first().cloned()).unwrap_or_default();
-        let file = self.file();
+        let mut file = self.file();
+        if roles.broker {
+            self.resolve_cordoned(&mut file, &log_dirs);
+        }
         let values = Values::of(&file);
         let names = listeners.iter().map(|listener| listener.name.as_str());
         let security = SecurityConfig::read(self.settings, names, &mut self.errors);
@@ -128,6 +139,10 @@ impl Reader<'_> {
             rack: self.text(keys::BROKER_RACK),
             consensus: self.consensus(),
             http: self.http(),
+            is_http_optional: self
+                .settings
+                .explicit(keys::QUORATE_HTTP_LISTENER.name)
+                .is_none_or(|setting| setting.origin == Origin::Container),
             network_threads: values.get(keys::QUORATE_SHARDS),
             max_per_ip: self.max_per_ip(),
             json_logs: values.get(keys::QUORATE_LOG_FORMAT) == "json",
@@ -320,15 +335,26 @@ impl Reader<'_> {
             keys::LOG_DIR
         };
         let text = self.text(key).unwrap_or_default();
-        // Kafka's tools compare these paths as text with the absolute ones of a reassignment.
-        let absolute = |dir| std::path::absolute(dir).unwrap_or_else(|_| PathBuf::from(dir));
-        let dirs: Vec<PathBuf> = items(&text).map(|dir| absolute(dir).components().collect()).collect();
+        let dirs: Vec<PathBuf> = items(&text).map(absolute).collect();
         if dirs.iter().collect::<BTreeSet<_>>().len() < dirs.len() {
             self.fail(key, "contains a directory twice");
         } else if dirs.is_empty() {
             self.fail(key, "is empty: set at least one directory");
         }
         dirs
+    }
+
+    /// Checks `cordoned.log.dirs`, and gives its paths the form of `log_dirs`.
+    fn resolve_cordoned(&mut self, file: &mut Configs, log_dirs: &[PathBuf]) {
+        let Some(value) = file.get_mut(keys::CORDONED_LOG_DIRS.name) else { return };
+        let resolve =
+            |dir: &str| if dir == cordon::ALL { dir.to_owned() } else { absolute(dir).display().to_string() };
+        let dirs: Vec<String> = items(value).map(resolve).collect();
+        *value = dirs.join(",");
+        let log_dirs = Vec::from_iter(log_dirs.iter().map(PathBuf::as_path));
+        if let Err(problem) = cordon::check(&Vec::from_iter(dirs.iter().map(String::as_str)), &log_dirs) {
+            self.fail(keys::CORDONED_LOG_DIRS, problem);
+        }
     }
 
     fn max_per_ip(&mut self) -> AddressLimits {

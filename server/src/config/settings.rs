@@ -3,20 +3,24 @@
 use std::{collections::BTreeMap, fmt, path::Path};
 
 use quorate_client::config::Providers;
-use quorate_core::metadata::{
-    configs::{
-        self, Key,
-        keys::{
-            ADVERTISED_LISTENERS, BROKER_HEARTBEAT_INTERVAL_MS, BROKER_ID, BROKER_SESSION_TIMEOUT_MS,
-            CONSENSUS, DEFAULT_REPLICATION_FACTOR, LISTENERS, MIN_INSYNC_REPLICAS, NODE_ID, PROCESS_ROLES,
-            QUORATE_DURABILITY,
+use quorate_core::{
+    metadata::{
+        configs::{
+            self, Key,
+            keys::{
+                ADVERTISED_LISTENERS, BROKER_HEARTBEAT_INTERVAL_MS, BROKER_ID, BROKER_SESSION_TIMEOUT_MS,
+                CONSENSUS, DEFAULT_REPLICATION_FACTOR, LISTENERS, MIN_INSYNC_REPLICAS, NODE_ID,
+                PROCESS_ROLES, QUORATE_DURABILITY,
+            },
         },
+        image::{DurabilityLevel, ProcessRoles},
     },
-    image::{DurabilityLevel, ProcessRoles},
+    security::Secret,
 };
 
 use super::{
-    consensus_keys, container,
+    consensus_keys,
+    container::{self, Definition},
     endpoints::items,
     former_keys, ignored_keys,
     jaas_file::JaasFile,
@@ -71,6 +75,8 @@ pub(crate) struct Settings {
     /// The ignored configs that may request a protection. They are among the notes, and errors if the node turns out to be secured.
     pub(super) unhonoured: Vec<ConfigError>,
     pub(super) jaas_file: Option<JaasFile>,
+    /// The SCRAM users that variables define, in the syntax of `quorate.first.users.file`.
+    pub(super) first_users: Option<Secret>,
 }
 
 impl Settings {
@@ -79,6 +85,11 @@ impl Settings {
     /// # Errors
     /// All rejected keys, malformed values and unresolvable placeholders, not only the first.
     pub(crate) fn gather(sources: &Sources<'_>) -> Result<Self, ConfigErrors> {
+        Self::gather_below(sources, Path::new("/"))
+    }
+
+    /// As [`Settings::gather`], with the volumes and files of a container below `root`.
+    pub(super) fn gather_below(sources: &Sources<'_>, root: &Path) -> Result<Self, ConfigErrors> {
         let mut gathered = Self { jaas_file: JaasFile::of(&sources.environment), ..Self::default() };
         let mut errors = Vec::new();
         let mut assignments = gathered.read_file(sources, &mut errors);
@@ -117,8 +128,16 @@ impl Settings {
                 outcome.err().map(|problem| ConfigError { origin: assignment.origin.clone(), problem }),
             );
         }
-        if container::is_active(&sources.environment) {
-            gathered.set_container_defaults();
+        // The defaults of an invalid definition would cause further errors.
+        if container::is_active(&sources.environment) && errors.is_empty() {
+            let environment = &sources.environment;
+            container::complete(&mut Definition::new(
+                &mut gathered,
+                environment,
+                &assignments,
+                root,
+                &mut errors,
+            ));
         }
         gathered.set_default_listeners();
         gathered.set_default_session_timeout();
@@ -267,10 +286,8 @@ impl Settings {
         }
     }
 
-    fn set_container_defaults(&mut self) {
-        for (key, value) in container::defaults(&|key| Some(self.explicit(key.name)?.value.clone())) {
-            self.set.insert(key.to_owned(), Setting { value, origin: Origin::Container });
-        }
+    pub(super) fn insert(&mut self, key: &str, setting: Setting) {
+        self.set.insert(key.to_owned(), setting);
     }
 
     fn set_default_listeners(&mut self) {

@@ -1,4 +1,4 @@
-//! Configs in environment variables, named as in Kafka's container image.
+//! Configs in environment variables, named as in the container images of Kafka.
 
 use super::{
     container,
@@ -11,22 +11,22 @@ use super::{
 };
 
 pub(crate) const KAFKA_PREFIX: &str = "KAFKA_";
+pub(super) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 /// The prefixes of the variables. A later one overrides an earlier one.
-pub(crate) const PREFIXES: [&str; 2] = [KAFKA_PREFIX, "QUORATE_"];
+pub(crate) const PREFIXES: [&str; 3] = [BITNAMI_PREFIX, KAFKA_PREFIX, "QUORATE_"];
 
 /// Returns the configs in the environment. Unknown keys are added to `notes`, because other programs use the prefixes too.
 /// Those that resemble a key which protects records are returned, and judged like the keys of a file.
 pub(super) fn read(environment: &[(String, String)], notes: &mut Vec<String>) -> Vec<Assignment> {
-    let mut assignments = Vec::new();
+    let (mut assignments, is_container) = (Vec::new(), container::is_active(environment));
     for prefix in PREFIXES {
         for (variable, value) in environment {
-            let Some(name) = variable.strip_prefix(prefix) else { continue };
+            let Some((_, name)) = split(variable).filter(|(own, _)| *own == prefix) else { continue };
             let origin = Origin::Environment(variable.clone());
-            // `QUORATE_SHARDS` is `quorate.shards`, without a second prefix.
-            match [key_of(name), key_of(variable)].into_iter().find(|key| keys::find(key).is_some()) {
+            match known_key(variable) {
                 Some(key) => assignments.push(Assignment { key, value: value.clone(), origin }),
                 None if is_service_variable(name) || variable == "QUORATE_COMMAND_CONFIG" => {}
-                None if variable == container::VARIABLE => {}
+                None if variable == container::VARIABLE || (is_container && container::reads(variable)) => {}
                 None if secret_files::key_of(variable).is_some() => {}
                 None if variable == JVM_OPTIONS && JaasFile::of(environment).is_some() => {}
                 None if keys::misspells_protection(&key_of(name), |_| false)
@@ -55,13 +55,35 @@ pub(super) fn default_listeners(advertised: &str, origin: &Origin) -> Option<Str
     Some(listeners.collect::<Vec<_>>().join(","))
 }
 
+/// Returns true if a variable sets a config.
+pub(super) fn is_config(variable: &str) -> bool {
+    known_key(variable).is_some() || secret_files::key_of(variable).is_some()
+}
+
+fn split(variable: &str) -> Option<(&'static str, &str)> {
+    PREFIXES.into_iter().find_map(|prefix| Some((prefix, variable.strip_prefix(prefix)?)))
+}
+
+fn known_key(variable: &str) -> Option<String> {
+    let (prefix, name) = split(variable)?;
+    let mut key = key_of(name);
+    // Bitnami's image has no spelling for `_`, and knows these two listeners.
+    if prefix == BITNAMI_PREFIX {
+        key = key
+            .replace("name.sasl.plaintext.", "name.sasl_plaintext.")
+            .replace("name.sasl.ssl.", "name.sasl_ssl.");
+    }
+    // `QUORATE_SHARDS` is `quorate.shards`, without a second prefix.
+    [key, key_of(variable)].into_iter().find(|key| keys::find(key).is_some())
+}
+
 /// One underscore stands for `.`, two for `_` and three for `-`.
 fn key_of(name: &str) -> String {
     name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_")
 }
 
 /// Kubernetes sets such variables in each container for every service, such as `kafka` or `kafka-0-external`.
-fn is_service_variable(name: &str) -> bool {
+pub(super) fn is_service_variable(name: &str) -> bool {
     name.ends_with("SERVICE_HOST") || name.split('_').any(|word| word == "PORT")
 }
 
@@ -74,7 +96,14 @@ fn ignored_reason(name: &str) -> String {
     let key = key_of(name);
     match ignored_keys::reason(&key) {
         Some(reason) => format!("{key} {reason}"),
-        None if name == "CLUSTER_ID" => "a cluster generates its id at the bootstrap".to_owned(),
+        None if name.ends_with("CLUSTER_ID") => "a cluster generates its id at the bootstrap".to_owned(),
+        None if name.contains("KRAFT") => "a node needs neither ZooKeeper nor a format step".to_owned(),
+        None if name.starts_with("CREATE_TOPICS") => {
+            "only the image quorate:tools creates these topics".to_owned()
+        }
+        None if name.starts_with("CLIENT_LISTENER") => {
+            "it configures only the clients in Bitnami's image".to_owned()
+        }
         None if is_script_variable(name) => "an option of Kafka's scripts or of the JVM".to_owned(),
         None => keys::unknown(&key),
     }

@@ -52,7 +52,7 @@ impl Sockets {
         const KEY: &str = keys::QUORATE_HTTP_LISTENER.key.name;
         let has_console = keys::QUORATE_CONSOLE_ENABLE.set_in(&config.file) == Some(true);
         match config.http.as_ref().map(|endpoint| listener::bind_endpoint(KEY, endpoint)).transpose() {
-            Err(error) if !config.file.contains_key(KEY) && !has_console => {
+            Err(error) if config.is_http_optional && !has_console => {
                 warn!(target: LOGGER, "this node serves no /livez, /readyz and /metrics: {error}");
                 Ok(None)
             }

@@ -1,0 +1,106 @@
+//! The default addresses of a container. They avoid the ports and names that the definition uses.
+
+use quorate_consensus::ids::NodeId;
+use quorate_core::metadata::{command::SecurityProtocol, configs::keys};
+
+use super::Definition;
+use crate::config::{
+    endpoints::Endpoint,
+    origin::Origin,
+    variables::{BITNAMI_PREFIX, KAFKA_PREFIX},
+};
+
+pub(super) const CLIENT_PORT: u16 = 9092;
+const CONTROLLER_PORT: u16 = 9093;
+const HTTP_PORT: u16 = 9644;
+
+/// The configs that preceded `advertised.listeners`, which definitions for the image of wurstmeister use.
+const ADVERTISED_HOST: &str = "ADVERTISED_HOST_NAME";
+
+/// Variables with a port are not among them, because Kubernetes sets such names for services.
+pub(super) fn reads(name: &str) -> bool {
+    [KAFKA_PREFIX, BITNAMI_PREFIX].iter().any(|prefix| name.strip_prefix(prefix) == Some(ADVERTISED_HOST))
+}
+
+pub(super) fn set_defaults(definition: &mut Definition<'_>) {
+    set_host_and_port(definition);
+    let may_extend = !definition.is_set(keys::LISTENERS) || !definition.is_set(keys::PROCESS_ROLES);
+    if definition.text(keys::INTER_BROKER_LISTENER_NAME).eq_ignore_ascii_case("CONTROLLER") {
+        definition.set_default(keys::CONTROLLER_LISTENER_NAMES, "QUORUM");
+    }
+    if !definition.is_set(keys::LISTENERS) {
+        set_broker_listeners(definition);
+    }
+    let controllers = definition.controller_listeners();
+    if let Some(name) = controllers.first().filter(|_| may_extend && definition.has_role("controller"))
+        && !definition.endpoints(keys::LISTENERS).iter().any(|(name, _)| controllers.contains(name))
+    {
+        add_controller_listener(definition, name);
+    }
+    let port = free_port(definition, HTTP_PORT);
+    definition.set_default(keys::QUORATE_HTTP_LISTENER, &format!("0.0.0.0:{port}"));
+}
+
+/// The first port from `first` on that no listener has.
+pub(super) fn free_port(definition: &Definition<'_>, first: u16) -> u16 {
+    let http = Endpoint::parse(&definition.text(keys::QUORATE_HTTP_LISTENER)).ok();
+    let http = http.filter(|_| definition.is_set(keys::QUORATE_HTTP_LISTENER));
+    let listeners = definition.endpoints(keys::LISTENERS).into_iter().map(|(_, endpoint)| endpoint);
+    let used: Vec<u16> = listeners.chain(http).map(|endpoint| endpoint.port).collect();
+    (first..=u16::MAX).find(|port| !used.contains(port)).unwrap_or(first)
+}
+
+fn set_host_and_port(definition: &mut Definition<'_>) {
+    let port = |name| definition.prefixed(name).and_then(|(port, _)| port.parse::<u16>().ok());
+    if let Some((host, origin)) = definition.prefixed(ADVERTISED_HOST)
+        && !definition.is_set(keys::ADVERTISED_LISTENERS)
+    {
+        let bound = port("PORT").unwrap_or(CLIENT_PORT);
+        let advertised = Endpoint { host: host.to_owned(), port: port("ADVERTISED_PORT").unwrap_or(bound) };
+        definition.imply(keys::ADVERTISED_LISTENERS.name, &format!("PLAINTEXT://{advertised}"), origin);
+        definition.set_default(keys::LISTENERS, &format!("PLAINTEXT://:{bound}"));
+    }
+}
+
+/// Binds the advertised listeners on all interfaces.
+fn set_broker_listeners(definition: &mut Definition<'_>) {
+    // Clients on the host reach this address after `docker run -p 9092:9092`. Bitnami's image advertises the host name.
+    if definition.is_single() && !definition.is_bitnami() {
+        definition.set_default(keys::ADVERTISED_LISTENERS, &format!("PLAINTEXT://localhost:{CLIENT_PORT}"));
+    }
+    let (mut advertised, controllers) =
+        (definition.endpoints(keys::ADVERTISED_LISTENERS), definition.controller_listeners());
+    // Bitnami's image binds Kafka's default, whatever port it advertises.
+    if definition.has_from_bitnami(keys::ADVERTISED_LISTENERS) {
+        advertised.retain(|(name, _)| name != "PLAINTEXT");
+    }
+    let mut listeners: Vec<String> =
+        advertised.iter().map(|(name, endpoint)| format!("{name}://:{}", endpoint.port)).collect();
+    let has_plaintext = definition.endpoints(keys::ADVERTISED_LISTENERS).len() > advertised.len();
+    if has_plaintext
+        || (definition.has_role("broker") && advertised.iter().all(|(name, _)| controllers.contains(name)))
+    {
+        listeners.push(format!("PLAINTEXT://:{CLIENT_PORT}"));
+    }
+    definition.set_default(keys::LISTENERS, &listeners.join(","));
+}
+
+fn add_controller_listener(definition: &mut Definition<'_>, name: &str) {
+    let voter = definition.id().and_then(|id| definition.voters().remove(&NodeId(id)));
+    let port = voter.map_or_else(|| free_port(definition, CONTROLLER_PORT), |voter| voter.port);
+    let host = if definition.is_single() { "127.0.0.1" } else { "" };
+    let is_secured =
+        |listener: &String| definition.has(listener, |protocol| protocol != SecurityProtocol::Plaintext);
+    // A secured node has no default for a listener that other hosts can reach.
+    if definition.is_single()
+        && definition.protocol(name).is_none()
+        && definition.broker_listeners().iter().any(is_secured)
+    {
+        let map = format!("{},{name}:PLAINTEXT", definition.text(keys::LISTENER_SECURITY_PROTOCOL_MAP));
+        let origin = definition.origin(keys::LISTENER_SECURITY_PROTOCOL_MAP).unwrap_or(Origin::Container);
+        definition.replace(keys::LISTENER_SECURITY_PROTOCOL_MAP.name, &map, origin);
+    }
+    let listeners = format!("{},{name}://{host}:{port}", definition.text(keys::LISTENERS));
+    let origin = definition.origin(keys::LISTENERS).unwrap_or(Origin::Container);
+    definition.replace(keys::LISTENERS.name, listeners.trim_start_matches(','), origin);
+}
