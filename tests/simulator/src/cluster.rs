@@ -161,6 +161,7 @@ impl SimulatedCluster {
 
     /// Replaces a node's disk with an empty one. The node must not run.
     pub(super) fn replace_disk(&mut self, node: NodeId) {
+        self.checker.records.swap_disks(node);
         self.checker.records.forget(node);
         self.checker.restarts.forget(node);
         self.checker.repairs.forget();
@@ -168,6 +169,18 @@ impl SimulatedCluster {
             machine.replace_disk(&self.shared);
         }
         self.note(format!("node {node} has an empty disk"));
+    }
+
+    /// Mounts the disk that a node had before its last replacement. The node must not run.
+    pub(super) fn return_old_disk(&mut self, node: NodeId) {
+        self.checker.records.swap_disks(node);
+        self.checker.restarts.forget(node);
+        self.checker.repairs.forget();
+        let image = self.expected.newest();
+        let registered =
+            image.brokers.get(&node).map(|broker| broker.directories.as_slice()).unwrap_or_default();
+        self.machines.entry(node).and_modify(|machine| machine.return_old_disk(registered));
+        self.note(format!("node {node} has its old disk"));
     }
 
     /// Killed tasks are dropped when they are scheduled next.

@@ -69,6 +69,7 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         ("group.min.session.timeout.ms", "500"),
     ];
     let mut file = Vec::from(file);
+    file.extend(shared.logs.voter_disks.as_ref().map(|_| ("controller.quorum.auto.join.enable", "true")));
     shared.site.iter().for_each(|site| file.extend(site.configs()));
     BrokerConfig {
         node,

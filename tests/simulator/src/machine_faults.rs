@@ -108,7 +108,7 @@ pub(super) async fn restore_replication(cluster: &mut SimulatedCluster) -> Resul
 /// Returns whether every replica of every partition is in the ISR, runs, and is readable from start to end.
 fn is_fully_replicated(cluster: &SimulatedCluster) -> Result<bool, Violation> {
     let image = cluster.expected.newest();
-    if cluster.checker.restarts.is_incomplete() {
+    if cluster.checker.restarts.is_incomplete() || !cluster.shared.logs.has_all_votes() {
         return Ok(false);
     }
     for machine in cluster.machines.values() {

@@ -78,6 +78,8 @@ pub(super) struct Machine {
     wall: Arc<AtomicI64>,
     directory: DirectoryId,
     disk_number: u64,
+    /// The disk before the last replacement, with `directory`, `cluster` and `failed_syncs`.
+    old_disk: Option<(SimulatedDisk, DirectoryId, Option<Uuid>, u64)>,
     /// The cluster id that the server records in `meta.properties`.
     cluster: Option<Uuid>,
     /// The next process starts with `--recovery`.
@@ -151,6 +153,7 @@ impl Machine {
             wall,
             directory,
             disk_number: 0,
+            old_disk: None,
             cluster: None,
             starts_for_recovery: false,
             clean_shutdown: false,
@@ -174,6 +177,7 @@ impl Machine {
 
     /// Replaces the disk with an empty one. The machine must not run.
     pub(super) fn replace_disk(&mut self, shared: &Shared) {
+        self.old_disk = Some((self.disk.clone(), self.directory, self.cluster, self.failed_syncs));
         self.disk_number += 1;
         self.disk = new_disk(shared, self.node, self.disk_number);
         self.directory = directory(self.node, self.disk_number);
@@ -181,6 +185,15 @@ impl Machine {
         self.cluster = None;
         self.failed_syncs = 0;
         self.lost.any_record = true;
+    }
+
+    /// Mounts the disk from before the last replacement. It lacks records if the node has `registered` another one. The
+    /// machine must not run.
+    pub(super) fn return_old_disk(&mut self, registered: &[DirectoryId]) {
+        if let Some(old) = self.old_disk.take() {
+            (self.disk, self.directory, self.cluster, self.failed_syncs) = old;
+            self.lost = DataLoss { page_cache: false, any_record: !registered.contains(&self.directory) };
+        }
     }
 
     /// Loses unsynced writes as after `crash`: see [`SimulatedDisk::crash`].
@@ -259,6 +272,7 @@ impl Machine {
             log_dirs::repair(&runtime, &mut dirs, METADATA.as_ref(), &record)
                 .map_err(|error| error.to_string())?;
         }
+        shared.logs.set_running_disk(self.node, Some(self.directory));
         let backends = Arc::new(NodeBackends { logs: shared.logs.clone(), node: self.node });
         let config = config(self.node, shared);
         let security =
@@ -293,6 +307,7 @@ impl Machine {
             Err(error) => {
                 shared.site.iter().for_each(|site| site.process_ends(self.node));
                 tasks.kill();
+                shared.logs.set_running_disk(self.node, None);
                 shared.network.kill(&name);
                 Err(error.to_string())
             }

@@ -124,6 +124,25 @@ fn damaged_logs_are_repaired_without_destroying_an_intact_copy() {
     assert!(flips.count() >= 20);
 }
 
+/// `VOTER_SEEDS=FIRST+COUNT` runs other seeds of this scenario.
+#[test]
+fn emptied_voters_are_replaced_whenever_their_old_disks_return() {
+    let scenario = Some(Scenario::EmptiedVoters);
+    let reports =
+        parallel::map(seeds("VOTER_SEEDS", "2300+4"), |seed| run(Options { scenario, ..Options::of(seed) }));
+    let broken = reports.iter().filter(|one| one.violation.is_some()).inspect(|report| println!("{report}"));
+    assert_eq!(Vec::from_iter(broken.map(|one| one.seed)), [0; 0], "REPRODUCE: VOTER_SEEDS=<seed>+1");
+    for step in ["before the removal", "between the changes", "after the addition", "without a majority"] {
+        let count = reports
+            .iter()
+            .flat_map(|report| &report.faults)
+            .filter(|(_, fault)| fault.contains(step))
+            .count();
+        println!("{count} faults {step}");
+        assert!(count > 0, "no fault {step}");
+    }
+}
+
 /// A run loses its log only if its replicas become complete between the other faults.
 #[test]
 fn logs_are_recovered_and_old_voters_rejoin() {

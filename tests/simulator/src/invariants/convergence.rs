@@ -38,6 +38,9 @@ fn nodes_not_converged(cluster: &SimulatedCluster) -> Option<String> {
     let Some((leader, epoch)) = cluster.consensus().leader() else {
         return Some("no active controller".to_owned());
     };
+    if !cluster.shared.logs.has_all_votes() {
+        return Some("a node is not a voter with its current disk".to_owned());
+    }
     let newest = cluster.expected.newest();
     let (committed, epoch) = (newest.index, newest.base().epoch(epoch));
     for machine in cluster.machines.values() {

@@ -72,6 +72,7 @@
 //! | 58 | no group skips a record, and no import replaces a local commit | `mirrors::offsets` | `ImportsUnclamped`, `ImportsAfterPromotion`, `ReplacesLocalCommits` |
 //! | 59 | the target grants no more than the source; a name of a source is never a path | `mirrors::access` | `DeletesUnlistedDeny`, `OpensAnyName` |
 //! | 60 | a mirror halts only with a cause, and every procedure succeeds after faults end | `mirrors`, `migration` | |
+//! | 61 | a voter is removed automatically only while its node runs with another disk | `voter_disks` | `ReplacesIntactVoters` |
 
 mod compaction;
 pub(super) mod convergence;
@@ -172,6 +173,8 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     metadata::follow(cluster)?;
     mirrors::exchange(cluster);
     generations::check(cluster)?;
+    let removed = cluster.shared.logs.removed_intact_voter();
+    ensure!(61, removed.is_none(), "voter {removed:?} was removed, and has not returned with another disk");
     metadata::check_nodes(cluster)?;
     let suspected = std::mem::take(&mut cluster.history.lock().suspected);
     let confirmed = suspected.into_iter().find(|suspected| is_confirmed(cluster, suspected));

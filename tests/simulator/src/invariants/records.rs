@@ -40,6 +40,8 @@ pub(crate) struct Observed {
     scans: BTreeMap<(NodeId, PartitionId), (u64, LogScan)>,
     /// Offset up to which each replica has been synced and not been truncated since. A reopened log knows less.
     durable: BTreeMap<(NodeId, PartitionId), Offset>,
+    /// The same on the disk that each node had before its last replacement.
+    durable_on_old_disk: BTreeMap<(NodeId, PartitionId), Offset>,
 }
 
 /// A replica of a running process.
@@ -490,6 +492,14 @@ impl Observed {
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.durable.retain(|(of, _), _| *of != node);
         self.scans.retain(|(of, _), _| *of != node);
+    }
+
+    /// Exchanges what is known of a node's disk and of its old one.
+    pub(crate) fn swap_disks(&mut self, node: NodeId) {
+        let current: Vec<_> = self.durable.extract_if(.., |(of, _), _| *of == node).collect();
+        self.forget(node);
+        self.durable.extend(self.durable_on_old_disk.extract_if(.., |(of, _), _| *of == node));
+        self.durable_on_old_disk.extend(current);
     }
 
     /// Returns the highest high watermark of a partition.

@@ -98,7 +98,8 @@ pub(super) fn step(cluster: &mut SimulatedCluster, before: &Image, after: &Image
     for new in after.brokers.values() {
         let old = before.brokers.get(&new.node);
         if old.is_none_or(|old| old.incarnation != new.incarnation) {
-            check_registration(cluster, new.node, new.incarnation, after)?;
+            let is_other_disk = old.is_some_and(|old| old.directories != new.directories);
+            check_registration(cluster, (new.node, new.incarnation), is_other_disk, after)?;
         }
     }
     // A replica may find its damage, withdraw and be truncated between two checks. Its withdrawal begins a leader epoch.
@@ -158,8 +159,8 @@ fn check_rejoin(
 /// From the registration of a process on, its lost data must be known.
 fn check_registration(
     cluster: &mut SimulatedCluster,
-    node: NodeId,
-    incarnation: uuid::Uuid,
+    (node, incarnation): (NodeId, uuid::Uuid),
+    is_other_disk: bool,
     after: &Image,
 ) -> Result<(), Violation> {
     let Some(machine) = cluster.machines.get_mut(&node).filter(|machine| machine.incarnation == incarnation)
@@ -174,7 +175,7 @@ fn check_registration(
     for (id, partition) in partitions(after).filter(|(_, partition)| partition.has_replica(node)) {
         let replicated = topic_of(after, id)
             .is_some_and(|topic| settings::durability(after, topic) == DurabilityLevel::Replicated);
-        if lost.any_record || (lost.page_cache && replicated) {
+        if is_other_disk || lost.any_record || (lost.page_cache && replicated) {
             ensure!(
                 12,
                 !counts(partition, node),

@@ -1,6 +1,6 @@
 //! A memory backend with the behavior that follows from the [`Location`] of its log.
 
-use std::{path::Path, sync::Arc};
+use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -75,17 +75,19 @@ impl Consensus for Backend {
             }
             started => started?,
         };
-        match logs.cut_off.lock().contains(&node) {
+        let is_cut_off = logs.cut_off.lock().contains(&node);
+        match is_cut_off || logs.lacks_votes(node) {
             true => consensus.cut(member),
             false => consensus.heal(member),
         }
-        Ok(Arc::new(Handle { inner, node, lacks_votes: member != node }))
+        Ok(Arc::new(Handle { inner, logs, node, lacks_votes: member != node }))
     }
 }
 
 /// Leaves the hidden members out of the status.
 struct Handle {
     inner: Arc<dyn ConsensusHandle>,
+    logs: Arc<MetadataLogs>,
     node: NodeId,
     lacks_votes: bool,
 }
@@ -113,7 +115,12 @@ impl ConsensusHandle for Handle {
     }
 
     async fn change_membership(&self, change: MembershipChange) -> Result<(), MembershipError> {
+        self.logs.begin_change(&change, &self.status())?;
         self.inner.change_membership(change).await
+    }
+
+    fn emptied_voters(&self) -> Option<BTreeSet<NodeId>> {
+        self.logs.emptied_voters(&self.status())
     }
 
     async fn resign(&self, epoch: Epoch) {

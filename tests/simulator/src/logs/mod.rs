@@ -2,6 +2,7 @@
 
 mod backend;
 mod store;
+mod voter_disks;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,11 +15,14 @@ use std::{
 use parking_lot::Mutex;
 use quorate_consensus::{
     Consensus, LogId, NodeId, Resume,
+    ids::DirectoryId,
     memory::{Memory, MemoryCluster, MemoryConfig},
     runtime::{Clock, Moment, Rng, Runtime, TaskScope},
 };
 use quorate_core::{
-    broker::metadata_log::{backends::Backends, registry::Registry},
+    broker::metadata_log::{
+        backends::Backends, observer_client::Observer, quorum_node::QuorumNode, registry::Registry,
+    },
     metadata::generation::Generation,
     planted::{Bug, is_planted},
 };
@@ -28,8 +32,9 @@ pub(super) use self::store::StoreBackup;
 use self::{
     backend::{Backend, observer},
     store::{Records, StoreRegistry},
+    voter_disks::VoterDisks,
 };
-use crate::{Options, Scenario};
+use crate::{Options, Scenario, node::METADATA};
 
 /// The largest entry after the first generation: enough for any command, but not for most images.
 pub(super) const ENTRY_BYTES_MAX: usize = 2048;
@@ -60,6 +65,8 @@ impl Location {
 
 pub(super) struct MetadataLogs {
     pub(super) location: Location,
+    /// Set in a run in which voters are replaced automatically.
+    pub(super) voter_disks: Option<Mutex<VoterDisks>>,
     clock: Clock,
     tasks: TaskScope,
     seed: u64,
@@ -106,7 +113,9 @@ impl MetadataLogs {
         let first = Generation { number: 1, voters, ..Generation::default() };
         let (location, seed) = (Location::of_run(options), options.seed);
         let (logs, cut_off, records, erasures, begun) = Default::default();
-        Self { location, clock, tasks, seed, first, logs, cut_off, records, erasures, begun }
+        let joins = options.scenario == Some(Scenario::EmptiedVoters) && options.migration.is_none();
+        let voter_disks = joins.then(Mutex::default);
+        Self { location, voter_disks, clock, tasks, seed, first, logs, cut_off, records, erasures, begun }
     }
 
     /// Returns the log of a generation, and creates it at the first call.
@@ -130,6 +139,7 @@ impl MetadataLogs {
     }
 
     pub(super) fn kill(&self, node: NodeId) {
+        self.set_running_disk(node, None);
         for log in self.logs.lock().values() {
             self.members(node).for_each(|member| log.consensus.kill(member));
         }
@@ -157,7 +167,9 @@ impl MetadataLogs {
     pub(super) fn heal(&self, node: NodeId) {
         self.cut_off.lock().remove(&node);
         for log in self.all() {
-            self.members(node).for_each(|member| log.consensus.heal(member));
+            self.members(node)
+                .filter(|_| !self.lacks_votes(node))
+                .for_each(|member| log.consensus.heal(member));
             log.consensus.release(node);
         }
     }
@@ -243,6 +255,13 @@ impl Backends for NodeBackends {
         runtime: Runtime,
     ) -> Result<Box<dyn Consensus>, String> {
         generation.into_iter().for_each(|record| self.logs.begin(record));
+        if self.logs.voter_disks.is_some() {
+            let backend = Box::new(Backend::new(&self.logs, self.node, generation, &runtime)?);
+            let voters = self.logs.first.voters.clone();
+            let observer =
+                Observer::new(runtime.clone(), self.node, DirectoryId::default(), voters, METADATA.into());
+            return Ok(Box::new(QuorumNode::new(runtime, self.node, backend, observer)));
+        }
         if self.logs.location != Location::Opaque {
             return Ok(Box::new(Backend::new(&self.logs, self.node, generation, &runtime)?));
         }

@@ -2,6 +2,7 @@
 //! random fault.
 
 mod disks;
+mod emptied_voters;
 mod followers;
 mod invisible_records;
 mod recovery;
@@ -32,6 +33,8 @@ pub enum Scenario {
     FailedSync,
     /// A node restarts at once with an empty disk.
     ReplacedDisk,
+    /// With `controller.quorum.auto.join.enable`, one or two voters restart with an empty disk, and their old disks may return.
+    EmptiedVoters,
     /// A bit flips in one replica of a partition, or in each.
     DamagedLogs,
     /// Reassignments move leaders and coordinators, while a slow disk keeps their requests in flight.
@@ -64,6 +67,7 @@ impl Scenario {
             3 => Some(Self::DamagedLogs),
             5 | 13 => Some(Self::Recovery),
             7 => Some(Self::TiredOperator(None)),
+            15 => Some(Self::EmptiedVoters),
             2 | 10 => OTHERS.get(Rng::seeded(seed ^ 0x5CE7).below(OTHERS.len() as u64) as usize).copied(),
             _ => None,
         }
@@ -100,6 +104,7 @@ impl Scenario {
             Bug::SilentRejoins => Some(Self::ReplicationCut),
             Bug::DeletesKeptSegments => Some(Self::DamagedLogs),
             Bug::IgnoresFailedSyncs => Some(Self::FailedSync),
+            Bug::ReplacesIntactVoters => Some(Self::EmptiedVoters),
             Bug::ReplacesAtOnce => Some(Self::ReplacedDisk),
             _ => None,
         }
@@ -123,6 +128,7 @@ impl Scenario {
             Self::TiredOperator(first) => tired_operator::play(cluster, first).await,
             Self::Switch(aim) => switch::play(cluster, aim).await,
             Self::DamagedLogs => disks::damage_logs(cluster, node).await,
+            Self::EmptiedVoters => emptied_voters::play(cluster, node).await,
             Self::ReplacedDisk => disks::replace(cluster, node).await,
         }
     }
