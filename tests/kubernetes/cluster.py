@@ -7,10 +7,11 @@ import shlex
 import threading
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
-from control_plane import start_etcd
+from etcd import enable_etcd_login, start_etcd
 from kubelet.network import GATEWAY, NODES_HOST
 from kubelet.pods import Kubelet, Pod
 from kubelet.runtime import exec_command
@@ -94,24 +95,31 @@ class Cluster:
         self.client |= {"security.protocol": "SASL_SSL"} | trust | login
         self.super_user |= {"security.protocol": "SSL"} | trust | store
 
+    def create_tls_secret(self, name: str, address: str) -> list[Path]:
+        """Issues a further certificate, and returns the files of its Secret."""
+        key, certificate, ca = (self.directory / file for file in (f"{name}.key", f"{name}.crt", "ca.crt"))
+        run(
+            "openssl", "req", "-x509", "-newkey", "rsa:2048", "-noenc", "-subj", f"/CN={name}", "-CA", ca,
+            "-CAkey", self.directory / "ca.key", "-addext", "basicConstraints=CA:FALSE",
+            "-addext", f"subjectAltName={address}", "-keyout", key, "-out", certificate,
+        )
+        files = [f"--from-file=tls.key={key}", f"--from-file=tls.crt={certificate}", f"--from-file={ca}"]
+        self.kubectl("create", "secret", "generic", name, *files)
+        return [key, certificate, ca]
+
     def start_etcd(self) -> Json:
-        """Starts the user's etcd, and returns its values. That of a secured cluster requires a certificate."""
-        values: Json = {"etcd.endpoints": [f"http://{GATEWAY}:{self.etcd_port}"], "etcd.prefix": "/quorate/first"}
-        tls = []
+        """Starts the user's etcd, and returns its values. It requires a certificate in a secured cluster, else a password."""
+        url, tls = f"{'https' if self.setup.is_secured else 'http'}://{GATEWAY}:{self.etcd_port}", []
+        values = {"etcd.endpoints": [url], "etcd.prefix": "/quorate/first"}
         if self.setup.is_secured:
-            key, certificate, ca = (self.directory / name for name in ("etcd.key", "etcd.crt", "ca.crt"))
-            run(
-                "openssl", "req", "-x509", "-newkey", "rsa:2048", "-noenc", "-subj", "/CN=etcd", "-CA", ca,
-                "-CAkey", self.directory / "ca.key", "-addext", "basicConstraints=CA:FALSE",
-                "-addext", f"subjectAltName=IP:{GATEWAY}", "-keyout", key, "-out", certificate,
-            )
-            files = [f"--from-file=tls.key={key}", f"--from-file=tls.crt={certificate}", f"--from-file={ca}"]
-            self.kubectl("create", "secret", "generic", "etcd", *files)
+            key, certificate, ca = self.create_tls_secret("etcd", f"IP:{GATEWAY}")
             tls = [f"--key-file={key}", f"--cert-file={certificate}", f"--trusted-ca-file={ca}", "--client-cert-auth"]
-            values |= {"etcd.endpoints": [f"https://{GATEWAY}:{self.etcd_port}"], "etcd.tlsSecret": "etcd"}
-            values["etcd.clientCertificate"] = True
-        self.etcd = start_etcd(f"etcd-of-{self.namespace}", str(GATEWAY), self.etcd_port, self.kubelet.logs, *tls)
-        return values
+        self.etcd = start_etcd(f"etcd-of-{self.namespace}", url, self.kubelet.logs, *tls)
+        if self.setup.is_secured:
+            return values | {"etcd.tlsSecret": "etcd", "etcd.clientCertificate": True}
+        password = enable_etcd_login(url)
+        self.kubectl("create", "secret", "generic", "etcd", "--from-literal=username=root", f"--from-literal=password={password}")
+        return values | {"etcd.loginSecret": "etcd"}
 
     def destroy(self) -> None:
         if self.load:

@@ -5,13 +5,13 @@ import json
 import os
 import secrets
 import ssl
-import subprocess
 import urllib.error
 import urllib.request
 from collections.abc import Callable
 from http.client import HTTPResponse
 from pathlib import Path
 
+from etcd import start_etcd
 from system import SCRATCH, Json, run, spawn, start, wait_until
 
 SERVER = "https://127.0.0.1:6443"
@@ -20,15 +20,6 @@ SERVICE_RANGE = "10.96.0.0/16"
 NODE_RANGE = "10.0.0.0/24"
 NODES = {f"node-{number}": {"zone": f"zone-{'abc'[number % 3]}", "address": f"10.0.0.{number + 1}"} for number in range(9)}
 CONTROLLERS = "statefulset,disruption,serviceaccount,garbagecollector,job,pvc-protection,persistentvolume-binder,endpointslice"
-
-
-def start_etcd(name: str, host: str, port: int, logs: Path, *options: str) -> subprocess.Popen[bytes]:
-    """The client URL has TLS if there are options."""
-    url = f"{'https' if options else 'http'}://{host}:{port}"
-    return start(
-        logs / f"{name}.log", "etcd", f"--data-dir={SCRATCH / name}", f"--listen-client-urls={url}",
-        f"--advertise-client-urls={url}", f"--listen-peer-urls=http://127.0.0.1:{port + 1}", *options,
-    )
 
 
 class ControlPlane:
@@ -52,7 +43,7 @@ class ControlPlane:
             "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate,
         )
         tokens.write_text(f"{self.token},admin,admin,system:masters\n")
-        start_etcd("etcd-of-kubernetes", "127.0.0.1", 12379, logs)
+        start_etcd("etcd-of-kubernetes", "http://127.0.0.1:12379", logs)
         start(
             logs / "api-server.log", "kube-apiserver", "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1",
             "--endpoint-reconciler-type=none", "--disable-admission-plugins=TaintNodesByCondition",

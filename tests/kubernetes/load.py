@@ -79,9 +79,12 @@ class Load:
         latencies += [self.latencies[number] for number in range(first, self.wait_for_writes())]
 
     def stop(self) -> None:
+        if self.stopping.is_set():
+            return
         self.stopping.set()
         self.thread.join()
         self.producer.purge()
+        self.producer.close()
 
     def verify(self) -> None:
         """Each record up to now is in the log once, at the position of its acknowledgement."""

@@ -7,6 +7,7 @@ import re
 import shutil
 import signal
 import socket
+import subprocess
 import sys
 import tempfile
 import time
@@ -14,7 +15,7 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
-from cluster import CHART, Cluster
+from cluster import CHART, Cluster, Setup
 from control_plane import ControlPlane
 from kubelet.pods import Kubelet
 from kubelet.runtime import unpack_image
@@ -23,6 +24,8 @@ from system import ROOT, SCRATCH
 
 LATENCY_MAX = 1.0
 
+Scenario = Callable[[Cluster], None]
+
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
@@ -30,13 +33,14 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--binary", type=Path, required=True)
     parser.add_argument("--last-release-binary", type=Path, required=True)
     parser.add_argument("--report-latency", action="store_true", help=f"a write that takes over {LATENCY_MAX} s is no failure")
+    parser.add_argument("--isolated-backend", help=argparse.SUPPRESS)
     return parser.parse_args()
 
 
 def start_kubernetes(arguments: argparse.Namespace) -> Kubelet:
     is_isolated = os.getppid() == 1 and [name for _, name in socket.if_nameindex()] == ["lo"]
     if not is_isolated:
-        sys.exit("the suite changes /etc and the network, so it runs only in packaging/image/isolate.sh: use 'make kubernetes'")
+        sys.exit("the suite changes /etc and the network, so it needs namespaces of its own: omit --isolated-backend")
     # The shell starts this process in the background, where Ctrl-C is ignored.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     os.environ["PATH"] = f"{ROOT / '.deps/bin'}:{os.environ['PATH']}"
@@ -46,7 +50,7 @@ def start_kubernetes(arguments: argparse.Namespace) -> Kubelet:
             del os.environ[name]
     logs = Path(tempfile.mkdtemp(prefix="quorate-kubernetes-", dir="/var/tmp"))
     logs.chmod(0o755)
-    print(f"the logs are in {logs}")
+    print(f"{arguments.isolated_backend}: the logs are in {logs}")
     logging.Formatter.converter = time.gmtime
     logging.basicConfig(filename=logs / "clients.log", format="%(asctime)s %(message)s", level=logging.INFO)
     version = re.search(r'appVersion: "(.*)"', (CHART / "Chart.yaml").read_text())[1]
@@ -55,7 +59,7 @@ def start_kubernetes(arguments: argparse.Namespace) -> Kubelet:
     return Kubelet(ControlPlane(logs), images, logs)
 
 
-def run_scenario(cluster: Cluster, scenario: Callable[[Cluster], None]) -> None:
+def run_scenario(cluster: Cluster, scenario: Scenario) -> None:
     if not cluster.load:
         cluster.create()
     scenario(cluster)
@@ -64,16 +68,7 @@ def run_scenario(cluster: Cluster, scenario: Callable[[Cluster], None]) -> None:
     cluster.load.verify()
 
 
-def main() -> None:
-    arguments = parse_arguments()
-    selected = [
-        (setup, scenario)
-        for setup, scenarios in PLAN
-        for scenario in scenarios
-        if any(part in f"{setup.name}/{scenario.__name__}" for part in arguments.names or [""])
-    ]
-    if not selected:
-        sys.exit("no scenario has such a name: tests/kubernetes/scenarios/__init__.py lists them")
+def run_isolated(arguments: argparse.Namespace, selected: list[tuple[Setup, Scenario]]) -> None:
     sys.stdout.reconfigure(line_buffering=True)
     began, kubelet = time.monotonic(), start_kubernetes(arguments)
     cluster, has_broken, failures = None, False, []
@@ -95,11 +90,29 @@ def main() -> None:
         failures += [name] * has_failed
         latency = f", the slowest of {len(cluster.latencies)} writes took {slowest:.2f} s" if slowest else ""
         print(f"{'FAILED' if has_failed else 'ok':6} {name}: {time.monotonic() - started:.0f} s{latency}")
-    print(f"{len(failures)} of {len(selected)} scenarios failed in {time.monotonic() - began:.0f} s", *failures, sep="\n  ")
+    summary = f"{len(selected) - len(failures)} scenarios passed and {len(failures)} failed in {time.monotonic() - began:.0f} s"
+    print(f"{arguments.isolated_backend}: {summary}", *failures, sep="\n  ")
     if not failures:
         shutil.rmtree(kubelet.logs, ignore_errors=True)
     # The clients have threads that outlive the interpreter.
     os._exit(bool(failures))
+
+
+def main() -> None:
+    arguments = parse_arguments()
+    backends: dict[str, list[tuple[Setup, Scenario]]] = {}
+    for setup, scenarios in PLAN:
+        for scenario in scenarios:
+            if any(part in f"{setup.name}/{scenario.__name__}" for part in arguments.names or [""]):
+                backends.setdefault(setup.consensus, []).append((setup, scenario))
+    if not backends:
+        sys.exit("no scenario has such a name: tests/kubernetes/scenarios/__init__.py lists them")
+    if arguments.isolated_backend:
+        run_isolated(arguments, backends[arguments.isolated_backend])
+    # The scenarios mostly wait for Kubernetes, so the backends run at once, each with a control plane.
+    command = [ROOT / "packaging/image/isolate.sh", sys.executable, "-B", *sys.argv, "--isolated-backend"]
+    processes = [subprocess.Popen([*command, backend]) for backend in backends]
+    sys.exit(any([process.wait() for process in processes]))
 
 
 if __name__ == "__main__":

@@ -77,14 +77,12 @@ class Pod:
         self.log = kubelet.logs / self.namespace / f"{self.name}.log"
         self.log.touch()
         self.log_start = self.log.stat().st_size
-        # By the kind of the probe and its result.
-        self.probe_counts: collections.Counter[tuple[str, bool]] = collections.Counter()
+        self.probe_results: dict[str, list[bool]] = collections.defaultdict(list)
         self.deleted = threading.Event()
         self.phase, self.is_ready, self.restarts, self.exit_code = "Pending", False, 0, None
-        self.statuses = {
-            each["name"]: {"name": each["name"], "image": each["image"], "restartCount": 0, "state": {"waiting": {}}}
-            for each in self.spec.get("initContainers", []) + self.spec["containers"]
-        }
+        self.state: Json = {"waiting": {}}
+        (self.container,) = self.spec["containers"]
+        assert "initContainers" not in self.spec and "startupProbe" not in self.container, "the stand-in lacks these"
         self.update(pod)
 
     def update(self, pod: Json) -> None:
@@ -100,122 +98,109 @@ class Pod:
         lines = self.log.read_bytes()[self.log_start :].decode().splitlines(keepends=True)
         return "".join(line for line in lines if " kubelet: " not in line)
 
-    def wait_for_probes(self, kind: str, result: bool, count: int) -> None:
-        """Waits until `count` further probes have had this result."""
-        target = self.probe_counts[kind, result] + count
-        wait_until(f"{count} {kind} probes of {self.name} return {result}", lambda: self.probe_counts[kind, result] >= target)
+    def next_probes(self, kind: str, count: int) -> list[bool]:
+        """Waits for further probes, and returns their results."""
+        results, first = self.probe_results[kind], len(self.probe_results[kind])
+        wait_until(f"{self.name} has had {count} {kind} probes", lambda: len(results) >= first + count)
+        return results[first:]
 
     def run(self) -> None:
-        (main,) = self.spec["containers"]
         self.sandbox, address = self.kubelet.network.attach(self.name)
         self.addresses = {"podIP": address, "hostIP": NODES[self.spec["nodeName"]]["address"], "startTime": now()}
         self.report()
-        succeeded = all(self.run_container(each, each is main) for each in [*self.spec.get("initContainers", []), main])
+        while self.prepare() and self.run_container():
+            self.restarts += 1
+            self.report()
+            self.deleted.wait(RESTART_BACKOFF)
         self.kubelet.network.detach(self.sandbox)
-        self.phase = "Succeeded" if succeeded else "Failed"
+        self.phase = "Succeeded" if self.exit_code == 0 else "Failed"
         self.report()
         self.deleted.wait()
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}}
         self.kubelet.api.send("DELETE", self.path, options, tolerated=(404, 409))
 
-    def run_container(self, container: Json, is_main: bool) -> bool:
-        """Restarts the container by the pod's policy, and returns whether it has succeeded."""
-        status, policy = self.statuses[container["name"]], self.spec["restartPolicy"]
-        while bundle := self.prepare(container):
-            self.bundle = bundle
-            self.note(f"starting {container['name']} of {container['image']} at {self.addresses['podIP']}")
-            process = start(self.log, *CRUN, "run", "--no-new-keyring", "--bundle", bundle, bundle.name)
-            self.phase = "Running" if is_main else "Pending"
-            status["state"] = {"running": {"startedAt": now()}}
-            self.is_ready = is_main and "readinessProbe" not in container
-            self.report()
-            self.exit_code = self.supervise(container, bundle, process)
-            self.note(f"exited with {self.exit_code}")
-            status["state"] = {"terminated": {"exitCode": self.exit_code, "finishedAt": now()}}
-            self.is_ready = False
-            if self.deleted.is_set() or policy == "Never" or (self.exit_code == 0 and not (is_main and policy == "Always")):
-                return self.exit_code == 0
-            status["restartCount"] += 1
-            self.restarts += 1
-            self.report()
-            self.deleted.wait(RESTART_BACKOFF)
-        return False
-
-    def prepare(self, container: Json) -> Path | None:
-        """Waits for the ConfigMaps and Secrets of the container, unless the pod is deleted."""
-        root = self.kubelet.images[container["image"].rpartition(":")[2]]
+    def prepare(self) -> bool:
+        """Waits for the ConfigMaps and Secrets of the container. Returns False if the pod is deleted."""
+        root = self.kubelet.images[self.container["image"].rpartition(":")[2]]
         while not self.deleted.is_set():
             pod = self.pod | {"status": self.addresses}
             try:
-                mounts, variables = self.mount_volumes(), environment(pod, container, self.kubelet.volumes)
+                mounts, variables = self.mount_volumes(), environment(pod, self.container, self.kubelet.volumes)
             except KeyError as missing:
                 self.note(f"waiting for {missing}")
                 self.deleted.wait(SYNC_INTERVAL)
             else:
-                return create_bundle(pod, container, root, variables, mounts, self.sandbox)
-        return None
+                self.bundle = create_bundle(pod, self.container, root, variables, mounts, self.sandbox)
+                return True
+        return False
 
     def mount_volumes(self) -> dict[str, Path]:
         directory, volumes = SCRATCH / "pods" / self.uid, self.spec.get("volumes", [])
         return {each["name"]: self.kubelet.volumes.mount(self.pod, each, directory / each["name"]) for each in volumes}
 
-    def supervise(self, container: Json, bundle: Path, process: subprocess.Popen[bytes]) -> int:
-        """Returns the exit code. A deletion or a failed liveness probe sends SIGTERM, and SIGKILL after the grace period."""
+    def run_container(self) -> bool:
+        """Runs the container until it exits, and returns whether it has to restart."""
+        self.note(f"starting {self.container['image']} at {self.addresses['podIP']}")
+        process = start(self.log, *CRUN, "run", "--no-new-keyring", "--bundle", self.bundle, self.bundle.name)
+        self.phase, self.state = "Running", {"running": {"startedAt": now()}}
+        self.is_ready = "readinessProbe" not in self.container
+        self.report()
         exited, unhealthy = threading.Event(), threading.Event()
-        probes = spawn(self.run_probes, container, bundle, exited, unhealthy)
+        kinds = [kind for kind in ("liveness", "readiness") if f"{kind}Probe" in self.container]
+        probes = [spawn(self.run_probe, kind, exited, unhealthy) for kind in kinds]
+        self.supervise(process, unhealthy)
+        exited.set()
+        for probe in probes:
+            probe.join()
+        self.is_ready, self.exit_code = False, process.returncode
+        self.state = {"terminated": {"exitCode": self.exit_code, "finishedAt": now()}}
+        self.note(f"exited with {self.exit_code}")
+        restarts = {"Always": True, "OnFailure": self.exit_code != 0, "Never": False}[self.spec["restartPolicy"]]
+        return restarts and not self.deleted.is_set()
+
+    def supervise(self, process: subprocess.Popen[bytes], unhealthy: threading.Event) -> None:
+        """A deletion or a failed liveness probe sends SIGTERM, and SIGKILL after the grace period."""
         terminated, synced = None, time.monotonic()
         while process.poll() is None:
             grace = self.pod["metadata"].get("deletionGracePeriodSeconds", self.spec["terminationGracePeriodSeconds"])
-            if terminated is None and (self.deleted.is_set() or unhealthy.is_set()) and self.signal(bundle, "TERM"):
+            if terminated is None and (self.deleted.is_set() or unhealthy.is_set()) and self.signal("TERM"):
                 terminated = time.monotonic()
             if terminated is not None and time.monotonic() - terminated > grace:
-                self.signal(bundle, "KILL")
+                self.signal("KILL")
             if time.monotonic() - synced > SYNC_INTERVAL:
                 synced = time.monotonic()
                 with contextlib.suppress(KeyError):
                     self.mount_volumes()
             time.sleep(POLL_INTERVAL)
-        exited.set()
-        probes.join()
-        return process.returncode
 
-    def signal(self, bundle: Path, name: str) -> bool:
+    def signal(self, name: str) -> bool:
         """Fails while the container is being created."""
         self.note(f"sending SIG{name}")
-        return subprocess.run([*CRUN, "kill", bundle.name, name], capture_output=True).returncode == 0
+        return subprocess.run([*CRUN, "kill", self.bundle.name, name], capture_output=True).returncode == 0
 
-    def run_probes(self, container: Json, bundle: Path, exited: threading.Event, unhealthy: threading.Event) -> None:
-        started = time.monotonic()
-        probes = {kind: container[f"{kind}Probe"] for kind in ("startup", "liveness", "readiness") if f"{kind}Probe" in container}
-        due = {kind: started + probe.get("initialDelaySeconds", 0) for kind, probe in probes.items()}
-        failures = dict.fromkeys(probes, 0)
-        while due:
-            kind = "startup" if "startup" in due else min(due, key=due.__getitem__)
-            if exited.wait(max(0, due[kind] - time.monotonic())):
-                return
-            probe = probes[kind]
-            due[kind] = time.monotonic() + probe["periodSeconds"]
-            failures[kind] = 0 if self.probe(container, bundle, probe) else failures[kind] + 1
-            self.probe_counts[kind, failures[kind] == 0] += 1
-            has_failed = failures[kind] >= probe["failureThreshold"]
-            if kind == "readiness" and (has_failed if self.is_ready else failures[kind] == 0):
+    def run_probe(self, kind: str, exited: threading.Event, unhealthy: threading.Event) -> None:
+        probe, results, failures = self.container[f"{kind}Probe"], self.probe_results[kind], 0
+        delay = probe.get("initialDelaySeconds", 0)
+        while not exited.wait(delay):
+            results.append(self.probe(probe))
+            delay, failures = probe["periodSeconds"], 0 if results[-1] else failures + 1
+            has_failed = failures >= probe["failureThreshold"]
+            if kind == "readiness" and (has_failed if self.is_ready else results[-1]):
                 self.is_ready = not self.is_ready
                 self.note("ready" if self.is_ready else "not ready")
                 self.report()
-            elif kind == "startup" and failures[kind] == 0:
-                del due[kind]
-            elif kind != "readiness" and has_failed and not self.deleted.is_set():
-                self.note(f"the {kind} probe has failed")
+            elif kind == "liveness" and has_failed:
+                self.note("the liveness probe has failed")
                 unhealthy.set()
 
-    def probe(self, container: Json, bundle: Path, probe: Json) -> bool:
+    def probe(self, probe: Json) -> bool:
         timeout = probe["timeoutSeconds"]
         with contextlib.suppress(OSError, subprocess.TimeoutExpired):
             if "exec" in probe:
-                command = exec_command(bundle, probe["exec"]["command"])
+                command = exec_command(self.bundle, probe["exec"]["command"])
                 return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout).returncode == 0
             get = probe["httpGet"]
-            port = {each.get("name"): each["containerPort"] for each in container["ports"]}.get(get["port"], get["port"])
+            port = {each.get("name"): each["containerPort"] for each in self.container["ports"]}.get(get["port"], get["port"])
             # The kubelet verifies no certificate.
             tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
@@ -225,14 +210,11 @@ class Pod:
         return False
 
     def report(self) -> None:
-        def statuses(key: str) -> list[Json]:
-            return [self.statuses[each["name"]] | {"ready": self.is_ready} for each in self.spec.get(key, [])]
-
         ready = {"status": str(self.is_ready), "lastTransitionTime": now()}
+        container = {key: self.container[key] for key in ("name", "image")}
         status = self.addresses | {
             "phase": self.phase,
             "conditions": [ready | {"type": "Ready"}, ready | {"type": "ContainersReady"}],
-            "initContainerStatuses": statuses("initContainers"),
-            "containerStatuses": statuses("containers"),
+            "containerStatuses": [container | {"ready": self.is_ready, "restartCount": self.restarts, "state": self.state}],
         }
         self.kubelet.api.send("PATCH", f"{self.path}/status", {"metadata": {"uid": self.uid}, "status": status}, tolerated=(404,))

@@ -95,7 +95,7 @@ def create_bundle(pod: Json, container: Json, root: Path, variables: Json, mount
             # A binary for development is linked dynamically.
             *(bind(Path(path), path) for path in ("/lib", "/lib64") if Path(path).exists()),
             *(
-                bind(mounts[each["name"]] / each.get("subPath", ""), each["mountPath"], each.get("readOnly", False))
+                bind(mounts[each["name"]], each["mountPath"], each.get("readOnly", False))
                 for each in container.get("volumeMounts", [])
             ),
         ],

@@ -68,9 +68,6 @@ class Volumes:
                 directory.chmod(0o2775)
             return directory
         directory.mkdir(parents=True, exist_ok=True)
-        if "emptyDir" in volume:
-            directory.chmod(0o777)
-            return directory
         (kind,) = volume.keys() - {"name"}
         files = self.files(pod, kind, volume[kind])
         if self.written.get(directory) != files:

@@ -29,8 +29,8 @@ PLAN = [
     (Setup("etcd", is_secured=False), [*UPDATES, faults.no_controller, installation.misspelled_key, installation.old_prefix]),
     (Setup("raftrs", is_secured=False), FAULTS),
     (Setup("etcd", is_secured=True), [installation.renewed_certificate, *FAULTS]),
-    (Setup("raftrs", True, "dedicated", DEDICATED), [updates.rolling_update, faults.no_controller, size.voters_3_1_3]),
-    (Setup("etcd", False, "dedicated", DEDICATED), [updates.rolling_update]),
-    (Setup("raftrs", False, "last-release", LAST_RELEASE), [updates.new_release_and_rollback]),
-    (Setup("etcd", True, "last-release", LAST_RELEASE), [updates.new_release_and_rollback]),
+    (Setup("raftrs", False, "dedicated", DEDICATED), [updates.rolling_update, faults.no_controller, size.voters_3_1_3]),
+    (Setup("etcd", True, "dedicated", DEDICATED), [installation.first_users_and_outside_certificate]),
+    (Setup("raftrs", True, "last-release", LAST_RELEASE), [updates.new_release_and_rollback]),
+    (Setup("etcd", False, "last-release", LAST_RELEASE), [updates.new_release_and_rollback]),
 ]

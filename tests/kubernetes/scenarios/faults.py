@@ -51,7 +51,7 @@ def no_controller(cluster: Cluster) -> None:
         wait_for_budget(cluster, 0)
         assert not cluster.evict(brokers[0])
         with cluster.undisturbed():
-            pods[0].wait_for_probes("liveness", True, 1)
+            assert all(pods[0].next_probes("liveness", 1))
             # Its consumer is a new client, which needs the Services.
             cluster.load.verify()
 
@@ -68,6 +68,7 @@ def lost_volume_and_its_return(cluster: Cluster) -> None:
         lose_volume(cluster)
         cluster.settle()
         check_members(cluster)
+        cluster.documented("quorate rebalance")
         cluster.load.verify()
         new = cluster.kubelet.volumes.disk(cluster.namespace, "data-quorate-2")
         assert new != old
@@ -76,6 +77,8 @@ def lost_volume_and_its_return(cluster: Cluster) -> None:
             run("mv", old, new)
         cluster.settle()
         check_members(cluster)
+        # The consumer reads from node 2 where that is the preferred leader.
+        cluster.documented("quorate rebalance")
     # The quorum and the partitions now depend on node 2.
     with cluster.down(3):
         cluster.create_topic("after-return", [[2, 1]])
@@ -89,8 +92,7 @@ def lost_last_replica(cluster: Cluster) -> None:
     lose_volume(cluster)
     pod = cluster.pod(2)
     wait_until("the log names the partition", lambda: "single-0" in pod.output() and "broker accept-loss 2" in pod.output())
-    pod.wait_for_probes("liveness", True, 1)
-    assert not pod.probe_counts["readiness", True] and not pod.restarts
+    assert all(pod.next_probes("liveness", 1)) and not any(pod.probe_results["readiness"]) and not pod.restarts
     with cluster.no_pod_stops():
         assert "single-0" in cluster.documented("accept-loss")
         cluster.settle()

@@ -29,23 +29,34 @@ def outside_client(cluster: Cluster) -> None:
         pass
 
 
-def renewed_certificate(cluster: Cluster) -> None:
+def presents(cluster: Cluster, host: str, port: int, file: str) -> bool:
+    """Returns whether a listener has the certificate of this file."""
     tls = ssl.create_default_context(cafile=cluster.directory / "ca.crt")
     tls.load_cert_chain(cluster.directory / "tls.crt", cluster.directory / "tls.key")
+    with tls.wrap_socket(socket.create_connection((host, port)), server_hostname=host) as connection:
+        return connection.getpeercert(binary_form=True) == ssl.PEM_cert_to_DER_cert((cluster.directory / file).read_text())
 
-    def certificate(node: int, port: int) -> bytes:
-        host = f"quorate-{node}.quorate-nodes.{cluster.namespace}.svc.cluster.local"
-        with tls.wrap_socket(socket.create_connection((host, port)), server_hostname=host) as connection:
-            return connection.getpeercert(binary_form=True)
 
+def renewed_certificate(cluster: Cluster) -> None:
+    hosts = [f"quorate-{node}.quorate-nodes.{cluster.namespace}.svc.cluster.local" for node in (1, 2, 3)]
+    listeners = [(host, port) for host in hosts for port in (9092, 9093, 9094, 9095, 9644)]
     with cluster.no_pod_stops(), cluster.undisturbed():
         cluster.issue_certificate()
         secret = cluster.documented("create secret", "--dry-run=client", "--output=json")
         cluster.kubectl("replace", "--filename=-", stdin=secret)
-        renewed = ssl.PEM_cert_to_DER_cert((cluster.directory / "tls.crt").read_text())
-        listeners = [(node, port) for node in (1, 2, 3) for port in (9092, 9093, 9094, 9095, 9644)]
-        wait_until("all listeners have the new certificate", lambda: all(certificate(*each) == renewed for each in listeners))
+        wait_until("all listeners have the certificate", lambda: all(presents(cluster, *each, "tls.crt") for each in listeners))
     cluster.check_doctor()
+
+
+def first_users_and_outside_certificate(cluster: Cluster) -> None:
+    """These values restart both the controllers and the brokers."""
+    cluster.create_tls_secret("outside", f"DNS:{NODES_HOST}")
+    cluster.kubectl("create", "secret", "generic", "users", "--from-literal=users=SCRAM-SHA-512=[name=bob,password=secret]")
+    with cluster.undisturbed():
+        cluster.upgrade({"security.firstUsersSecret": "users", "external.tlsSecret": "outside"})
+    assert presents(cluster, NODES_HOST, 30000, "outside.crt")
+    login = {"bootstrap.servers": f"{NODES_HOST}:30000", "sasl.username": "bob", "sasl.password": "secret"}
+    assert len(AdminClient(cluster.client | login, logger=LOGGER).list_topics(timeout=30).brokers) == 3
 
 
 def equal_renderings(cluster: Cluster) -> None:
@@ -57,7 +68,7 @@ def equal_renderings(cluster: Cluster) -> None:
 
 
 def misspelled_key(cluster: Cluster) -> None:
-    values = cluster.values | {"config": {"log.retention.hors": 1}}
+    values = cluster.values | {"config": {"log.retention.hors": 1}, "external.nodePort": 31000}
     output = cluster.helm("install", "misspelled", CHART, "--wait", *options(values), fails=True)
     assert "log.retention.hors" in output, output
     assert "misspelled" not in cluster.kubectl("get", "statefulsets", "--output=name")
@@ -82,8 +93,7 @@ def old_prefix(cluster: Cluster) -> None:
     pods = [cluster.pod(node) for node in (1, 2, 3)]
     remedy = "set another consensus.etcd.prefix"
     waiting = wait_until("a log names the prefix", lambda: [pod for pod in pods if remedy in pod.output()])
-    waiting[0].wait_for_probes("readiness", False, 2)
-    assert not waiting[0].is_ready
+    assert not any(waiting[0].next_probes("readiness", 2))
     delete_installation()
     cluster.values["etcd.prefix"] = "/quorate/second"
     cluster.install()

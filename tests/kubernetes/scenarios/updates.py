@@ -42,10 +42,9 @@ def lagging_follower(cluster: Cluster) -> None:
                 cluster.create_topic("backlog", [[1, 2, 3]], {throttle: "*"})
                 cluster.write("backlog", [bytes(100_000)] * 50)
             wait_until("node 3 serves again", lambda: {3 in each.isrs for each in cluster.partitions(TOPIC)} == {True})
-            pod = cluster.pod(3)
             assert cluster.quorate("health", node=3) == "ready\n"
-            pod.wait_for_probes("readiness", False, 3)
-            assert not pod.is_ready and 3 not in cluster.partitions("backlog")[0].isrs
+            assert not any(cluster.pod(3).next_probes("readiness", 3)), "node 3 is ready"
+            assert 3 not in cluster.partitions("backlog")[0].isrs
         cluster.set_config("topic", "backlog", throttle, None)
         upgrade.result()
     cluster.set_config("broker", "1", "leader.replication.throttled.rate", None)
