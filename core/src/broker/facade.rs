@@ -154,6 +154,18 @@ impl Broker {
         Some(self.parts.get()?.metadata_log.report())
     }
 
+    /// Describes the loss whose acceptance this broker waits for, with `quorate.log.loss.action=wait`.
+    #[must_use]
+    pub fn unaccepted_loss(&self) -> Option<String> {
+        self.lifecycle.unaccepted_loss.lock().clone()
+    }
+
+    /// Describes what `controller.quorum.auto.join.enable` waits for.
+    #[must_use]
+    pub fn join_problem(&self) -> Option<String> {
+        self.lifecycle.join_problem.lock().clone()
+    }
+
     /// The metadata log, once it is started.
     pub(crate) fn metadata_log(&self) -> Option<&MetadataLog> {
         Some(&self.parts.get()?.metadata_log)

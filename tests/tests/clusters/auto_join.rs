@@ -27,7 +27,7 @@ fn swap_disk(cluster: &mut Cluster, id: u32) {
 fn wait_for_join(cluster: &mut Cluster, id: u32) {
     let node = cluster.node(id);
     wait_for("the node joins", Duration::from_secs(30), || {
-        node.log_tail().find("controller has joined the voters")
+        node.log_tail().find("this controller is a voter")
     });
 }
 

@@ -3,6 +3,7 @@
 //!
 //! A file declares its API, and is listed in `envelope` if clients send it, or in `service` if brokers do.
 
+mod accept_loss;
 mod acls;
 mod active_controller;
 pub(crate) mod adopt_topics;
@@ -13,6 +14,7 @@ mod alter_mirror;
 pub(crate) mod alter_partition;
 mod alter_partition_reassignments;
 mod alter_user_scram_credentials;
+pub(super) mod auto_join;
 pub(crate) mod backup_image;
 pub(super) mod broker_heartbeat;
 pub(crate) mod broker_registration;
@@ -47,6 +49,8 @@ mod update_features;
 mod upgrade;
 mod voters;
 
+#[cfg(test)]
+mod accept_loss_test;
 #[cfg(test)]
 mod authorization_test;
 #[cfg(test)]

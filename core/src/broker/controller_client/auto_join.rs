@@ -83,15 +83,14 @@ async fn attempt(
     let response = send(client, &request).await.map_err(|error| if_empty(error.to_string()))?;
     let message = response.error_message.as_deref().unwrap_or_default().to_owned();
     match ErrorCode(response.error_code) {
-        ErrorCode::NONE => {
-            tracing::info!("this controller has joined the voters");
-            Ok(())
-        }
+        ErrorCode::NONE => {}
         // Neither side suffices: the leader may not have noticed another disk yet, and this node not its removal.
-        ErrorCode::DUPLICATE_VOTER if !status.is_observer && status.bootstrap.is_none() => Ok(()),
-        ErrorCode::DUPLICATE_VOTER => Err(if_empty(message)),
-        _ => Err(Some(message)),
+        ErrorCode::DUPLICATE_VOTER if !status.is_observer && status.bootstrap.is_none() => {}
+        ErrorCode::DUPLICATE_VOTER => return Err(if_empty(message)),
+        _ => return Err(Some(message)),
     }
+    tracing::info!("this controller is a voter");
+    Ok(())
 }
 
 async fn send(
