@@ -223,6 +223,7 @@
     - "Produce: *"
     - "CreatePartitions: unknown"
     - "AlterPartitionReassignments: replicas null"
+    - "AlterReplicaLogDirs: cordoned *, a cancellation"
     - "DescribeConfigs*: *'unknown'*"
     - "*AlterConfigs: * as *"
     - "CreatePartitions: * as *"

@@ -243,9 +243,13 @@
         cordoned $1, a manual topic:
           _api: CreateTopics
           topics: [{name: other, numPartitions: -1, replicationFactor: -1, assignments: [{brokerIds: [1]}]}]
-        cordoned $1, partitions: {_api: CreatePartitions, topics: [{name: topic, count: 3, assignments: null}]}
+        cordoned $1, partitions:
+          _api: CreatePartitions
+          timeoutMs: 30000
+          topics: [{name: topic, count: 3, assignments: null}]
         cordoned $1, manual partitions:
           _api: CreatePartitions
+          timeoutMs: 30000
           topics: [{name: topic, count: 3, assignments: [{brokerIds: [1]}]}]
         cordoned $1, an unchanged assignment:
           _api: AlterPartitionReassignments

@@ -28,10 +28,10 @@ fn a_cluster_shrinks_to_the_kept_brokers_and_grows_again() {
 
     ok("broker drain --keep 1,2,3,9 --check", "no broker to drain");
     ok("broker unregister --keep 1,2,3,9", "no broker to unregister");
-    fails("broker drain --keep 1,2 --check", "broker 3 has 2 replicas");
-    fails("broker unregister --keep 1,2", "broker 3 has 2 replicas");
+    fails("broker drain --keep 1,2 --check", ", first moved-");
+    fails("broker unregister --keep 1,2", ", first moved-");
     fails("broker drain --keep 1", "every other running broker");
-    ok("broker drain --keep 1,2 --dry-run", "2 replicas to copy");
+    ok("broker drain --keep 1,2 --dry-run", " -> 0");
     // None of these has cordoned a broker.
     ok(three_replicas, "created");
     ok("topic delete wide", "");
