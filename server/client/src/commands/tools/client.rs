@@ -20,7 +20,7 @@ pub(super) const COMMAND_PROPERTY: Flag =
 
 /// The default of `default.api.timeout.ms` and of `max.block.ms`.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
-const FILE_FLAGS: &str = "command-config producer.config consumer.config config";
+const FILE_FLAGS: &str = "command-config producer.config consumer.config";
 const PROPERTY_FLAGS: &str = "command-property producer-property consumer-property";
 
 /// The beginnings of the keys that have an effect.
@@ -59,7 +59,9 @@ pub(super) fn new_client(
         return usage(format!("the client property '{key}' is not supported"));
     }
     let default_path = || std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
-    let config = match options.value(FILE_FLAGS).map(PathBuf::from).or_else(default_path) {
+    // Only `kafka-cluster` has a client file in `--config`.
+    let cluster_file = options.value("config").filter(|_| options.words() == ["cluster-id"]);
+    let config = match options.value(FILE_FLAGS).or(cluster_file).map(PathBuf::from).or_else(default_path) {
         Some(path) => ClientConfig::read_with(&path, &overrides),
         None => ClientConfig::with_overrides(ClientFile::default(), &overrides),
     };

@@ -20,7 +20,7 @@ use regex::bytes::Regex;
 
 use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription, topics_request},
-    groups::{commit_offsets, fetch_offsets, member::Member},
+    groups::{commit_offsets, coordinator, fetch_offsets, member::Member},
     offsets::{EARLIEST, Isolation, TopicPartition, list_visible_offsets},
     records::fetch,
 };
@@ -158,6 +158,9 @@ impl Consumer {
             topics.retain(|topic| {
                 pattern.is_match(topic.name.as_bytes()) && !(*excludes_internal && is_internal(&topic.name))
             });
+        } else if topics.is_empty() {
+            // A broker with stale metadata must not reset the positions.
+            topics.clone_from(&self.topics);
         }
         topics.sort_by(|one, other| one.name.cmp(&other.name));
         // The offsets of a deleted topic mean nothing in a new one of its name.
@@ -193,6 +196,8 @@ impl Consumer {
         {
             return Ok(());
         }
+        // Returns the reason for a missing coordinator, which the retries of a join would hide.
+        coordinator(cluster, &member.group).await?;
         (self.is_joined, member.topics) = (false, names);
         // The partitions may belong to other members from now on. Without commits, those that return keep their positions.
         let kept = std::mem::take(&mut self.positions).into_iter().filter(|_| !self.settings.commits);

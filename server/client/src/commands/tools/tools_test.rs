@@ -15,7 +15,7 @@ use super::{
     format::{class_name, constant_name, decimal, table},
     line_format::{Formatter, LineParser},
     offset_reset::{parse_csv, parse_duration, quoted},
-    options::{Failure, Options, Outcome, Rule, name_of},
+    options::{Failure, Options, Outcome, Rule, command, name_of},
     run_tool,
 };
 use crate::records::records_of;
@@ -103,7 +103,12 @@ fn no_command_line_panics() {
         let mut pieces = vec!["-", "--", "=", "ä", "1", " ", " -", " --", " --"];
         pieces.extend(tool.flags.iter().map(name_of));
         for _ in 0..30 {
-            drop(parse(&format!("{} --{}", tool.name, random_text(&rng, &pieces, 8))));
+            let line = format!("--{}", random_text(&rng, &pieces, 8));
+            drop(Options::parse(
+                command(tool.name, "", tool.flags),
+                tool.flags,
+                &Vec::from_iter(line.split(' ')),
+            ));
         }
     }
 }

@@ -143,8 +143,7 @@ async fn create(options: &Options) -> Outcome {
 fn creatable_topic(options: &Options) -> Outcome<CreatableTopic> {
     options.check(&Rule::Excludes("replica-assignment", "partitions replication-factor"))?;
     let name = options.value("topic").unwrap_or_default();
-    let (partitions, factor) =
-        (options.number::<i32>("partitions")?, options.number::<i32>("replication-factor")?);
+    let (partitions, factor) = (count(options, "partitions")?, count(options, "replication-factor")?);
     let assignments = (0..).zip(assignment(options)?).map(|(index, brokers)| {
         CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(brokers)
     });
@@ -172,6 +171,12 @@ fn creatable_topic(options: &Options) -> Outcome<CreatableTopic> {
     Ok(new_topic(name, partitions, factor, &configs).with_assignments(assignments.collect()))
 }
 
+fn count(options: &Options, flag: &str) -> Result<Option<i32>, String> {
+    let parse =
+        |text: &str| text.parse().map_err(|_| format!("Cannot parse argument '{text}' of option {flag}"));
+    options.value(flag).map(parse).transpose()
+}
+
 /// The brokers of each partition in `--replica-assignment`. The controller checks them.
 fn assignment(options: &Options) -> Result<Vec<Vec<BrokerId>>, String> {
     let broker = |id: &str| {
@@ -186,14 +191,14 @@ async fn add_partitions(
     cluster: &mut ClusterClient,
     topics: &[TopicDescription],
 ) -> Outcome {
-    let (count, assignment) = (options.number("partitions")?.unwrap_or(0), assignment(options)?);
+    let (total, assignment) = (count(options, "partitions")?.unwrap_or(0), assignment(options)?);
     let topics = topics.iter().map(|topic| {
         let added = assignment.iter().skip(topic.partitions.len());
         let added =
             added.map(|brokers| CreatePartitionsAssignment::default().with_broker_ids(brokers.clone()));
         CreatePartitionsTopic::default()
             .with_name(topic_name(topic.name.clone()))
-            .with_count(count)
+            .with_count(total)
             .with_assignments((!assignment.is_empty()).then(|| added.collect()))
     });
     let request = CreatePartitionsRequest::default()
