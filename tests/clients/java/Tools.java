@@ -2,6 +2,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.Map.entry;
 
 import java.io.ByteArrayOutputStream;
+import java.io.OutputStream;
 import java.io.PrintStream;
 import java.lang.reflect.InvocationTargetException;
 import java.nio.file.Files;
@@ -60,6 +61,9 @@ final class Tools {
         "kafka-verifiable-consumer", PACKAGE + "VerifiableConsumer",
         "kafka-verifiable-producer", PACKAGE + "VerifiableProducer");
 
+    /** If false, the output of a command is only its standard output. */
+    static boolean includesStderr = true;
+
     static Result run(String command, String input) throws Exception {
         List<String> words = List.of(command.split(" +"));
         if (EMBEDDED.containsKey(words.get(0))) {
@@ -86,21 +90,24 @@ final class Tools {
         } else {
             arguments.addAll(List.of("sh", "-c", command));
         }
-        return new ProcessBuilder(arguments).redirectErrorStream(true).redirectOutput(output.toFile()).start();
+        ProcessBuilder builder = new ProcessBuilder(arguments).redirectOutput(output.toFile());
+        return builder.redirectError(ProcessBuilder.Redirect.DISCARD).redirectErrorStream(includesStderr).start();
     }
 
     private static Result callMain(String className, String[] arguments) throws Exception {
-        // The first code counts: a tool may catch the error that ends it, and exit again.
+        // The first exit counts: a tool may catch the error that ends it, print it, and exit again.
+        PrintStream discarded = new PrintStream(OutputStream.nullOutputStream());
         CompletableFuture<Integer> exitCode = new CompletableFuture<>();
         Exit.setExitProcedure((code, message) -> {
             exitCode.complete(code);
+            System.setOut(discarded);
             throw new Error("exit");
         });
         PrintStream stdout = System.out;
         PrintStream stderr = System.err;
         ByteArrayOutputStream output = new ByteArrayOutputStream();
         System.setOut(new PrintStream(output, true, UTF_8));
-        System.setErr(System.out);
+        System.setErr(includesStderr ? System.out : discarded);
         try {
             Class.forName(className).getMethod("main", String[].class).invoke(null, (Object) arguments);
         } catch (InvocationTargetException error) {

@@ -7,6 +7,7 @@ mod applications;
 mod brokers;
 mod certificates;
 mod migration;
+mod served_tools;
 
 use std::{env, fs, path::Path, process::Command};
 
