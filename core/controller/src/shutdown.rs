@@ -23,13 +23,14 @@ pub struct DeferredShutdowns {
 }
 
 impl DeferredShutdowns {
-    /// Decides on a heartbeat that requests a shutdown if it is safe. Returns the first partitions that defer it; without any,
-    /// `liveness` must record the heartbeat before the next decision.
+    /// Decides on a heartbeat that requests a shutdown if it is safe, on the node `controller`. Returns the first partitions that
+    /// defer it; without any, `liveness` must record the heartbeat before the next decision.
     pub fn request(
         &mut self,
         image: &Image,
         liveness: &Liveness,
         heartbeat: &Heartbeat,
+        controller: NodeId,
         now: Moment,
     ) -> Vec<String> {
         self.waiting.insert(heartbeat.node, heartbeat.epoch);
@@ -43,8 +44,10 @@ impl DeferredShutdowns {
         };
         // A broker without a heartbeat in this epoch may be running, and may have failed with the previous controller.
         let may_stay = |node: NodeId| session(node).map_or(image.is_active(node), stays);
-        let is_last = image.brokers.keys().all(|node| self.waiting.contains_key(node) || !may_stay(*node));
-        if is_last || session(heartbeat.node).is_some_and(|session| session.wants_shutdown) {
+        // While the controller stays, the brokers may be groups of one that are updated in parallel.
+        let is_end_of_cluster = self.waiting.contains_key(&controller)
+            && image.brokers.keys().all(|node| self.waiting.contains_key(node) || !may_stay(*node));
+        if is_end_of_cluster || session(heartbeat.node).is_some_and(|session| session.wants_shutdown) {
             return Vec::new();
         }
         let remains = |node: NodeId| node != heartbeat.node && session(node).is_some_and(stays);

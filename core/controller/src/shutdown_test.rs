@@ -12,6 +12,7 @@ use super::*;
 const NOW: Moment = Moment(0);
 
 struct Controller {
+    node: NodeId,
     metadata: TestMetadata,
     liveness: Liveness,
     shutdowns: DeferredShutdowns,
@@ -27,7 +28,8 @@ impl Controller {
 
     fn elected(metadata: TestMetadata, heartbeats: &[i32]) -> Self {
         let liveness = Liveness::new(NOW, Duration::from_secs(1));
-        let mut controller = Self { metadata, liveness, shutdowns: DeferredShutdowns::default() };
+        let mut controller =
+            Self { node: NodeId(1), metadata, liveness, shutdowns: DeferredShutdowns::default() };
         for node in heartbeats {
             controller.record(&controller.heartbeat(*node));
         }
@@ -52,8 +54,10 @@ impl Controller {
 
     fn may_stop(&mut self, node: i32) -> bool {
         let heartbeat = self.heartbeat(node);
-        let wants_shutdown =
-            self.shutdowns.request(&self.metadata.image, &self.liveness, &heartbeat, NOW).is_empty();
+        let wants_shutdown = self
+            .shutdowns
+            .request(&self.metadata.image, &self.liveness, &heartbeat, self.node, NOW)
+            .is_empty();
         self.record(&Heartbeat { wants_shutdown, ..heartbeat });
         wants_shutdown
     }
@@ -68,6 +72,12 @@ fn of_two_brokers_only_the_first_stops_until_all_do() {
     let mut controller = Controller::with_replicas(&[1, 2, 3]);
     assert_eq!([2, 1, 2, 3].map(|node| controller.may_stop(node)), [true, false, true, false]);
     assert_eq!([4, 1, 3].map(|node| controller.may_stop(node)), [true; 3]);
+}
+
+#[test]
+fn all_brokers_stop_in_turn_while_a_dedicated_controller_stays() {
+    let mut controller = Controller { node: NodeId(9), ..Controller::with_replicas(&[1, 2, 3]) };
+    assert_eq!([4, 1, 2, 3, 2].map(|node| controller.may_stop(node)), [true, true, false, false, false]);
 }
 
 #[test]
@@ -96,5 +106,6 @@ fn a_partition_that_cannot_become_safe_defers_nothing() {
     let mut image = Image::clone(&controller.metadata.image);
     image.brokers.remove(&NodeId(3));
     let heartbeat = controller.heartbeat(1);
-    assert_eq!(controller.shutdowns.request(&image, &controller.liveness, &heartbeat, NOW), [""; 0]);
+    let endangered = controller.shutdowns.request(&image, &controller.liveness, &heartbeat, NodeId(1), NOW);
+    assert_eq!(endangered, [""; 0]);
 }

@@ -55,8 +55,8 @@ impl BrokerRequest for BrokerHeartbeatRequest {
             let (controller, now) = (&context.controller, context.server.node.runtime.clock.now());
             let mut liveness = controller.liveness.lock();
             if heartbeat.wants_shutdown && request.unknown_tagged_fields.contains_key(&TAG_DEFERRABLE) {
-                endangered =
-                    controller.deferred_shutdowns.lock().request(&context.image, &liveness, &heartbeat, now);
+                let (mut shutdowns, own) = (controller.deferred_shutdowns.lock(), context.server.node.id());
+                endangered = shutdowns.request(&context.image, &liveness, &heartbeat, own, now);
                 heartbeat.wants_shutdown = endangered.is_empty();
             }
             liveness.heartbeat(&context.image, &heartbeat, now)
