@@ -55,6 +55,11 @@ renders 'up{job="quorate/default/quorate"}' "$everything" --set-file monitoring.
 renders log.retention.bytes=10000000000 "$pool" --set-json 'config={"log.retention.bytes":10000000000}'
 renders 'ssl.principal.mapping.rules=a\\b\nnode.id=9' "$pool" --set-json 'config={"ssl.principal.mapping.rules":"a\\b\nnode.id=9"}'
 renders '"--keep","1,2,3","--timeout"' "$pool,pools.a.replicas=0"
+renders 'quorate.http.listener=:9644' "$pool"
+renders '{"nodeAffinity":{"a":"b"},"podAntiAffinity":{"preferred' "$pool,affinity.nodeAffinity.a=b"
+for value in podLabels podAnnotations; do
+    renders 'mesh: none' "$value.mesh=none" --show-only templates/jobs.yaml
+done
 
 checksums() {
     render "$pool,external.type=NodePort,external.host=h,$1" | grep checksum/config

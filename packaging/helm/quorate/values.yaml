@@ -83,12 +83,13 @@ storage:
 
 # By default a broker's rack is the label topology.kubernetes.io/zone of its pod.
 rack: ""
-# With DoNotSchedule a pod waits rather than unbalance the hosts or zones.
+# With DoNotSchedule a pod waits rather than unbalance the hosts or zones, and runs only on hosts that have a zone.
 spread: ScheduleAnyway
 nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
+# These two also apply to the pods of Jobs.
 podAnnotations: {}
 podLabels: {}
 extraEnv: []

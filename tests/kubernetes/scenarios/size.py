@@ -29,6 +29,8 @@ def brokers_3_6_3(cluster: Cluster) -> None:
         cluster.settle()
         cluster.documented("quorate rebalance")
         assert cluster.replicas() == {1, 2, 3, 100, 101, 102}
+        output = cluster.refused_upgrade({"pools": {"renamed": POOL["more"]}})
+        assert "node 100 has its volume in pools.more" in output, output
         output = cluster.refused_upgrade({"pools": {}, "upgrade.drain": False})
         assert "quorate broker drain --keep 1,2,3" in output, output
         cluster.upgrade({"pools": None})

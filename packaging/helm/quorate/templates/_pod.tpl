@@ -95,7 +95,9 @@ runs before the ConfigMap is created or changed.
 metadata:
   labels: {{- include "quorate.labels" $ | nindent 4 }}
     app.kubernetes.io/component: command
+    {{- with $.Values.podLabels }}{{ toYaml . | nindent 4 }}{{ end }}
   annotations:
+    {{- with $.Values.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
     client.properties: {{ include "quorate.clientFile" $ | quote }}
     server.properties: {{ printf "controller.quorum.voters=%s\n%s" (include "quorate.voters" $) (include "quorate.nodeFile" (list $ $pool "1")) | quote }}
 spec: {{- include "quorate.pod" $ | nindent 2 }}

@@ -1,5 +1,5 @@
 {{- $v := .Values }}
-{{- range $pool := include "quorate.pools" . | fromJsonArray }}
+{{- range include "quorate.pools" . | fromJsonArray }}
 {{- $scheme := $v.security.enabled | ternary "HTTPS" "HTTP" }}
 ---
 apiVersion: apps/v1
@@ -29,15 +29,17 @@ spec:
       terminationGracePeriodSeconds: {{ int $v.terminationGracePeriodSeconds }}
       nodeSelector: {{ toJson .nodeSelector }}
       tolerations: {{ toJson .tolerations }}
-      affinity: {{ toJson .affinity }}
+      {{- /* The scheduler applies neither spread constraint to hosts without a zone. */}}
+      {{- $peers := dict "matchLabels" (set (include "quorate.nodeLabels" $ | fromYaml) "quorate/pool" .name) }}
+      {{- $apart := dict "weight" 100 "podAffinityTerm" (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $peers) }}
+      {{- $affinity := dict "podAntiAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" (list $apart)) }}
+      affinity: {{ mergeOverwrite $affinity (.affinity | default dict) | toJson }}
       topologySpreadConstraints:
         {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
         - topologyKey: {{ . }}
           maxSkew: 1
           whenUnsatisfiable: {{ $v.spread }}
-          labelSelector:
-            matchLabels: {{- include "quorate.nodeLabels" $ | nindent 14 }}
-              quorate/pool: {{ quote $pool.name }}
+          labelSelector: {{ toJson $peers }}
         {{- end }}
       containers:
         - {{ include "quorate.container" $ | indent 10 | trim }}

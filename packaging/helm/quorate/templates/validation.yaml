@@ -19,6 +19,19 @@
   {{- end }}
 {{- end }}
 
+{{- /* The claims are named after the pool, and no Job drains an id that stays. */}}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+  {{- $labels := .spec.selector.matchLabels | default dict }}{{ $pool := get $labels "quorate/pool" }}
+  {{- if and $pool (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) }}
+    {{- range untilStep (int .spec.ordinals.start) (int (add .spec.ordinals.start .spec.replicas)) 1 }}
+      {{- $owner := get $owners (toString .) | default $pool }}
+      {{- if ne $owner $pool }}
+        {{- fail (printf "pools.%s.firstNodeId: node %d has its volume in pools.%s: choose other ids, or keep that name" $owner . $pool) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
 {{- $brokers := include "quorate.brokers" . | splitList "," | compact | len }}
 {{- if lt $brokers (int $v.replicationFactor) }}
   {{- fail (printf "replicationFactor is %d, and there are %d brokers: lower it, or add brokers in pools" (int $v.replicationFactor) $brokers) }}
