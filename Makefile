@@ -18,12 +18,15 @@ build: ## the release binary
 	$(CARGO) build --release --locked --bin quorate
 
 .PHONY: package package-test book
-package: ## stripped binary, Debian package, static tarball, container image, SBOMs and checksums in target/dist
+package: ## stripped binary, Debian package, static tarball, container images, SBOMs and checksums in target/dist
 	packaging/build.sh
 
 package-test: deps ## installs and starts the packages without changing this machine, and installs from git; uses sudo
+	tests/install.sh testcontainers
 	$(if $(filter 0,$(shell id -u)),,sudo) packaging/test.sh
-	$(if $(filter 0,$(shell id -u)),,sudo) packaging/image/test.sh target/dist/*.oci.tar
+	$(if $(filter 0,$(shell id -u)),,sudo) packaging/image/test.sh target/dist/*-linux.oci.tar target/dist/*-tools.oci.tar
+	tests/install.sh compose
+	$(if $(filter 0,$(shell id -u)),,sudo) .deps/python/bin/python -B packaging/image/definitions/test.py target/dist/*-tools.oci.tar
 	packaging/test-install.sh
 
 book: ## renders docs/ to target/book
@@ -130,8 +133,9 @@ librdkafka: ## librdkafka's test suite (CASES="0030 0081" selects cases, BROKER=
 	tests/install.sh librdkafka
 	$(ECOSYSTEM) librdkafka
 
-tools: deps ## Kafka's command line tools, and MirrorMaker 2 between Apache Kafka and Quorate
+tools: deps ## Kafka's command line tools, `quorate tool` against them, and MirrorMaker 2 between Apache Kafka and Quorate
 	$(ECOSYSTEM) follow_their_transcripts
+	$(ECOSYSTEM) served_tools::
 	tests/install.sh mirror-maker
 	$(ECOSYSTEM) mirror_maker
 
@@ -166,6 +170,14 @@ LAST_RELEASE = ff88fa7
 upgrade: deps ## a rolling upgrade under load from the last release, built from git unless LAST_RELEASE_BINARY names it
 	binary=$(or $(abspath $(LAST_RELEASE_BINARY)),$$(tests/releases/build.sh $(LAST_RELEASE))) && \
 		LAST_RELEASE_BINARY=$$binary $(TEST) --test cli --test rolling_upgrade -- rolling_upgrade --nocapture --test-threads 1
+
+.PHONY: kubernetes
+kubernetes: ## the Helm chart on the control plane of Kubernetes, under load (NAME=etcd selects scenarios); uses sudo
+	tests/install.sh kubernetes
+	$(if $(BINARY),,$(TEST) --test cli --no-run)
+	binary=$(or $(abspath $(LAST_RELEASE_BINARY)),$$(tests/releases/build.sh $(LAST_RELEASE))) && \
+		$(if $(filter 0,$(shell id -u)),,sudo) .deps/python/bin/python -B tests/kubernetes/main.py \
+		--binary $(or $(BINARY),$(TARGET)/debug/quorate) --last-release-binary $$binary $(ARGS) $(NAME)
 
 compare: deps test-programs ## compares every version of every API with Apache Kafka from its jars (APIS="Fetch" selects APIs)
 	$(TARGET)/debug/compare $(APIS)

@@ -5,6 +5,8 @@
 # `tests/install.sh clients` further clients, and `tests/install.sh mirror-maker` MirrorMaker 2.
 # `tests/install.sh migration` adds the earlier releases of Apache Kafka.
 # `tests/install.sh applications NAME…` adds programs of tests/clients/applications.
+# `tests/install.sh testcontainers` adds the programs that start the container image with Testcontainers.
+# `tests/install.sh compose` adds Docker Compose.
 # `tests/install.sh screenshots` adds the font that the console prefers.
 # `tests/install.sh lint` installs only the linters of tests/lint/run.sh and cargo-deny.
 # `tests/install.sh helm` installs only Helm, and `tests/install.sh kubernetes` only the programs of tests/kubernetes.
@@ -200,6 +202,16 @@ go_program() {
     touch "$built"
 }
 
+testcontainers() {
+    from="$root/tests/clients/testcontainers"
+    go_program testcontainers-go "$from" quorate-testcontainers
+    step testcontainers-java "$from/pom.xml" "$from"/*.java || return 0
+    rm -rf "$deps/testcontainers"
+    jars "$from/pom.xml" "$deps/testcontainers"
+    javac -cp "$deps/testcontainers/*" -d "$deps/testcontainers" "$from"/*.java
+    touch "$mark"
+}
+
 # Debian's 3.4 is the oldest etcd that works. Unpacked, not installed: installing would start a service.
 etcd_floor() {
     step etcd-floor /dev/null || return 0
@@ -283,10 +295,18 @@ helm() {
     touch "$installed"
 }
 
+compose() {
+    version=5.5.1
+    step "compose-$version" /dev/null || return 0
+    command -v micromamba >/dev/null 2>&1 || fail "Docker Compose comes from conda-forge: install micromamba, and put it in PATH"
+    again conda_program docker-compose "$version"
+    touch "$mark"
+}
+
 # `go install` cannot build the programs of Kubernetes.
 kubernetes() {
     missing=
-    for pair in ip:iproute2 openssl:openssl; do
+    for pair in crun:crun ip:iproute2 openssl:openssl strip:binutils; do
         command -v "${pair%%:*}" >/dev/null 2>&1 || missing="$missing ${pair##*:}"
     done
     python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
@@ -355,6 +375,7 @@ bench)
     java_program mirror-maker
     ;;
 clients) more_clients ;;
+compose) compose ;;
 librdkafka) shared_librdkafka ;;
 migration)
     java_program kafka-2.8
@@ -362,4 +383,5 @@ migration)
     ;;
 mirror-maker) java_program mirror-maker ;;
 screenshots) screenshot_font ;;
+testcontainers) testcontainers ;;
 esac

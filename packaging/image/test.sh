@@ -1,6 +1,6 @@
 #!/bin/sh
-# Usage: packaging/image/test.sh ARCHIVE [CASE…]
-# Runs the image and the compose files in Podman, without changing this machine. Needs root, and the etcd of `make deps`.
+# Usage: packaging/image/test.sh ARCHIVE TOOLS_ARCHIVE [CASE…]
+# Runs the images and the compose files in Podman, without changing this machine. Needs root, and `tests/install.sh testcontainers`.
 set -eu
 
 fail() {
@@ -71,14 +71,16 @@ archive_is_small_and_reproducible() {
 # The files of the archive replace the stage that compiles, whose base image needs a registry.
 dockerfile_has_the_same_configuration() {
     mkdir context
-    cp -a rootfs context
-    { printf 'FROM scratch AS build\nCOPY rootfs /rootfs\n' && sed -n '/^FROM scratch/,$p' "$root/Dockerfile"; } >context/Dockerfile
+    cp -a rootfs tools context
+    { printf 'FROM scratch AS build\nCOPY . /\n' && sed -n '/^FROM scratch/,$p' "$root/Dockerfile"; } >context/Dockerfile
     podman build --quiet --format docker --layers=false --tag built context >/dev/null
-    for image in quorate built; do
+    podman build --quiet --format docker --layers=false --tag built:tools --target tools context >/dev/null
+    for image in quorate built quorate:tools built:tools; do
         podman image inspect "$image" | jq --sort-keys '.[0] | {Config, Healthcheck}
             | del(.Config.Labels["io.buildah.version", "org.opencontainers.image.version"])' >"$image.json"
     done
     diff quorate.json built.json
+    diff quorate:tools.json built:tools.json
 }
 
 single_node_keeps_its_data_in_the_volume() {
@@ -203,7 +205,9 @@ compose_file_runs_on_etcd() {
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
 if [ "${1:-}" != --isolated ]; then
-    [ -f "${1:-}" ] || fail "there is no image: run 'make package'"
+    for archive in "${1:-}" "${2:-}"; do
+        [ -f "$archive" ] || fail "there is no image '$archive': run 'make package'"
+    done
     [ "$(id -u)" = 0 ] || fail "namespaces need root: run 'make package-test'"
     for package in aardvark-dns crun curl iptables jq netavark podman podman-compose; do
         PATH=$PATH:/usr/lib/podman command -v "$package" >/dev/null || fail "run 'apt-get install $package' first"
@@ -211,12 +215,18 @@ if [ "${1:-}" != --isolated ]; then
     exec "$root/packaging/image/isolate.sh" "$0" --isolated "$@"
 fi
 
+# shellcheck source=/dev/null
+. "$root/packaging/image/tools/tests.sh"
 archive=$(realpath "$2")
-shift 2
+tools_archive=$(realpath "$3")
+shift 3
 [ $# != 0 ] || set -- archive_is_small_and_reproducible dockerfile_has_the_same_configuration \
     single_node_keeps_its_data_in_the_volume health_check_reports_the_node_of_its_own_container \
     environment_of_kafka_keeps_its_data volume_at_the_default_of_kafka_keeps_the_data command_ends_on_a_signal_as_process_1 \
-    mounted_file_secures_a_node compose_file_runs_on_raft compose_file_runs_on_etcd
+    mounted_file_secures_a_node compose_file_runs_on_raft compose_file_runs_on_etcd \
+    tools_archive_is_small_and_reproducible tools_run_programs_and_commands tools_probe_ports_and_brokers \
+    tools_start_as_each_image_does tools_run_edited_steps tools_evaluate_the_variables_of_wurstmeister \
+    tools_announce_no_start_without_a_quorum testcontainers_start_the_image
 cd "$TMPDIR"
 trap print_logs EXIT
 
@@ -226,6 +236,8 @@ cp -a "$(podman image mount quorate)" rootfs
 binary=$PWD/rootfs/usr/bin/quorate
 podman rmi --force quorate >/dev/null
 podman pull --quiet "docker-archive:$archive" >/dev/null
+podman pull --quiet "docker-archive:$tools_archive" >/dev/null
+cp -a "$(podman image mount quorate:tools)" tools
 
 for case; do
     "$case"

@@ -106,7 +106,8 @@ tools_announce_no_start_without_a_quorum() {
 testcontainers_start_the_image() (
     [ -d "$root/.deps/testcontainers" ] || fail "run 'tests/install.sh testcontainers' first"
     export DOCKER_HOST="unix://$TMPDIR/podman.sock" HOME="$TMPDIR" TESTCONTAINERS_RYUK_DISABLED=true TESTCONTAINERS_CHECKS_DISABLE=true
-    podman system service --time 0 "$DOCKER_HOST" &
+    export TESTCONTAINERS_HOST_OVERRIDE=localhost
+    podman system service --time 0 "$DOCKER_HOST" 2>service.log &
     service=$!
     trap 'kill $service' EXIT
     eventually test -S podman.sock
