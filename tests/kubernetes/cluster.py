@@ -61,6 +61,7 @@ class Cluster:
         self.documented("create namespace")
         run("kubectl", "label", "namespace", self.namespace, "pod-security.kubernetes.io/enforce=restricted")
         self.values["image.repository"] = "registry.example.com/quorate"
+        self.values["dnsCacheSeconds"] = 3
         self.client: Json = {"bootstrap.servers": f"{self.host}:9092"}
         self.super_user: Json = {"bootstrap.servers": f"{self.host}:9095"}
         if self.setup.is_secured:

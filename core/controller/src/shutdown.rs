@@ -20,9 +20,16 @@ const NAMES_MAX: usize = 5;
 #[derive(Debug, Default)]
 pub struct DeferredShutdowns {
     waiting: BTreeMap<NodeId, BrokerEpoch>,
+    /// The times until which clients may still resolve the names of restarted brokers to their previous addresses.
+    unsettled: BTreeMap<NodeId, Moment>,
 }
 
 impl DeferredShutdowns {
+    /// Records the registration of a broker, which replaces no other one before `settled`.
+    pub fn registered(&mut self, node: NodeId, settled: Moment) {
+        self.unsettled.insert(node, settled);
+    }
+
     /// Decides on a heartbeat that requests a shutdown if it is safe, on the node `controller`. Returns the first partitions that
     /// defer it; without any, `liveness` must record the heartbeat before the next decision.
     pub fn request(
@@ -50,7 +57,10 @@ impl DeferredShutdowns {
         if is_end_of_cluster || session(heartbeat.node).is_some_and(|session| session.wants_shutdown) {
             return Vec::new();
         }
-        let remains = |node: NodeId| node != heartbeat.node && session(node).is_some_and(stays);
+        self.unsettled.retain(|_, settled| now < *settled);
+        let remains = |node: NodeId| {
+            node != heartbeat.node && session(node).is_some_and(stays) && !self.unsettled.contains_key(&node)
+        };
         let is_endangered = |partition: &Partition, min_isr: usize| {
             partition.isr.contains(&heartbeat.node)
                 && partition.isr.iter().filter(|node| remains(**node)).count() < min_isr

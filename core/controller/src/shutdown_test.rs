@@ -68,6 +68,15 @@ impl Controller {
 }
 
 #[test]
+fn a_restarted_broker_counts_when_it_has_settled() {
+    let mut controller = Controller::with_replicas(&[1, 2, 3]);
+    controller.shutdowns.registered(NodeId(3), NOW + Duration::from_millis(1));
+    assert!(!controller.may_stop(2));
+    controller.shutdowns.registered(NodeId(3), NOW);
+    assert!(controller.may_stop(2));
+}
+
+#[test]
 fn of_two_brokers_only_the_first_stops_until_all_do() {
     let mut controller = Controller::with_replicas(&[1, 2, 3]);
     assert_eq!([2, 1, 2, 3].map(|node| controller.may_stop(node)), [true, false, true, false]);

@@ -108,6 +108,8 @@ podSecurityContext:
 
 # A stopping broker waits for all but 30 s of this time while another replica of its partitions is missing.
 terminationGracePeriodSeconds: 180
+# A restarted pod has a new address, so the next broker stops only when clients have forgotten the old one.
+dnsCacheSeconds: 30
 readinessProbe:
   exec:
     command: [quorate, health, --caught-up]

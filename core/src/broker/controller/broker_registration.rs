@@ -19,6 +19,7 @@ use crate::{
     ids::{BrokerEpoch, DirectoryId, LogIndex, NodeId, PartitionId, TopicId},
     metadata::{
         CommandOutput, Image,
+        configs::keys,
         image::{Endpoint, ProcessRoles},
     },
 };
@@ -122,6 +123,8 @@ async fn register(
     }
     let now = context.server.node.runtime.clock.now();
     context.controller.liveness.lock().registered(peer.node, epoch, now);
+    let settled = now + context.server.node.value(keys::QUORATE_SHUTDOWN_SETTLE_MS);
+    context.controller.deferred_shutdowns.lock().registered(peer.node, settled);
     context.controller.wake.notify_one();
     Ok((index, epoch))
 }

@@ -64,6 +64,8 @@ spec:
             {{- /* An earlier release refuses these keys in a file, and ignores them here. */}}
             - name: QUORATE_SHUTDOWN_WAIT_MS
               value: {{ sub $v.terminationGracePeriodSeconds 30 | mul 1000 | quote }}
+            - name: QUORATE_SHUTDOWN_SETTLE_MS
+              value: {{ mul $v.dnsCacheSeconds 1000 | quote }}
             - name: QUORATE_METADATA_VERSION_AUTO_UPGRADE
               value: {{ not $v.upgrade.holdMetadataVersion | quote }}
             - name: QUORATE_LOG_LOSS_ACTION

@@ -79,7 +79,8 @@
   "log.dir" "storage" "metadata.log.dir" "storage" "broker.rack" "rack" "consensus" "consensus" "consensus.etcd.endpoints" "etcd.endpoints"
   "consensus.etcd.prefix" "etcd.prefix" "super.users" "security.superUsers" "quorate.http.listener" "" "quorate.http.ssl.enable" "security"
   "quorate.console.enable" "console.enabled" "quorate.shards" "resources.requests.cpu" "quorate.shutdown.wait.ms" "terminationGracePeriodSeconds"
-  "quorate.metadata.version.auto.upgrade" "upgrade.holdMetadataVersion" "quorate.log.loss.action" "" "controller.quorum.auto.join.enable" "" }}
+  "quorate.metadata.version.auto.upgrade" "upgrade.holdMetadataVersion" "quorate.log.loss.action" ""
+  "quorate.shutdown.settle.ms" "dnsCacheSeconds" "controller.quorum.auto.join.enable" "" }}
 {{- range $key, $_ := $v.config }}
   {{- if hasKey $owned $key }}
     {{- fail (printf "config.%s is set by the chart%s" $key (get $owned $key | empty | ternary "" (printf ": use the value %s" (get $owned $key)))) }}

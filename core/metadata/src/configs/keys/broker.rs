@@ -296,6 +296,10 @@ keys! {
     /// the default is one per core. It does not concern partitions.
     QUORATE_SHARDS: Option<usize> = key("quorate.shards", Int(1, 1024), None, ReadOnly);
 
+    /// Time after its start in which a broker does not count for the minimum ISR of a deferred shutdown, in milliseconds. Set
+    /// it to the time for which clients cache its previous address. The active controller's value applies.
+    QUORATE_SHUTDOWN_SETTLE_MS: Duration = key("quorate.shutdown.settle.ms", Int(0, MAX), Some("0"), ReadOnly);
+
     /// Longest time for which a broker keeps serving after SIGTERM while its stop would take a partition below its minimum
     /// ISR, in milliseconds. A second signal ends the wait.
     QUORATE_SHUTDOWN_WAIT_MS: Duration = key("quorate.shutdown.wait.ms", Int(0, MAX), Some("0"), ReadOnly);
