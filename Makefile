@@ -63,7 +63,7 @@ test-all: test ## every test
 
 verify: test-all check ## every test and every check
 
-check: format lint lint-others docs api deny tidy ## formatting, lints, documentation, the public API, licences, tidiness
+check: format lint lint-others chart docs api deny tidy ## formatting, lints, the chart, documentation, the public API, licences, tidiness
 
 format:
 	$(CARGO) fmt --all --check
@@ -76,6 +76,11 @@ lint:
 lint-others: ## lints Python, Go, shell and JavaScript
 	tests/install.sh lint
 	tests/lint/run.sh
+
+.PHONY: chart
+chart: ## lints the Helm chart, and checks what it renders and refuses
+	tests/install.sh helm
+	packaging/helm/test.sh
 
 docs:
 	RUSTDOCFLAGS="-D warnings -A rustdoc::private_intra_doc_links" $(CARGO) doc --locked --workspace --no-deps
