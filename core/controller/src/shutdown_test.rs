@@ -70,7 +70,7 @@ impl Controller {
 #[test]
 fn a_restarted_broker_counts_when_it_has_settled() {
     let mut controller = Controller::with_replicas(&[1, 2, 3]);
-    controller.shutdowns.registered(NodeId(3), NOW + Duration::from_millis(1));
+    controller.shutdowns.registered(NodeId(3), NOW.plus(Duration::from_millis(1)));
     assert!(!controller.may_stop(2));
     controller.shutdowns.registered(NodeId(3), NOW);
     assert!(controller.may_stop(2));

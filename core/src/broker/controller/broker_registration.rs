@@ -123,7 +123,7 @@ async fn register(
     }
     let now = context.server.node.runtime.clock.now();
     context.controller.liveness.lock().registered(peer.node, epoch, now);
-    let settled = now + context.server.node.value(keys::QUORATE_SHUTDOWN_SETTLE_MS);
+    let settled = now.plus(context.server.node.value(keys::QUORATE_SHUTDOWN_SETTLE_MS));
     context.controller.deferred_shutdowns.lock().registered(peer.node, settled);
     context.controller.wake.notify_one();
     Ok((index, epoch))
