@@ -18,7 +18,8 @@ from kubelet.runtime import exec_command
 from load import LOGGER, Load
 from system import ROOT, SCRATCH, Json, run, spawn, wait_until
 
-CHART = ROOT / "packaging/helm/quorate"
+# A copy, because an edit of the chart during a run would restart the pods.
+CHART = SCRATCH / "packaging/helm/quorate"
 MANUAL = ROOT / "docs/kubernetes.md"
 TOPIC = "orders"
 PARTITIONS = 6
@@ -48,7 +49,7 @@ class Cluster:
         self.kubelet, self.setup, self.namespace = kubelet, setup, f"{setup.name}-{number}"
         self.directory = SCRATCH / self.namespace
         self.directory.mkdir()
-        (self.directory / "packaging").symlink_to(ROOT / "packaging")
+        (self.directory / "packaging").symlink_to(SCRATCH / "packaging")
         (kubelet.logs / self.namespace).mkdir()
         self.host = f"quorate.{self.namespace}.svc.cluster.local"
         self.etcd_port = 2379 + 2 * number

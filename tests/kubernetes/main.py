@@ -53,6 +53,7 @@ def start_kubernetes(arguments: argparse.Namespace) -> Kubelet:
     print(f"{arguments.isolated_backend}: the logs are in {logs}")
     logging.Formatter.converter = time.gmtime
     logging.basicConfig(filename=logs / "clients.log", format="%(asctime)s %(message)s", level=logging.INFO)
+    shutil.copytree(ROOT / CHART.relative_to(SCRATCH), CHART)
     version = re.search(r'appVersion: "(.*)"', (CHART / "Chart.yaml").read_text())[1]
     binaries = {version: arguments.binary, "last": arguments.last_release_binary}
     images = {tag: unpack_image(tag, binary) for tag, binary in binaries.items()}
