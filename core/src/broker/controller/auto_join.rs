@@ -77,9 +77,10 @@ fn needs_replacement(
     if endpoint != recorded && Some(endpoint) != configured {
         return Err(refusal(format!("voter {node} is at {recorded}, not at {endpoint}: replace it by hand")));
     }
-    let is_other_voter = |id: NodeId| id != node && status.voters.contains_key(&id);
+    // An emptied voter responds too. Otherwise two of them would wait for each other.
+    let is_awaited = |id: NodeId| status.voters.contains_key(&id) && !emptied.contains(&id);
     let missing =
-        status.peers.iter().filter(|peer| peer.problem.is_some() && peer.node.is_some_and(is_other_voter));
+        status.peers.iter().filter(|peer| peer.problem.is_some() && peer.node.is_some_and(is_awaited));
     let missing: Vec<String> = missing.map(ToString::to_string).collect();
     if !missing.is_empty() {
         return Err(refusal(format!(
@@ -113,6 +114,7 @@ mod tests {
         };
         assert_eq!(decide(5, "n5", &[5], &[5]), Ok(true));
         assert_eq!(decide(5, "moved", &[5], &[5, 6]), Ok(true), "node 6 is a learner");
+        assert_eq!(decide(5, "n5", &[4, 5], &[4, 5]), Ok(true), "two of five are emptied");
         assert_eq!(decide(6, "n6", &[], &[4]), Ok(false));
         assert_eq!(decide(5, "n5", &[], &[5]), Err(ErrorCode::DUPLICATE_VOTER));
         assert_eq!(decide(5, "elsewhere", &[5], &[5]), Err(ErrorCode::INVALID_REQUEST));

@@ -24,8 +24,6 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_
 /// Limits each of the two changes. A learner keeps its entries for the next request.
 const CHANGE_TIMEOUT_MS: i32 = 8000;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-const NO_CONTROLLER: &str = "no controller is active, which needs a majority of the voters with their disks. If half of the \
-                             disks are lost, run 'quorate consensus recover': see docs/recovery.md";
 
 /// Ends when this node is a voter, so that a later removal lasts until the next start.
 pub(crate) async fn run(client: Arc<ControllerClient>, log: Arc<MetadataLog>) {
@@ -59,7 +57,7 @@ pub(crate) async fn run(client: Arc<ControllerClient>, log: Arc<MetadataLog>) {
 }
 
 /// # Errors
-/// Another attempt is needed. There is no reason for the waits of a usual start.
+/// Another attempt is needed. The waits of a usual start have no message.
 async fn attempt(
     client: &ControllerClient,
     log: &MetadataLog,
@@ -69,7 +67,7 @@ async fn attempt(
     let cluster = node.image().bootstrap.ok_or(None)?.cluster;
     let if_empty = |problem: String| status.bootstrap.is_some().then_some(problem);
     if *node.controller_location.borrow() == ControllerLocation::Unknown {
-        return Err(if_empty(NO_CONTROLLER.to_owned()));
+        return Err(None);
     }
     if log.consensus.emptied_voters().is_none() {
         return Ok(());
