@@ -95,7 +95,7 @@ fn a_run_is_repeatable_by_its_seed() {
 #[test]
 fn transactions_commit_during_faults() {
     let committed = |seed| run(Options { has_transactions: true, ..Options::of(seed) }).counts.transactions;
-    let counts: Vec<u64> = (2000..2010).map(committed).collect();
+    let counts = parallel::map(2000..2010, committed);
     assert!(counts.iter().sum::<u64>() >= 200, "{counts:?}");
 }
 
