@@ -8,7 +8,6 @@ pub(crate) mod container;
 pub(crate) mod endpoints;
 mod former_keys;
 mod ignored_keys;
-mod jaas_file;
 mod keys;
 mod origin;
 mod secret_files;
@@ -21,6 +20,7 @@ mod values;
 pub(crate) mod variables;
 
 pub(crate) use quorate_client::config::environment;
+use quorate_client::config::jaas_file;
 pub(crate) use quorate_core::security::properties_file as properties;
 pub(crate) use server_config::{ListenerConfig, ServerConfig};
 

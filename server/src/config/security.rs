@@ -95,7 +95,8 @@ impl SecurityConfig {
             }
         }
         let jaas_file = settings.jaas_file.as_ref().filter(|_| config.uses(SecurityProtocol::has_sasl));
-        let jaas_text = jaas_file.and_then(|file| file.read().map_err(|error| errors.push(error)).ok());
+        let jaas_text = jaas_file
+            .and_then(|file| file.read().map_err(|error| errors.push(ConfigError::general(error))).ok());
         let own = settings
             .all_set()
             .filter(|(key, _)| !key.starts_with(BACKEND_PREFIX) && !config.ignored.contains_key(*key));

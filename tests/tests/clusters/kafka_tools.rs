@@ -1,8 +1,17 @@
 //! `quorate tool`, as the init containers and the health checks of a compose file use it. `make tools` compares it with Kafka's.
 
-use std::thread;
+use std::{
+    fs,
+    io::{Read as _, Write as _},
+    process::{Command, Stdio},
+    thread,
+    time::Duration,
+};
 
-use quorate_tests::cluster::{Backend, Cluster, Output, quorate};
+use quorate_tests::cluster::{Backend, Background, Cluster, Output, binary, quorate, run};
+use rustix::process::{Pid, Signal, kill_process};
+
+const GROUP_CONFIGS: &str = "group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n";
 
 fn tool(bootstrap: &str, line: &str, input: &str) -> Output {
     let line = format!("tool {line} --bootstrap-server PLAINTEXT://{bootstrap}");
@@ -11,8 +20,7 @@ fn tool(bootstrap: &str, line: &str, input: &str) -> Output {
 
 #[test]
 fn tools_that_start_before_the_broker_wait_for_it() {
-    let configs = "group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n";
-    let mut cluster = Cluster::prepare_with(1, &Backend::Raftrs, configs);
+    let mut cluster = Cluster::prepare_with(1, &Backend::Raftrs, GROUP_CONFIGS);
     let bootstrap = cluster.bootstrap();
     let run = |line: &str, input: &str| {
         let output = tool(&bootstrap, line, input);
@@ -52,4 +60,66 @@ fn the_producer_continues_after_a_record_that_the_broker_rejects() {
     assert!(!tool(&bootstrap, "kafka-console-producer --topic t --sync", &input).ok);
     let consumed = tool(&bootstrap, "kafka-console-consumer --topic t --from-beginning --max-messages 3", "");
     assert_eq!(consumed.stdout, "a\nb\na\n");
+
+    assert!(tool(&bootstrap, "kafka-topics --create --topic keyed --config cleanup.policy=compact", "").ok);
+    let rejected = tool(&bootstrap, "kafka-console-producer --topic keyed", "a\nb\nc\n");
+    assert!(rejected.stderr.contains("Error when sending 3 messages"), "{rejected:?}");
+}
+
+#[test]
+fn ctrl_c_ends_the_console_tools_in_order() {
+    let mut cluster =
+        Cluster::prepare_with(1, &Backend::Raftrs, &format!("{GROUP_CONFIGS}num.partitions=2\n"));
+    cluster.node(1).start();
+    let bootstrap = cluster.bootstrap();
+    let start = |line: &str| {
+        let mut command = Command::new(binary());
+        command.args(format!("tool {line} --topic t --bootstrap-server {bootstrap}").split(' '));
+        Background(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap())
+    };
+    let class = "org.apache.kafka.clients.producer.RoundRobinPartitioner";
+    let producer = start(&format!("kafka-console-producer --command-property partitioner.class={class}"));
+    let mut consumer = start("kafka-console-consumer --group g --from-beginning");
+    producer.0.stdin.as_ref().unwrap().write_all(b"a\nb\n").unwrap();
+    consumer.0.stdout.as_mut().unwrap().read_exact(&mut [0; 4]).unwrap();
+    for mut process in [consumer, producer] {
+        // `wait` would close it.
+        let _input = process.0.stdin.take();
+        kill_process(Pid::from_child(&process.0), Signal::INT).unwrap();
+        assert_eq!(process.0.wait().unwrap().code(), Some(130));
+    }
+    // A reset needs a group without members, and the shift a committed offset.
+    let reset = "kafka-consumer-groups --reset-offsets --group g --all-topics --shift-by 0 --export";
+    let output = tool(&bootstrap, reset, "");
+    assert!(output.stdout.contains("t,0,1\n") && output.stdout.contains("t,1,1\n"), "{output:?}");
+}
+
+#[test]
+fn a_new_user_logs_in_with_the_jaas_file_of_kafka_opts() {
+    let (cluster, directory) =
+        (Cluster::start_secured(1, &Backend::Raftrs, ""), tempfile::tempdir().unwrap());
+    let add = r#"tool kafka-configs --alter --user new --add-config SCRAM-SHA-512=[password=a"b]"#;
+    let added = cluster.quorate(&Vec::from_iter(add.split(' ')), "");
+    assert!(added.ok, "{added:?}");
+    let authority = cluster.credentials().authority_file();
+    let client = format!(
+        "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nssl.truststore.type=PEM\nssl.truststore.location={}\n",
+        authority.display()
+    );
+    let jaas = r#"KafkaServer { other.Module required; };
+        KafkaClient { org.apache.kafka.common.security.scram.ScramLoginModule required username="new" password="${p}"; };"#;
+    fs::write(directory.path().join("client"), client).unwrap();
+    fs::write(directory.path().join("jaas"), jaas).unwrap();
+    let list = |password: &str| {
+        let mut command = Command::new(binary());
+        command.args(["tool", "kafka-topics", "--list", "--command-config", "client", "--bootstrap-server"]);
+        command.env("KAFKA_OPTS", format!("-Djava.security.auth.login.config=jaas -Dp={password}"));
+        run(command.arg(cluster.bootstrap()).current_dir(&directory), "", Duration::from_secs(60))
+    };
+    let (accepted, rejected) = (list("a\"b"), list("mistyped"));
+    assert!(accepted.ok, "{accepted:?}");
+    assert!(
+        rejected.stdout.contains("login rejected") && !format!("{rejected:?}").contains("mistyped"),
+        "{rejected:?}"
+    );
 }

@@ -1,10 +1,20 @@
 //! The two formats of client files.
 
-use std::{fmt::Write as _, fs::File, io::Write as _, os::unix::fs::OpenOptionsExt as _, path::Path};
+use std::{
+    fmt::Write as _,
+    fs::File,
+    io::{Read as _, Write as _},
+    os::unix::fs::OpenOptionsExt as _,
+    path::Path,
+};
 
 use quorate_metadata::{configs::keys, security::ScramMechanism};
 use quorate_security::{Secret, client_keys, properties_file};
 
+use super::jaas_file::JaasFile;
+
+/// Enough for all public certificate authorities inline.
+const FILE_BYTES_MAX: usize = 4 << 20;
 /// Keys that Java's client does not have.
 const LIBRDKAFKA_KEYS: [&str; 5] = [
     client_keys::SASL_USERNAME,
@@ -39,6 +49,15 @@ impl ClientFile {
         file
     }
 
+    pub(crate) fn read(path: &Path) -> Result<Self, String> {
+        let mut bytes = Vec::new();
+        match File::open(path).and_then(|file| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes)) {
+            Ok(FILE_BYTES_MAX) => Err("too large for a client file".to_owned()),
+            Ok(_) => Self::parse(&bytes),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
     /// Parses a file of either format. The error contains no value.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
         let mut text = Secret::new(properties_file::decode(bytes));
@@ -60,6 +79,18 @@ impl ClientFile {
 
     pub fn add(&mut self, key: &str, value: &str) {
         self.configs.push((key.to_owned(), Secret::new(value)));
+    }
+
+    /// Adds the login in a JAAS file, if these configs select SASL and have none.
+    pub(crate) fn add_missing_login(&mut self, jaas: &JaasFile) -> Result<(), String> {
+        let get =
+            |key: &str| self.configs.iter().rfind(|config| config.0 == key).map(|config| config.1.expose());
+        let has_sasl =
+            get(client_keys::SECURITY_PROTOCOL).is_some_and(|name| name.to_uppercase().contains("SASL"));
+        if has_sasl && self.format == Format::Java && get(JAAS).is_none() {
+            self.configs.push((JAAS.to_owned(), jaas.client_login()?));
+        }
+        Ok(())
     }
 
     pub fn add_scram_login(&mut self, mechanism: ScramMechanism, user: &str, password: &Secret) {

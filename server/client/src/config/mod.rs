@@ -1,11 +1,10 @@
 //! The security settings of a client, from the file of `--command-config`.
 
 mod file;
+pub mod jaas_file;
 mod providers;
 
 use std::{
-    fs::File,
-    io::Read as _,
     path::Path,
     sync::{
         Arc,
@@ -27,8 +26,6 @@ use crate::dial::Dialer;
 /// The environment variable with the default of `--command-config`.
 pub const VARIABLE: &str = "QUORATE_COMMAND_CONFIG";
 
-/// Enough for all public certificate authorities inline.
-const FILE_BYTES_MAX: usize = 4 << 20;
 /// The beginnings of the keys with which a client verifies brokers.
 const TRUST_KEYS: [&str; 4] = ["ssl.truststore.", "ssl.ca.", "ssl.endpoint.", "enable.ssl."];
 
@@ -46,28 +43,7 @@ pub struct ClientConfig {
 impl ClientConfig {
     /// Reads a file for Java's client or for librdkafka, and the key stores that it names.
     pub fn read(path: &Path) -> Result<Self, String> {
-        Self::read_with(path, &[])
-    }
-
-    /// As [`ClientConfig::read`], with configs that override those of the file.
-    pub(crate) fn read_with(path: &Path, overrides: &[(String, String)]) -> Result<Self, String> {
-        let mut bytes = Vec::new();
-        let config = match File::open(path)
-            .and_then(|file| file.take(FILE_BYTES_MAX as u64).read_to_end(&mut bytes))
-        {
-            Ok(FILE_BYTES_MAX) => Err("too large for a client file".to_owned()),
-            Ok(_) => ClientFile::parse(&bytes).and_then(|file| Self::with_overrides(file, overrides)),
-            Err(error) => Err(error.to_string()),
-        };
-        config.map_err(|problem| format!("{}: {problem}", path.display()))
-    }
-
-    pub(crate) fn with_overrides(
-        mut file: ClientFile,
-        overrides: &[(String, String)],
-    ) -> Result<Self, String> {
-        overrides.iter().for_each(|(key, value)| file.add(key, value));
-        Self::new(file)
+        ClientFile::read(path).and_then(Self::new).map_err(|problem| format!("{}: {problem}", path.display()))
     }
 
     /// As [`ClientConfig::read`], for configs in memory.

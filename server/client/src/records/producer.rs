@@ -82,6 +82,8 @@ pub struct Producer<'a> {
     pub(crate) compression: Compression,
     /// Lets the broker create a missing topic.
     pub(crate) auto_create: bool,
+    /// The last write has failed because its first unwritten record is too large.
+    pub(crate) was_too_large: bool,
     /// Producer id and epoch, so that a batch that is sent again is not appended twice.
     producer: Option<(ProducerId, i16)>,
     sequences: BTreeMap<i32, i32>,
@@ -102,6 +104,7 @@ impl<'a> Producer<'a> {
             acks: -1,
             compression: Compression::default(),
             auto_create: false,
+            was_too_large: false,
             producer: None,
             sequences: BTreeMap::new(),
             writes: 0,
@@ -146,6 +149,7 @@ impl<'a> Producer<'a> {
 
     /// As [`Producer::write`].
     pub(crate) async fn write_encoded(&mut self, encoded: EncodedRecords) -> Result<WriteReport, String> {
+        self.was_too_large = false;
         let name = self.topic.clone();
         let topic = self.cluster.retry(async |cluster| cluster.topic(&name, self.auto_create).await).await?;
         // After Metadata, so that a retry can ask brokers that are no bootstrap servers.
@@ -170,6 +174,7 @@ impl<'a> Producer<'a> {
             match self.write_batch(partition, batch, records.len(), described.take()).await? {
                 Appended::At(_) => written += 1,
                 Appended::TooLarge(problem) if records.len() == 1 => {
+                    self.was_too_large = true;
                     let values = records.iter().filter_map(|record| record.value.as_ref());
                     return Err(format!(
                         "{problem}; the value has {} bytes",

@@ -56,18 +56,31 @@ impl Signals {
 
     /// The next signal. Cancel safe.
     pub async fn next(&mut self) -> ProcessSignal {
+        if self.receive().await == SignalKind::hangup() {
+            ProcessSignal::Hangup
+        } else {
+            ProcessSignal::Shutdown
+        }
+    }
+
+    /// Waits for the next signal, and returns the exit code of a process that it ends. Cancel safe.
+    pub(crate) async fn next_exit_code(&mut self) -> u8 {
+        u8::try_from(SIGNAL_EXIT_CODE_BASE + self.receive().await.as_raw_value()).unwrap_or(u8::MAX)
+    }
+
+    async fn receive(&mut self) -> SignalKind {
         loop {
-            tokio::select! { biased;
-                _ = self.terminate.recv() => {}
-                _ = self.interrupt.recv() => {}
-                _ = self.hangup.recv() => return ProcessSignal::Hangup,
-            }
+            let received = tokio::select! { biased;
+                _ = self.terminate.recv() => SignalKind::terminate(),
+                _ = self.interrupt.recv() => SignalKind::interrupt(),
+                _ = self.hangup.recv() => return SignalKind::hangup(),
+            };
             let now = self.clock.now();
             let is_duplicate =
                 self.last_shutdown.is_some_and(|last| now.since(last) < DUPLICATE_SIGNAL_INTERVAL);
             self.last_shutdown = Some(now);
             if !is_duplicate {
-                return ProcessSignal::Shutdown;
+                return received;
             }
         }
     }

@@ -103,6 +103,11 @@ impl Selection<'_> {
 }
 
 async fn run(options: &Options) -> Outcome {
+    if options.has("remove") {
+        // Without a principal, all ACLs of the resources would be removed, whatever these flags select.
+        let selectors = "operation producer consumer allow-host deny-host";
+        options.check(&Rule::Needs(selectors, "allow-principal deny-principal"))?;
+    }
     let selections = selections(options)?;
     let changes = selections.iter().map(|selection| Ok((selection, entries(options, selection)?)));
     let changes = changes.collect::<Outcome<Vec<_>>>()?;

@@ -1,14 +1,17 @@
 //! Builds the client of a tool from its bootstrap addresses, its client file and its properties.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use quorate_consensus::runtime::Runtime;
 use quorate_metadata::configs::items;
 
-use super::options::{Failure, Flag, Options, Outcome, number, usage};
+use super::options::{Flag, Options, Outcome, number, usage};
 use crate::{
     cluster::ClusterClient,
-    config::{ClientConfig, ClientFile, VARIABLE},
+    config::{ClientConfig, ClientFile, VARIABLE, environment, jaas_file::JaasFile},
 };
 
 pub(super) const BOOTSTRAP_SERVER: Flag =
@@ -32,15 +35,19 @@ const TUNING_KEYS: &str = "bootstrap.servers linger.ms batch.size buffer.memory 
     send.buffer. receive.buffer. fetch. max.partition.fetch.bytes max.poll. session.timeout.ms heartbeat.interval.ms \
     auto.commit.interval.ms client.dns.lookup client.rack enable.metrics.push key.serializer value.serializer \
     key.deserializer value.deserializer";
-/// The keys that would change the result of the console producer or consumer, with a part of the only value that does not.
-const RESTRICTED_KEYS: [(&str, Option<&str>); 7] = [
+/// Keys that would change the result, each with a part of the only value that is served.
+type RestrictedKeys = [(&'static str, Option<&'static str>); 4];
+pub(super) const CONSUMER_KEYS: RestrictedKeys = [
     ("group.protocol", Some("classic")),
     ("partition.assignment.strategy", Some("rangeassignor")),
-    ("partitioner.ignore.keys", Some("false")),
-    ("partitioner.class", None),
-    ("interceptor.classes", None),
-    ("transactional.id", None),
     ("group.instance.id", None),
+    ("interceptor.classes", None),
+];
+pub(super) const PRODUCER_KEYS: RestrictedKeys = [
+    ("partitioner.ignore.keys", Some("false")),
+    ("partitioner.class", Some("org.apache.kafka.clients.producer.roundrobinpartitioner")),
+    ("transactional.id", None),
+    ("interceptor.classes", None),
 ];
 
 /// Returns a client that is not connected yet. `timeout_key` is the property that limits its retries.
@@ -53,7 +60,8 @@ pub(super) fn new_client(
     let overrides = options.pairs(PROPERTY_FLAGS);
     let is_known = |key: &str| {
         let mut starts = HONOURED_KEYS.split(' ').chain(TUNING_KEYS.split(' '));
-        starts.any(|start| key.starts_with(start)) || RESTRICTED_KEYS.iter().any(|(name, _)| *name == key)
+        starts.any(|start| key.starts_with(start))
+            || CONSUMER_KEYS.iter().chain(&PRODUCER_KEYS).any(|(name, _)| *name == key)
     };
     if let Some((key, _)) = overrides.iter().find(|(key, _)| !is_known(key)) {
         return usage(format!("the client property '{key}' is not supported"));
@@ -61,11 +69,9 @@ pub(super) fn new_client(
     let default_path = || std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
     // Only `kafka-cluster` has a client file in `--config`.
     let cluster_file = options.value("config").filter(|_| options.words() == ["cluster-id"]);
-    let config = match options.value(FILE_FLAGS).or(cluster_file).map(PathBuf::from).or_else(default_path) {
-        Some(path) => ClientConfig::read_with(&path, &overrides),
-        None => ClientConfig::with_overrides(ClientFile::default(), &overrides),
-    };
-    let mut config = config.map_err(Failure::Usage)?;
+    let path = options.value(FILE_FLAGS).or(cluster_file).map(PathBuf::from).or_else(default_path);
+    let source = path.as_ref().map(|path| format!("{}: ", path.display())).unwrap_or_default();
+    let mut config = read_config(path.as_deref(), &overrides).or_else(|problem| usage(source + &problem))?;
     // One for the life of the process.
     let own_id = config.properties().get("client.id").map(|id| &*id.to_owned().leak());
     config.client_id = Some(own_id.unwrap_or(client_id));
@@ -75,9 +81,18 @@ pub(super) fn new_client(
     Ok(ClusterClient::new(&servers, timeout, Runtime::real()).with_config(config))
 }
 
+fn read_config(path: Option<&Path>, overrides: &[(String, String)]) -> Result<ClientConfig, String> {
+    let mut file = path.map(ClientFile::read).transpose()?.unwrap_or_default();
+    overrides.iter().for_each(|(key, value)| file.add(key, value));
+    if let Some(jaas) = JaasFile::of(&environment()) {
+        file.add_missing_login(&jaas)?;
+    }
+    ClientConfig::new(file)
+}
+
 /// Fails for a setting of a producer or consumer that cannot be honoured.
-pub(super) fn check_restricted_keys(cluster: &ClusterClient) -> Outcome {
-    for (key, served) in RESTRICTED_KEYS {
+pub(super) fn check_restricted_keys(cluster: &ClusterClient, keys: RestrictedKeys) -> Outcome {
+    for (key, served) in keys {
         let Some(value) = property(cluster, key).filter(|value| !value.is_empty()) else { continue };
         if served.is_none_or(|served| !value.to_lowercase().contains(served)) {
             return usage(format!("the client property {key}={value} is not supported: remove it"));

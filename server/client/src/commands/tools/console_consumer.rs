@@ -7,12 +7,11 @@ use std::{
 };
 
 use quorate_protocol::{batch::Batch, compression::STORED_BYTES_MAX, fetch_response::FetchedPartition, re2};
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
     client::{
-        BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, check_restricted_keys, milliseconds, new_client,
-        property,
+        BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, CONSUMER_KEYS, check_restricted_keys,
+        milliseconds, new_client, property,
     },
     consumer::{Consumer, Settings, Topics},
     line_format::Formatter,
@@ -23,7 +22,7 @@ use crate::{
     cluster::{AttemptError, ClusterClient},
     offsets::{EARLIEST, Isolation, LATEST, TopicPartition},
     records::{self, AbortedTransactions, decompress, records_of, whole_batches},
-    terminal::signals::{ProcessSignal, Signals},
+    terminal::signals::Signals,
 };
 
 /// For the last commit, and for leaving the group.
@@ -91,17 +90,14 @@ async fn run(options: &Options) -> Outcome {
     // The consumer waits for a broker without end.
     let mut cluster = new_client(options, "console-consumer", "default.api.timeout.ms")?
         .with_timeout(milliseconds(u64::MAX));
-    check_restricted_keys(&cluster)?;
+    check_restricted_keys(&cluster, CONSUMER_KEYS)?;
     let mut consumer = Consumer::new(settings(options, &cluster)?, cluster.runtime.clock.now());
     let mut printer = Printer::new(options)?;
     let idle_timeout =
         options.number::<i64>("timeout-ms")?.and_then(|ms| u64::try_from(ms).ok()).map(milliseconds);
-    let signals = Signals::new().and_then(|signals| Ok((signals, signal(SignalKind::interrupt())?)));
-    let (mut signals, mut interrupt) =
-        signals.map_err(|error| format!("cannot install signal handlers: {error}"))?;
+    let mut signals = Signals::new().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     let outcome = tokio::select! { biased;
-        _ = interrupt.recv() => Err(Failure::Exit(130)),
-        signal = signals.next() => Err(Failure::Exit(if signal == ProcessSignal::Hangup { 129 } else { 143 })),
+        code = signals.next_exit_code() => Err(Failure::Exit(code)),
         outcome = printer.consume(&mut consumer, &mut cluster, idle_timeout) => outcome,
     };
     // As in Kafka, an error of the consumer or a timeout does not change the exit code.
@@ -288,7 +284,7 @@ impl Printer {
             }
         }
         if stdout().write_all(&lines).and_then(|()| stdout().flush()).is_err() {
-            errorln!("Unable to write to standard out, closing consumer.");
+            errorln!("cannot write to standard output");
             return Err(Failure::Exit(0));
         }
         *position = next;

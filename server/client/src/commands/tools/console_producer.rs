@@ -3,17 +3,20 @@
 use std::{
     collections::BTreeMap,
     io::{IsTerminal as _, Write as _, stdin, stdout},
+    pin::pin,
+    time::Duration,
 };
 
 use quorate_protocol::{
     builder::NewRecord,
     compression::{Codec, Compression},
 };
+use tokio::sync::Notify;
 
 use super::{
     client::{
-        BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, check_restricted_keys, milliseconds, new_client,
-        property,
+        BOOTSTRAP_SERVER, COMMAND_CONFIG, COMMAND_PROPERTY, PRODUCER_KEYS, check_restricted_keys,
+        milliseconds, new_client, property,
     },
     line_format::LineParser,
     options::{Failure, Options, Outcome, Rule, usage},
@@ -27,7 +30,7 @@ use crate::{
         partitioner::partition_of,
         producer::{REQUEST_LIMIT, default_request_limit},
     },
-    terminal::plural::plural,
+    terminal::{plural::plural, signals::Signals},
 };
 
 /// The input of one round of writes: half of the default `max.message.bytes`.
@@ -36,6 +39,8 @@ const ROUND_BYTES_MAX: usize = 512 << 10;
 const FRAMING_BYTES: usize = 16;
 /// Records without a key go to one partition until it has received this much, the default of `batch.size`.
 const STICKY_BYTES: usize = 16 << 10;
+/// For the last writes after a signal: less than the 10 s after which Docker kills a container.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const NO_EFFECT: &str = "Accepted without effect: it tunes Java's producer";
 /// Flags with their successors, in the order of Kafka's warnings.
 const DEPRECATED: [(&str, &str, &str); 4] = [
@@ -97,17 +102,40 @@ async fn run(options: &Options) -> Outcome {
     let parser = LineParser::new(options.properties("reader-config", "reader-property property")?)?;
     let mut cluster = new_client(options, "console-producer", "max.block.ms")?;
     cluster.timeout = options.number("max-block-ms")?.map_or(cluster.timeout, milliseconds);
-    check_restricted_keys(&cluster)?;
-    let mut writer = Writer::new(options, &mut cluster)?;
+    check_restricted_keys(&cluster, PRODUCER_KEYS)?;
+    let (clock, stop) = (cluster.runtime.clock.clone(), Notify::new());
+    let mut signals = Signals::new().map_err(|error| format!("cannot install signal handlers: {error}"))?;
+    let mut producing = pin!(produce(&parser, Writer::new(options, &mut cluster)?, &stop));
+    let code = tokio::select! { biased;
+        code = signals.next_exit_code() => code,
+        outcome = &mut producing => return outcome,
+    };
+    stop.notify_one();
+    match clock.timeout(CLOSE_TIMEOUT, producing).await {
+        Ok(outcome) => outcome?,
+        Err(_) => errorln!("ERROR the last lines were not acknowledged"),
+    }
+    Err(Failure::Exit(code))
+}
+
+/// Writes standard input. After `stop`, it ends with one more round of the lines that have been read.
+async fn produce(parser: &LineParser, mut writer: Writer<'_>, stop: &Notify) -> Outcome {
     let limit = SizeLimit { bytes: default_request_limit(), key: REQUEST_LIMIT };
     let mut lines = Lines::start(limit).map_err(|error| format!("cannot read standard input: {error}"))?;
-    let mut number = 0_u64;
-    loop {
+    let (mut number, mut is_last_round) = (0_u64, false);
+    while !is_last_round {
         if stdin().is_terminal() && stdout().is_terminal() {
             output!(">");
             drop(stdout().flush());
         }
-        let Some(first) = lines.next().await.transpose()? else { return Ok(()) };
+        let first = tokio::select! { biased;
+            () = stop.notified() => {
+                is_last_round = true;
+                lines.next_if(|_| true)
+            }
+            line = lines.next() => line.transpose()?,
+        };
+        let Some(first) = first else { break };
         let timestamp = writer.producer.cluster.runtime.clock.wall_ms();
         let (mut next, mut records, mut bytes, mut outcome) = (Some(first), Vec::new(), 0, Ok(()));
         while let Some(line) = next.take() {
@@ -126,12 +154,14 @@ async fn run(options: &Options) -> Outcome {
         // The lines before an invalid one are written.
         writer.write(records).await.and(outcome)?;
     }
+    Ok(())
 }
 
 struct Writer<'a> {
     producer: Producer<'a>,
     topic: &'a str,
     is_sync: bool,
+    is_round_robin: bool,
     /// The bytes of the records without a key, after a random start. They select the partition of the next one.
     unkeyed_bytes: usize,
 }
@@ -151,9 +181,10 @@ impl<'a> Writer<'a> {
         };
         let topic = options.value("topic").unwrap_or_default();
         let unkeyed_bytes = usize::from(u16::from_be_bytes(cluster.runtime.rng.bytes())) * STICKY_BYTES;
+        let is_round_robin = property(cluster, "partitioner.class").is_some_and(|class| !class.is_empty());
         let mut producer = Producer::new(cluster, topic, None);
         (producer.acks, producer.compression, producer.auto_create) = (acks, Compression::from(codec), true);
-        Ok(Self { producer, topic, is_sync: options.has("sync"), unkeyed_bytes })
+        Ok(Self { producer, topic, is_sync: options.has("sync"), is_round_robin, unkeyed_bytes })
     }
 
     /// Writes records, each with the size of its line.
@@ -169,12 +200,13 @@ impl<'a> Writer<'a> {
         let mut batches = BTreeMap::<usize, Vec<NewRecord>>::new();
         for (bytes, record) in records {
             let sticky = self.unkeyed_bytes / STICKY_BYTES % count;
-            self.unkeyed_bytes =
-                self.unkeyed_bytes.wrapping_add(if record.key.is_none() { bytes } else { 0 });
-            batches
-                .entry(record.key.as_ref().map_or(sticky, |key| partition_of(key, count)))
-                .or_default()
-                .push(record);
+            let (partition, advance) = match &record.key {
+                _ if self.is_round_robin => (sticky, STICKY_BYTES),
+                Some(key) => (partition_of(key, count), 0),
+                None => (sticky, bytes),
+            };
+            self.unkeyed_bytes = self.unkeyed_bytes.wrapping_add(advance);
+            batches.entry(partition).or_default().push(record);
         }
         for (partition, batch) in batches {
             self.producer.partition = i32::try_from(partition).ok();
@@ -183,14 +215,13 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Continues after a record that the broker rejects. After a timeout, a retry might duplicate the others.
+    /// Continues after a record that is too large. Any other error is that of all remaining records.
     async fn write_batch(&mut self, mut records: Vec<NewRecord>) -> Outcome {
-        let (clock, timeout) = (self.producer.cluster.runtime.clock.clone(), self.producer.cluster.timeout);
         while !records.is_empty() {
-            let (begun, before) = (clock.now(), self.written());
+            let before = self.written();
             let Err(problem) = self.producer.write(records.clone()).await else { break };
             let written = usize::try_from(self.written() - before).unwrap_or(usize::MAX).min(records.len());
-            let failed = if clock.now().since(begun) < timeout { 1 } else { records.len() - written };
+            let failed = if self.producer.was_too_large { 1 } else { records.len() - written };
             self.report(failed, &problem)?;
             records.drain(..records.len().min(written + failed));
             self.producer.renew_id();

@@ -74,6 +74,7 @@ pub(super) const TOOL: Tool = Tool {
         Rule::Needs("state", "describe list"),
         Rule::Needs("type", "list"),
         Rule::AtMostOne("members offsets state"),
+        Rule::Needs("dry-run", "reset-offsets"),
         Rule::AtMostOne("dry-run execute"),
         Rule::AtMostOne(TARGETS),
         Rule::Needs("reset-offsets", TARGETS),

@@ -31,11 +31,10 @@ impl Unread {
         self.0.remove(key).map_or(default, |text| is_true(&text))
     }
 
-    fn finish<T>(self, value: T) -> Outcome<T> {
-        self.0
-            .keys()
-            .next()
-            .map_or(Ok(value), |key| usage(format!("the property '{key}' is not supported; see --help")))
+    /// Kafka skips other properties too, and many command lines have one of the opposite tool.
+    fn finish<T>(self, value: T) -> T {
+        self.0.keys().for_each(|key| errorln!("Warning: the property '{key}' has no effect; see --help"));
+        value
     }
 }
 
@@ -72,7 +71,7 @@ impl LineParser {
             null_marker,
             ignores_errors: unread.switch("ignore.error", false),
         };
-        unread.finish(parser)
+        Ok(unread.finish(parser))
     }
 
     /// Returns a record without a timestamp, or the name of the part that is missing.
@@ -149,7 +148,7 @@ impl Formatter {
             deserializers: [headers?, key?, value?],
             is_for_terminal,
         };
-        unread.finish(formatter)
+        Ok(unread.finish(formatter))
     }
 
     /// Returns the line of a record, or `None` if a deserializer rejects it.

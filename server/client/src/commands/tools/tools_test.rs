@@ -9,7 +9,7 @@ use quorate_protocol::{
 
 use super::{
     TOOLS,
-    client::{addresses, check_restricted_keys, new_client},
+    client::{CONSUMER_KEYS, addresses, check_restricted_keys, new_client},
     client_configs::parse_credential,
     configs::{self, parse_configs},
     format::{class_name, constant_name, decimal, table},
@@ -89,11 +89,21 @@ fn a_wrong_command_line_names_its_fault() {
         ("kafka-topics --list --topic a --topic b --bootstrap-server a:1", "--topic"),
         ("kafka-topics --list --colour --bootstrap-server a:1", "--colour"),
         ("kafka-acls --list --producer --bootstrap-server a:1", "--list cannot be used with --producer"),
+        ("kafka-consumer-groups --delete --group g --dry-run --bootstrap-server a:1", "--dry-run needs"),
         ("kafka-cluster unregister -b a:1", "only the subcommand cluster-id"),
     ] {
         let message = usage_error(parse(line));
         assert!(message.contains(expected), "{line}: {message}");
     }
+}
+
+#[tokio::test]
+async fn a_removal_of_acls_ignores_no_selector() {
+    let options =
+        parse("kafka-acls --remove --force --topic t --operation Write --bootstrap-server none").unwrap();
+    assert!(
+        usage_error((super::acls::TOOL.run)(&options).await).contains("--operation needs --allow-principal")
+    );
 }
 
 #[test]
@@ -126,13 +136,16 @@ async fn a_property_that_cannot_be_honoured_is_an_error() {
     let check = |property: &str| {
         let line =
             format!("kafka-console-consumer --topic t --bootstrap-server a:1 --command-property {property}");
-        check_restricted_keys(&new_client(&parse(&line)?, "test", "max.block.ms")?)
+        check_restricted_keys(&new_client(&parse(&line)?, "test", "max.block.ms")?, CONSUMER_KEYS)
     };
-    assert_eq!(["linger.ms=5", "group.protocol=CLASSIC"].map(check), [Ok(()), Ok(())]);
-    for property in ["group.protocol=consumer", "transactional.id=t", "print.key=true"] {
+    assert_eq!(
+        ["linger.ms=5", "group.protocol=CLASSIC", "transactional.id=t"].map(check),
+        [Ok(()), Ok(()), Ok(())]
+    );
+    for property in ["group.protocol=consumer", "group.instance.id=i", "print.key=true"] {
         assert!(usage_error(check(property)).contains("is not supported"), "{property}");
     }
-    assert!(usage_error(LineParser::new(properties("parse.keys=true"))).contains("parse.keys"));
+    assert!(Formatter::new(properties("parse.key=true"), false).is_ok());
     assert!(usage_error(Formatter::new(properties("value.deserializer=Avro"), false)).contains("Avro"));
 }
 
