@@ -40,10 +40,13 @@ fn each_listener_admits_its_accounts_of_bitnami() {
 }
 
 #[test]
-fn the_default_password_of_bitnami_needs_its_listeners_and_no_other_accounts() {
-    let (config, printed) = Container::with(&[]).start(SASL).unwrap();
-    assert!(accounts(&config, "OUT") == "user:bitnami " && printed.contains("published default password"));
+fn no_account_has_the_default_password_of_bitnami_or_replaces_the_own_ones() {
+    let error = in_image(&format!("{SASL} KAFKA_INTER_BROKER_USER=n")).unwrap_err();
+    for variable in ["CLIENT_PASSWORDS", "INTER_BROKER_PASSWORD", "CONTROLLER_PASSWORD"] {
+        assert!(error.contains(&format!("set KAFKA_{variable}")), "{error}");
+    }
     for variables in [
+        "KAFKA_LISTENERS=SASL_PLAINTEXT://:1 KAFKA_BROKER_PASSWORD=bitnami QUORATE_FIRST_USERS_FILE=/a",
         "KAFKA_LISTENERS=SASL_PLAINTEXT://:1 KAFKA_CFG_NUM_PARTITIONS=1 KAFKA_CLIENT_USERS=a",
         "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:1 KAFKA_CFG_LISTENER_NAME_SASL_PLAINTEXT_PLAIN_SASL_JAAS_CONFIG=x",
     ] {
@@ -81,6 +84,15 @@ fn the_stores_of_bitnami_are_found_and_clients_need_a_certificate() {
 }
 
 #[test]
+fn an_own_key_store_needs_no_file_of_bitnami_and_an_open_controller_listener_is_reported() {
+    let tls = "KAFKA_LISTENERS=SSL://:1 KAFKA_SSL_KEYSTORE_LOCATION=/a KAFKA_CERTIFICATE_PASSWORD=p";
+    let (_, printed) = Container::with(&[]).start(tls).unwrap();
+    assert!(printed.contains("CONTROLLER://127.0.0.1:9093 has no TLS or SASL"), "{printed}");
+    let error = in_image(&format!("{tls} KAFKA_TLS_CLIENT_AUTH=required")).unwrap_err();
+    assert!(error.contains("kafka.truststore.jks"), "{error}");
+}
+
+#[test]
 fn a_request_for_security_never_starts_an_open_broker() {
     let open = "KAFKA_LISTENERS=PLAINTEXT://:1";
     for (variable, stops_declared_plaintext) in [
@@ -96,6 +108,8 @@ fn a_request_for_security_never_starts_an_open_broker() {
         assert!(in_image(variable).unwrap_err().contains("requests security"), "{variable}");
         assert_eq!(in_image(&format!("{open} {variable}")).is_err(), stops_declared_plaintext, "{variable}");
     }
+    let overridden = format!("{open} KAFKA_CFG_LISTENERS=SASL_SSL://:1");
+    assert!(in_image(&overridden).unwrap_err().contains("KAFKA_CFG_LISTENERS: requests security"));
     let others = "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=SSL:SSL KAFKA_ZOOKEEPER_PROTOCOL=SASL \
         KAFKA_TLS_PORT=tcp://a:1 KAFKA_SSL_CLIENT_AUTH=none DATABASE_SSL=true";
     in_image(others).unwrap();

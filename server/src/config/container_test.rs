@@ -173,6 +173,21 @@ fn the_variables_of_other_images_have_their_effect() {
 }
 
 #[test]
+fn the_advertised_host_name_applies_only_to_the_plaintext_listener() {
+    for (listeners, advertised) in [("PLAINTEXT://g:1", "h:1"), ("A://g:1", "g:1")] {
+        let config = in_image(&format!("KAFKA_ADVERTISED_HOST_NAME=h KAFKA_LISTENERS={listeners}")).unwrap();
+        assert_eq!(config.listeners[0].advertised.to_string(), advertised);
+    }
+}
+
+#[test]
+fn a_further_broker_of_a_definition_with_zookeeper_replicates_the_offsets() {
+    let broker = "KAFKA_ZOOKEEPER_CONNECT=zk KAFKA_BROKER_ID=4 KAFKA_PROCESS_ROLES=broker \
+        KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:1,2@b:1,3@c:1";
+    assert_eq!(in_image(broker).unwrap().file["offsets.topic.replication.factor"], "3");
+}
+
+#[test]
 fn only_a_definition_with_zookeeper_that_is_clearly_of_one_broker_starts() {
     for (id, address, replicas, starts) in [
         (1, "kafka1:19092", Some(1), true),

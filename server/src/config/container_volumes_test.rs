@@ -56,6 +56,20 @@ fn the_variables_decide_between_two_persistent_volumes() {
 }
 
 #[test]
+fn an_unnamed_volume_of_an_unknown_engine_never_replaces_the_own_one() {
+    for (unnamed, named) in [("/run/1/a", "/run/1/b"), ("/run/1/a", "/data")] {
+        let container = Container::with(&[
+            ("/tmp", unnamed),
+            ("/var/lib/kafka/data", unnamed),
+            ("/var/lib/quorate", named),
+        ]);
+        assert_eq!(container.log_dir("KAFKA_NODE_ID=1"), "/var/lib/quorate");
+        let restarted = container.write("/var/lib/quorate/meta.properties", OWN_DATA);
+        assert!(restarted.start("").unwrap().1.contains("the volume at /var/lib/kafka/data is not used"));
+    }
+}
+
+#[test]
 fn existing_data_wins_and_data_in_two_places_is_an_error() {
     let container =
         Container::with(&[("/bitnami", NAMED)]).write("/var/lib/quorate/meta.properties", OWN_DATA);

@@ -45,7 +45,6 @@ pub(super) fn set_security(definition: &mut Definition<'_>) {
                 .push(ConfigError { origin: Origin::Environment(name.clone()), problem });
         }
     }
-    // A stray variable in a definition for another image must not add accounts with a published password.
     let has_defaults = definition.has_from_bitnami(keys::LISTENERS);
     if !has_defaults && !definition.environment.iter().any(|(name, _)| reads(name)) {
         return;
@@ -121,6 +120,8 @@ fn set_stores(definition: &mut Definition<'_>) {
     };
     let has_key = is_set([keys::SSL_KEYSTORE_LOCATION, keys::SSL_KEYSTORE_KEY]);
     let has_trust = is_set([keys::SSL_TRUSTSTORE_LOCATION, keys::SSL_TRUSTSTORE_CERTIFICATES]);
+    let asks_clients =
+        definition.settings.all_set().any(|(name, _)| name.ends_with(keys::SSL_CLIENT_AUTH.name));
     let own_key: &[(&Key, &str)] = match (has_key, is_pem) {
         (true, _) => &[],
         (false, false) => &[(&keys::SSL_KEYSTORE_LOCATION.key, "jks")],
@@ -133,7 +134,7 @@ fn set_stores(definition: &mut Definition<'_>) {
     }
     match read(definition, TRUST_STORE) {
         Some((path, origin)) => definition.imply(keys::SSL_TRUSTSTORE_LOCATION.name, &path, origin),
-        None if has_trust => {}
+        None if has_trust || (has_key && !asks_clients) => {}
         // Without it, a listener would accept the clients of any public CA.
         None => {
             let name = if is_pem { "kafka.truststore.pem" } else { "kafka.truststore.jks" };

@@ -31,12 +31,11 @@ pub(super) const VARIABLES: [&str; 8] = [
 pub(super) const MECHANISMS: &str = "KAFKA_CFG_SASL_ENABLED_MECHANISMS";
 
 const DEFAULT_MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
-const DEFAULT_PASSWORD: &str = "bitnami";
 
 /// A name and its password.
 type Account = (String, String);
 
-/// `has_defaults` permits the accounts that Bitnami's image has without any variable.
+/// With `has_defaults`, Bitnami's image has accounts with a published password. Here each of them needs its variable.
 pub(super) fn set(definition: &mut Definition<'_>, listeners: &[String], has_defaults: bool) {
     let listeners: Vec<&String> =
         listeners.iter().filter(|name| definition.has(name, SecurityProtocol::has_sasl)).collect();
@@ -47,23 +46,26 @@ pub(super) fn set(definition: &mut Definition<'_>, listeners: &[String], has_def
     let has_own_accounts = definition.settings.jaas_file.is_some()
         || definition.is_set(keys::QUORATE_FIRST_USERS_FILE)
         || definition.settings.all_set().any(|(name, _)| name.ends_with(keys::SASL_JAAS_CONFIG.name));
-    let has_defaults = has_defaults && !has_own_accounts;
+    // In a definition for another image, a variable of the same name must not replace its accounts.
+    if has_own_accounts && !has_defaults {
+        return;
+    }
+    let is_required = has_defaults && !has_own_accounts;
     let (mechanisms, origin) =
         read(definition, MECHANISMS).unwrap_or((DEFAULT_MECHANISMS.to_owned(), Origin::Container));
     definition.imply(keys::SASL_ENABLED_MECHANISMS.name, &mechanisms, origin);
     let mechanisms = definition.text(keys::SASL_ENABLED_MECHANISMS).to_uppercase();
     let (controllers, inter_broker) = (definition.controller_listeners(), definition.inter_broker_listener());
     let has_clients = listeners.iter().any(|name| !controllers.contains(name));
-    let clients = clients(definition, has_defaults && has_clients);
+    let clients = clients(definition, is_required && has_clients);
     let mut scram: BTreeMap<String, String> = clients.iter().cloned().collect();
     for listener in listeners {
         let (key, own, admitted): (&Key, _, &[Account]) = if controllers.contains(listener) {
-            let own = account(definition, CONTROLLER, "controller_user", has_defaults);
+            let own = account(definition, CONTROLLER, "controller_user", is_required);
             (keys::SASL_MECHANISM_CONTROLLER_PROTOCOL, own, &[])
         } else if Some(listener) == inter_broker.as_ref() {
-            // A client's account spares the listener a further one with the default password.
             let has_name = definition.variable(BROKER[0]).is_some();
-            let own = account(definition, BROKER, "user", has_defaults && has_name);
+            let own = account(definition, BROKER, "user", is_required && has_name);
             (keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL, own.or_else(|| clients.first().cloned()), &clients)
         } else {
             set_module(definition, listener, "PLAIN", None, &clients);
@@ -93,9 +95,9 @@ pub(super) fn set(definition: &mut Definition<'_>, listeners: &[String], has_def
     set_first_users(definition, &format!("{mechanisms},{controller_mechanism}"), &scram);
 }
 
-fn clients(definition: &mut Definition<'_>, has_default: bool) -> Vec<Account> {
+fn clients(definition: &mut Definition<'_>, is_required: bool) -> Vec<Account> {
     let variables = if definition.variable(FORMER_CLIENTS[1]).is_some() { FORMER_CLIENTS } else { CLIENTS };
-    let Some((names, passwords)) = account(definition, variables, "user", has_default) else {
+    let Some((names, passwords)) = account(definition, variables, "user", is_required) else {
         return Vec::new();
     };
     let split = |list: &str| -> Vec<String> {
@@ -114,19 +116,15 @@ fn account(
     definition: &mut Definition<'_>,
     [name, password]: [&str; 2],
     default_name: &str,
-    has_default: bool,
+    is_required: bool,
 ) -> Option<Account> {
     let name = read(definition, name).map_or_else(|| default_name.to_owned(), |(name, _)| name);
-    match read(definition, password) {
-        Some((password, _)) => Some((name, password)),
-        None if has_default => {
-            definition.note(format!(
-                "the user {name} has the published default password of Bitnami's image: set {password}"
-            ));
-            Some((name, DEFAULT_PASSWORD.to_owned()))
-        }
-        None => None,
+    let value = read(definition, password);
+    if value.is_none() && is_required {
+        let problem = format!("a listener has SASL, and {name} has no default password: set {password}");
+        definition.fail(Origin::Default, problem);
     }
+    value.map(|(password, _)| (name, password))
 }
 
 /// Sets the login module of a listener: the node's `own` login, and for PLAIN the accounts that it admits.

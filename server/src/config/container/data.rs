@@ -90,8 +90,8 @@ pub(super) fn set_log_dirs(definition: &mut Definition<'_>) -> Option<String> {
             definition.note(format!(
                 "{start}, which is lost with this container: move it, and correct log.dirs if that is set"
             ));
-        } else if origin.is_none() && node.is_none() {
-            definition.note(format!("{start}: set log.dirs to choose between them"));
+        } else if origin.is_none() {
+            definition.note(format!("{start}: set log.dirs to the volume that outlives this container"));
         }
     }
     node
@@ -130,9 +130,13 @@ fn select(definition: &Definition<'_>, places: &[Place]) -> Result<&'static str,
         return Err(permission_problem(definition.root, place));
     }
     let is_persistent = |place: &Place| place.mount.kind == Kind::Persistent;
-    // Some engines do not reveal unnamed volumes. Then the definition shows which of the two declared ones it has named.
+    // On an engine whose unnamed volumes look persistent, the one at /tmp shows the form of their sources.
+    let unnamed = places.iter().find(|place| place.mount.point == Path::new(TMP) && is_persistent(place));
+    let is_named = |place: &Place| {
+        is_persistent(place) && unnamed.is_none_or(|tmp| tmp.mount.depth != place.mount.depth)
+    };
     let has = |is_such: &dyn Fn(&str) -> bool| definition.environment.iter().any(|(name, _)| is_such(name));
-    let prefers_confluent = places.iter().any(|place| place.dir == CONFLUENT && is_persistent(place))
+    let prefers_confluent = places.iter().any(|place| place.dir == CONFLUENT && is_named(place))
         && has(&|name| name.starts_with(KAFKA_PREFIX))
         && !has(&|name| name.starts_with("QUORATE_") && name != VARIABLE);
     let rank = |place: &Place| match place.mount.point.to_str() {

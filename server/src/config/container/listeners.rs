@@ -52,10 +52,15 @@ pub(super) fn free_port(definition: &Definition<'_>, first: u16) -> u16 {
 
 fn set_host_and_port(definition: &mut Definition<'_>) {
     let port = |name| definition.prefixed(name).and_then(|(port, _)| port.parse::<u16>().ok());
-    if let Some((host, origin)) = definition.prefixed(ADVERTISED_HOST)
+    let bound = if definition.is_set(keys::LISTENERS) {
+        let mut listeners = definition.endpoints(keys::LISTENERS).into_iter();
+        listeners.find(|(name, _)| name == "PLAINTEXT").map(|(_, endpoint)| endpoint.port)
+    } else {
+        port("PORT").or(Some(CLIENT_PORT))
+    };
+    if let Some(((host, origin), bound)) = definition.prefixed(ADVERTISED_HOST).zip(bound)
         && !definition.is_set(keys::ADVERTISED_LISTENERS)
     {
-        let bound = port("PORT").unwrap_or(CLIENT_PORT);
         let advertised = Endpoint { host: host.to_owned(), port: port("ADVERTISED_PORT").unwrap_or(bound) };
         definition.imply(keys::ADVERTISED_LISTENERS.name, &format!("PLAINTEXT://{advertised}"), origin);
         definition.set_default(keys::LISTENERS, &format!("PLAINTEXT://:{bound}"));
@@ -99,6 +104,10 @@ fn add_controller_listener(definition: &mut Definition<'_>, name: &str) {
         let map = format!("{},{name}:PLAINTEXT", definition.text(keys::LISTENER_SECURITY_PROTOCOL_MAP));
         let origin = definition.origin(keys::LISTENER_SECURITY_PROTOCOL_MAP).unwrap_or(Origin::Container);
         definition.replace(keys::LISTENER_SECURITY_PROTOCOL_MAP.name, &map, origin);
+        definition.note(format!(
+            "{name}://{host}:{port} has no TLS or SASL: with sidecars or on the host's network, give it a protocol in {}",
+            keys::LISTENER_SECURITY_PROTOCOL_MAP.name
+        ));
     }
     let listeners = format!("{},{name}://{host}:{port}", definition.text(keys::LISTENERS));
     let origin = definition.origin(keys::LISTENERS).unwrap_or(Origin::Container);

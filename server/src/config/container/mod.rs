@@ -134,6 +134,7 @@ fn set_node_id(definition: &mut Definition<'_>, stored: Option<String>) {
 /// The images of Bitnami, Debezium and wurstmeister have the default 1, so their definitions of few brokers do not set it.
 fn set_replication_factor(definition: &mut Definition<'_>) {
     let is_combined = definition.has_role("broker") && definition.has_role("controller");
-    let brokers = if is_combined { definition.voters().len() } else { 1 };
+    // The voters that replace ZooKeeper are brokers.
+    let brokers = if is_combined || definition.zookeeper.is_some() { definition.voters().len() } else { 1 };
     definition.set_default(keys::OFFSETS_TOPIC_REPLICATION_FACTOR, &brokers.clamp(1, 3).to_string());
 }

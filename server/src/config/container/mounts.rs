@@ -20,6 +20,8 @@ pub(super) enum Kind {
 pub(super) struct Mount {
     pub(super) point: PathBuf,
     pub(super) kind: Kind,
+    /// The number of names in the path of its source.
+    pub(super) depth: usize,
 }
 
 pub(super) struct Mounts(Vec<Mount>);
@@ -50,7 +52,7 @@ fn parse(line: &str) -> Option<Mount> {
         () if source.contains("/kubernetes.io~empty-dir/") => Kind::Temporary,
         () => Kind::Persistent,
     };
-    Some(Mount { point: point.into(), kind })
+    Some(Mount { point: point.into(), kind, depth: Path::new(source).iter().count() })
 }
 
 /// Docker and Podman name such a volume `ID/_data`, containerd `volumes/ID`, and CRI-O `mounts/ID`. An id further up is

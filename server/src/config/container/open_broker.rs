@@ -3,7 +3,10 @@
 use quorate_core::metadata::{command::SecurityProtocol, configs::keys};
 
 use super::{Definition, definition::ALLOW_PLAINTEXT};
-use crate::config::{origin::Origin, variables};
+use crate::config::{
+    origin::Origin,
+    variables::{self, BITNAMI_PREFIX},
+};
 
 const SECURITY_WORDS: [&str; 10] =
     ["AUTH", "AUTHENTICATION", "JAAS", "KERBEROS", "PASSWORD", "PASSWORDS", "SASL", "SCRAM", "SSL", "TLS"];
@@ -26,7 +29,10 @@ pub(super) fn check(definition: &mut Definition<'_>) {
         || definition.text(keys::QUORATE_HTTP_SSL_ENABLE) == "true";
     for (name, value) in definition.environment {
         let is_forbidden = name == ALLOW_PLAINTEXT && allows_plaintext == Some(false);
-        if is_forbidden || is_request(name, value.trim(), may_have_secrets) {
+        // Bitnami's image ignores a variable that overrides its own here.
+        let other = name.strip_prefix(BITNAMI_PREFIX).and_then(|name| definition.prefixed(name));
+        let has_effect = variables::is_config(name) && other.is_none_or(|(other, _)| other == value.trim());
+        if is_forbidden || is_request(name, value.trim(), has_effect, may_have_secrets) {
             let problem = format!(
                 "requests security, but {} would accept any client without TLS and SASL: give the listeners a protocol in \
                  {}, or remove the variable",
@@ -38,7 +44,7 @@ pub(super) fn check(definition: &mut Definition<'_>) {
     }
 }
 
-fn is_request(name: &str, value: &str, may_have_secrets: bool) -> bool {
+fn is_request(name: &str, value: &str, has_effect: bool, may_have_secrets: bool) -> bool {
     let upper = name.to_uppercase();
     let has_word = |words: &[&str]| upper.split(['_', '.', '-']).any(|word| words.contains(&word));
     if !(upper.starts_with("KAFKA") || upper.contains("LISTENER"))
@@ -53,7 +59,7 @@ fn is_request(name: &str, value: &str, may_have_secrets: bool) -> bool {
         words.any(|word| ["SASL", "SASL_PLAINTEXT", "SASL_SSL", "SSL", "TLS"].contains(&&*word));
     let is_switch = names_protocol || (has_word(&SECURITY_WORDS) && is_yes(value));
     let is_off = ["", "0", "false", "no", "none", "plaintext"].contains(&value.to_lowercase().as_str());
-    (is_switch && !variables::is_config(name)) || (has_word(&SECURITY_WORDS) && !is_off && !may_have_secrets)
+    (is_switch && !has_effect) || (has_word(&SECURITY_WORDS) && !is_off && !may_have_secrets)
 }
 
 fn is_yes(value: &str) -> bool {
