@@ -43,6 +43,11 @@ fn a_cluster_shrinks_to_the_kept_brokers_and_grows_again() {
     ok("topic alter moved --config leader.replication.throttled.replicas=*", "");
     ok("broker drain --keep 1,2 --throttle 1000", "broker 3 has no replicas");
     ok("topic configs moved", "*");
+    // That of an interrupted drain does not.
+    ok("topic alter moved --config leader.replication.throttled.replicas=0:3", "");
+    ok("broker drain --keep 1,2 --throttle 1000", "broker 3 has no replicas");
+    let configs = quorate(&["topic", "configs", "moved", "-b", &at], "");
+    assert!(configs.ok && !configs.stdout.contains("0:3"), "{configs:#?}");
     fails("broker unregister --keep 1,2 --timeout 0", "broker 3 is still running");
 
     std::thread::scope(|threads| {
@@ -56,6 +61,13 @@ fn a_cluster_shrinks_to_the_kept_brokers_and_grows_again() {
 
     cluster.node(3).set("cordoned.log.dirs", "*");
     assert_eq!(cluster.node(3).terminate(), Some(0));
+    ok("broker cordon 3", "no topic with more than 2 replicas");
+    ok("broker drain --keep 1,2,3", "broker 3 is kept, but cordoned");
+    // Without replicas it counts as removed, and returns.
+    ok("topic delete wide", "");
+    ok("broker drain --keep 1,2,3 --check", "broker 3 is kept, but cordoned");
+    ok("broker drain --keep 1,2,3", "deleted the cordon");
+    ok(three_replicas, "created");
     ok("broker cordon 3", "broker 3 is cordoned");
     ok("broker uncordon 3", "broker 3 is uncordoned");
     cluster.node(3).start();

@@ -11,8 +11,7 @@ use quorate_metadata::{
 
 use super::args::{
     AclCommand, BrokerCommand, ClientCommand, ClusterArgs, FeatureCommand, GroupCommand, MirrorCommand,
-    QuorumCommand, QuotaCommand, TopicCommand, TransactionCommand, TransactionTarget, UnregisterArgs,
-    UserCommand,
+    QuorumCommand, QuotaCommand, TopicCommand, TransactionCommand, TransactionTarget, UserCommand,
 };
 use crate::{
     acls::{add_command, add_pattern_command},
@@ -65,8 +64,8 @@ impl<'a> Access<'a> {
             C::Group(command) => Self::of_group(command),
             C::Transaction(command) => Self::of_transaction(command),
             C::Broker(BrokerCommand::Drain { args, .. }) => Self::of_reassignment(&args.cluster),
-            C::Broker(BrokerCommand::DrainBrokers(args)) => Self::of_reassignment(&args.reassign.cluster),
-            C::Broker(BrokerCommand::UnregisterBrokers(args)) => Self::of_unregistration(args),
+            C::Broker(BrokerCommand::DrainOthers(args)) => Self::of_reassignment(&args.reassign.cluster),
+            C::Broker(BrokerCommand::UnregisterOthers(args)) => Self::of_unregistration(&args.cluster),
             C::Broker(BrokerCommand::Cordon(args) | BrokerCommand::Uncordon(args)) => {
                 Self::to(&args.cluster).on_all("AlterConfigs", Cluster)
             }
@@ -192,9 +191,8 @@ impl<'a> Access<'a> {
             .on_all("Describe", Group)
     }
 
-    fn of_unregistration(args: &UnregisterArgs) -> Self {
-        let access = Self::to(&args.cluster).on_all("Alter", Cluster);
-        if args.keep.is_empty() { access } else { access.on_all("Describe", Topic) }
+    fn of_unregistration(cluster: &ClusterArgs) -> Self {
+        Self::to(cluster).on_all("Alter", Cluster).on_all("Describe", Topic)
     }
 
     fn of_reassignment(cluster: &ClusterArgs) -> Self {

@@ -16,16 +16,13 @@ use crate::{
 pub(super) async fn run(command: &BrokerCommand, mut cluster: ClusterClient) -> Result<(), String> {
     match command {
         BrokerCommand::Drain { nodes, args } => drain::named(nodes, args, cluster).await,
-        BrokerCommand::DrainBrokers(args) => drain::run(args, cluster).await,
+        BrokerCommand::DrainOthers(args) => drain::others(args, cluster).await,
         BrokerCommand::AcceptLoss(args) => super::accept_loss::run(args, cluster).await,
         BrokerCommand::CanStop(args) => can_stop::run(args, cluster).await,
         BrokerCommand::Cordon(args) => cordon::cordon(&args.nodes, cluster).await,
         BrokerCommand::Uncordon(args) => cordon::uncordon(&args.nodes, cluster).await,
         BrokerCommand::Unregister { node, .. } => unregister(*node, &mut cluster).await,
-        BrokerCommand::UnregisterBrokers(args) => match args.node {
-            Some(node) => unregister(node, &mut cluster).await,
-            None => unregister_others(&args.keep, &mut cluster).await,
-        },
+        BrokerCommand::UnregisterOthers(args) => unregister_others(&args.keep, &mut cluster).await,
     }
 }
 

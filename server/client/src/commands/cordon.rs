@@ -1,17 +1,17 @@
 //! `quorate broker cordon` and `uncordon`.
 
-use super::reassign::cordoned;
+use super::reassign::print_cordoned;
 use crate::{
     cluster::ClusterClient,
-    reassign::{cordon, requests},
+    reassign::{cordon, planner::Brokers, requests},
 };
 
 pub(super) async fn cordon(nodes: &[i32], mut cluster: ClusterClient) -> Result<(), String> {
-    check_registered(nodes, &mut cluster).await?;
+    let brokers = check_registered(nodes, &mut cluster).await?;
     for &node in nodes {
         cluster.retry(async |cluster| cordon::set(cluster, node).await).await?;
-        outputln!("broker {node} is {}", cordoned(node));
     }
+    print_cordoned(&brokers, nodes);
     Ok(())
 }
 
@@ -33,8 +33,8 @@ pub(super) async fn uncordon(nodes: &[i32], mut cluster: ClusterClient) -> Resul
     Ok(())
 }
 
-async fn check_registered(nodes: &[i32], cluster: &mut ClusterClient) -> Result<(), String> {
+async fn check_registered(nodes: &[i32], cluster: &mut ClusterClient) -> Result<Brokers, String> {
     let brokers = cluster.retry(requests::brokers).await?;
     let unknown = nodes.iter().find(|node| !brokers.contains_key(node));
-    unknown.map_or(Ok(()), |node| Err(format!("broker {node} is not registered: check its node.id")))
+    unknown.map_or(Ok(brokers), |node| Err(format!("broker {node} is not registered: check its node.id")))
 }

@@ -1,7 +1,7 @@
 //! Sets and removes the same configs as `kafka-reassign-partitions --throttle`.
 
 use quorate_metadata::configs::{
-    keys,
+    items, keys,
     resource_type::{BROKER, TOPIC},
 };
 use quorate_protocol::bodies::{
@@ -67,6 +67,14 @@ pub(crate) async fn throttled_topics(cluster: &mut ClusterClient) -> Result<Vec<
     let mut lists = topic_configs(cluster, &REPLICAS).await?;
     lists.retain(|_, lists| lists.iter().any(|list| !list.is_empty()));
     Ok(lists.into_keys().collect())
+}
+
+/// Returns whether a throttle lists a replica of one of `nodes`.
+pub(crate) async fn names_any(cluster: &mut ClusterClient, nodes: &[i32]) -> Result<bool, String> {
+    let lists = cluster.retry(async |cluster| topic_configs(cluster, &REPLICAS).await).await?;
+    let replicas = lists.values().flatten().flat_map(|list| items(list));
+    let mut named = replicas.filter_map(|replica| replica.split_once(':')?.1.parse::<i32>().ok());
+    Ok(named.any(|node| nodes.contains(&node)))
 }
 
 fn rates(brokers: &Brokers, bytes_per_second: Option<i64>) -> impl Iterator<Item = AlterConfigsResource> {

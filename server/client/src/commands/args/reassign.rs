@@ -1,19 +1,30 @@
 //! The arguments of `quorate broker` and `quorate rebalance`.
 
-use clap::{Args, Subcommand};
+use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
 
 use super::{AcceptLossArgs, CanStopArgs, cluster::ClusterArgs};
 
-#[derive(Debug, Subcommand)]
+#[derive(Debug)]
 pub enum BrokerCommand {
+    Drain { nodes: Vec<i32>, args: ReassignArgs },
+    Unregister { node: i32, cluster: ClusterArgs },
+    DrainOthers(DrainArgs),
+    UnregisterOthers(UnregisterArgs),
+    Cordon(CordonArgs),
+    Uncordon(CordonArgs),
+    CanStop(CanStopArgs),
+    AcceptLoss(AcceptLossArgs),
+}
+
+// The syntax of `BrokerCommand`, in which `--keep` selects another variant. A doc comment would be a help text.
+#[derive(Subcommand)]
+enum Syntax {
     /// Cordon a broker, move all its replicas to the other running brokers, and wait until they have moved.
     ///
     /// The moves continue if the command is interrupted: 'quorate rebalance --cancel' stops them.
-    #[command(name = "drain")]
-    DrainBrokers(DrainArgs),
+    Drain(DrainArgs),
     /// Remove the registration of a stopped broker, so that it gets no new replicas.
-    #[command(name = "unregister")]
-    UnregisterBrokers(UnregisterArgs),
+    Unregister(UnregisterArgs),
     /// Place no new replicas on a broker. Its replicas stay, and it need not be running.
     Cordon(CordonArgs),
     /// Place new replicas on a cordoned or drained broker again.
@@ -24,20 +35,55 @@ pub enum BrokerCommand {
     CanStop(CanStopArgs),
     /// Admit a broker that waits because it has lost the last complete replica of partitions. It first shows them.
     AcceptLoss(AcceptLossArgs),
-    /// [`Self::DrainBrokers`] without `--keep`.
-    #[command(skip)]
-    Drain { nodes: Vec<i32>, args: ReassignArgs },
-    /// [`Self::UnregisterBrokers`] without `--keep`.
-    #[command(skip)]
-    Unregister { node: i32, cluster: ClusterArgs },
+}
+
+impl FromArgMatches for BrokerCommand {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Syntax::from_arg_matches(matches).map(|syntax| match syntax {
+            Syntax::Drain(args) if args.keep.is_empty() => {
+                Self::Drain { nodes: args.nodes, args: args.reassign }
+            }
+            Syntax::Drain(args) => Self::DrainOthers(args),
+            Syntax::Unregister(UnregisterArgs { node: Some(node), cluster, .. }) => {
+                Self::Unregister { node, cluster }
+            }
+            Syntax::Unregister(args) => Self::UnregisterOthers(args),
+            Syntax::Cordon(args) => Self::Cordon(args),
+            Syntax::Uncordon(args) => Self::Uncordon(args),
+            Syntax::CanStop(args) => Self::CanStop(args),
+            Syntax::AcceptLoss(args) => Self::AcceptLoss(args),
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        if matches.subcommand().is_some() {
+            *self = Self::from_arg_matches(matches)?;
+        }
+        Ok(())
+    }
+}
+
+impl Subcommand for BrokerCommand {
+    fn augment_subcommands(command: Command) -> Command {
+        Syntax::augment_subcommands(command)
+    }
+
+    // An update replaces the whole value, and so requires the same arguments.
+    fn augment_subcommands_for_update(command: Command) -> Command {
+        Syntax::augment_subcommands(command)
+    }
+
+    fn has_subcommand(name: &str) -> bool {
+        Syntax::has_subcommand(name)
+    }
 }
 
 #[derive(Args, Debug)]
 pub struct DrainArgs {
     /// The node.id of each broker that will be removed; it need not be running
     #[arg(value_name = "NODE", required_unless_present = "keep", value_parser = clap::value_parser!(i32).range(0..))]
-    pub(crate) nodes: Vec<i32>,
-    /// Drain all brokers except these, which need not be registered. If there are no others, nothing changes
+    nodes: Vec<i32>,
+    /// Drain all brokers except these, which need not be registered. If there are no others, it succeeds at once
     #[arg(long, value_name = "ID,...", value_delimiter = ',', conflicts_with = "nodes", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) keep: Vec<i32>,
     /// With --keep: change nothing, and fail if another broker has replicas
@@ -51,7 +97,7 @@ pub struct DrainArgs {
 pub struct UnregisterArgs {
     /// The node.id of the broker
     #[arg(value_name = "NODE", required_unless_present = "keep", value_parser = clap::value_parser!(i32).range(0..))]
-    pub(crate) node: Option<i32>,
+    node: Option<i32>,
     /// Unregister all brokers except these. It waits up to --timeout for them to stop, and fails if they have replicas
     #[arg(long, value_name = "ID,...", value_delimiter = ',', conflicts_with = "node", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) keep: Vec<i32>,
@@ -87,4 +133,25 @@ pub struct ReassignArgs {
     pub(crate) throttle: Option<i64>,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BrokerCommand::*, *};
+
+    fn parse(line: &str) -> BrokerCommand {
+        let matches =
+            BrokerCommand::augment_subcommands(Command::new("broker")).try_get_matches_from(line.split(' '));
+        BrokerCommand::from_arg_matches(&matches.unwrap()).unwrap()
+    }
+
+    #[test]
+    fn only_keep_selects_another_variant() {
+        assert!(
+            matches!(parse("broker drain 3 4 --dry-run"), Drain { nodes, args } if nodes == [3, 4] && args.dry_run)
+        );
+        assert!(matches!(parse("broker unregister 3"), Unregister { node: 3, .. }));
+        assert!(matches!(parse("broker drain --keep 1,2"), DrainOthers(args) if args.keep == [1, 2]));
+        assert!(matches!(parse("broker unregister --keep 1"), UnregisterOthers(args) if args.keep == [1]));
+    }
 }

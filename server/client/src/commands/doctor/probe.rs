@@ -163,7 +163,7 @@ impl Probe {
 
     pub(super) async fn join_and_commit(&mut self, topic: &TopicDescription) -> Checked {
         const REMEDY: &str = "start the missing brokers; in a new cluster, offsets.topic.replication.factor must not \
-            exceed the number of brokers";
+            exceed the number of brokers that are not cordoned";
         let Self { cluster, name, member, .. } = self;
         let found = cluster.retry(async |cluster| coordinator(cluster, name).await);
         let node = found.await.map_err(|error| Problem::new(error, REMEDY))?.node;

@@ -13,15 +13,22 @@ use crate::{
 /// Limits the plans of a drain: without a cordon, new topics may keep adding replicas.
 const PLANS_MAX: usize = 10;
 
-pub(crate) async fn run(args: &DrainArgs, mut cluster: ClusterClient) -> Result<(), String> {
-    if args.keep.is_empty() {
-        return named(&args.nodes, &args.reassign, cluster).await;
-    }
+/// Drains all brokers except those of `--keep`.
+pub(crate) async fn others(args: &DrainArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    let may_change = !args.check && !args.reassign.dry_run;
     let layout = Layout::read(&mut cluster).await?;
     let known = layout.brokers.keys().copied().chain(layout.replicas().map(|(_, node)| node));
     let nodes = Vec::from_iter(known.filter(|node| !args.keep.contains(node)).collect::<BTreeSet<_>>());
-    for node in args.keep.iter().filter(|node| layout.brokers.get(node).is_some_and(|one| one.is_cordoned)) {
-        outputln!("broker {node} is kept, but {}", report::cordoned(*node));
+    for (&node, broker) in
+        layout.brokers.iter().filter(|(node, one)| one.is_cordoned && args.keep.contains(node))
+    {
+        // Such a broker was removed, except for the unregistration that ends its cordon.
+        if may_change && !broker.is_running && layout.describe_replicas(&[node]).is_none() {
+            cluster.retry(async |cluster| cordon::remove(cluster, node).await).await?;
+            outputln!("broker {node} is kept: deleted the cordon of its removal");
+        } else {
+            outputln!("broker {node} is kept, but {}", report::cordoned(node));
+        }
     }
     if nodes.is_empty() {
         outputln!("no broker to drain: the cluster has none besides {}", list(&args.keep));
@@ -32,9 +39,16 @@ pub(crate) async fn run(args: &DrainArgs, mut cluster: ClusterClient) -> Result<
             Err(format!("{replicas}: move them with 'quorate broker drain --keep {}'", list(&args.keep)))
         }
         Some(_) => drain(&nodes, layout, &args.reassign, &mut cluster).await,
+        // The moves of an interrupted drain have completed.
+        None if may_change
+            && args.reassign.throttle.is_some()
+            && throttle::names_any(&mut cluster, &nodes).await? =>
+        {
+            drain(&nodes, layout, &args.reassign, &mut cluster).await
+        }
         // Reassignments in progress and throttles may be those of other clients.
         None => {
-            if !args.check && !args.reassign.dry_run {
+            if may_change {
                 cordon_all(&mut cluster, &nodes, &layout.brokers).await?;
             }
             report::print_drained(&cluster.retry(requests::brokers).await?, &nodes, false);
@@ -83,16 +97,18 @@ async fn drain(
 
 /// Cordons the registered brokers among `nodes`. A cluster that refuses can be drained nevertheless.
 async fn cordon_all(cluster: &mut ClusterClient, nodes: &[i32], brokers: &Brokers) -> Result<(), String> {
+    let mut cordoned = Vec::new();
     for &node in nodes.iter().filter(|node| brokers.get(node).is_some_and(|broker| !broker.is_cordoned)) {
         let refusal = cluster.retry(async |cluster| match cordon::set(cluster, node).await {
             Err(AttemptError::Fatal(refusal) | AttemptError::Denied(refusal)) => Ok(Some(refusal)),
             sent => sent.map(|()| None),
         });
         match refusal.await? {
-            None => outputln!("broker {node} is {}", report::cordoned(node)),
+            None => cordoned.push(node),
             Some(refusal) => outputln!("not cordoned, so new topics may get replicas on {refusal}"),
         }
     }
+    report::print_cordoned(brokers, &cordoned);
     Ok(())
 }
 

@@ -10,7 +10,7 @@ mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) use self::{layout::Layout, report::cordoned};
+pub(super) use self::{layout::Layout, report::print_cordoned};
 use super::args::ReassignArgs;
 use crate::{
     cluster::{AttemptError, ClusterClient},

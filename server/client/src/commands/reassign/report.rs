@@ -52,8 +52,25 @@ pub(super) fn print_plan(moves: &[Move], loads: &str) {
     outputln!("{} to reassign, {} to copy", plural(moves.len(), "partition"), plural(copies, "replica"));
 }
 
+/// Prints the `nodes` that were cordoned, and warns if few of the `brokers` are left for new topics.
+pub(crate) fn print_cordoned(brokers: &Brokers, nodes: &[i32]) {
+    /// The default of the internal topics.
+    const USUAL_REPLICATION_FACTOR: usize = 3;
+    for node in nodes {
+        outputln!("broker {node} is {}", cordoned(*node));
+    }
+    let left = brokers.iter().filter(|(node, broker)| !broker.is_cordoned && !nodes.contains(node)).count();
+    if !nodes.is_empty() && left < USUAL_REPLICATION_FACTOR {
+        outputln!(
+            "warning: no topic with more than {} can be created now, not even the internal one that the first consumer \
+             group or transaction needs",
+            plural(left, "replica")
+        );
+    }
+}
+
 /// Describes the state of a cordoned broker, with its remedy.
-pub(crate) fn cordoned(node: i32) -> String {
+pub(super) fn cordoned(node: i32) -> String {
     format!("cordoned: it gets no new replicas until 'quorate broker uncordon {node}'")
 }
 
