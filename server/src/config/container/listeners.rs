@@ -5,13 +5,15 @@ use quorate_core::metadata::{command::SecurityProtocol, configs::keys};
 
 use super::Definition;
 use crate::config::{
-    endpoints::Endpoint,
+    endpoints::{Endpoint, is_loopback},
     origin::Origin,
     variables::{BITNAMI_PREFIX, KAFKA_PREFIX},
 };
 
 pub(super) const CLIENT_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
+/// For the controllers that replace ZooKeeper. Other brokers of the definition often have 9093, 19093 or 29093 for clients.
+pub(super) const SUGGESTED_PORT: u16 = 9650;
 const HTTP_PORT: u16 = 9644;
 
 /// The configs that preceded `advertised.listeners`, which definitions for the image of wurstmeister use.
@@ -24,18 +26,20 @@ pub(super) fn reads(name: &str) -> bool {
 
 pub(super) fn set_defaults(definition: &mut Definition<'_>) {
     set_host_and_port(definition);
-    let may_extend = !definition.is_set(keys::LISTENERS) || !definition.is_set(keys::PROCESS_ROLES);
+    let has_listeners = definition.is_set(keys::LISTENERS);
+    let may_extend = !has_listeners || !definition.is_set(keys::PROCESS_ROLES);
     if definition.text(keys::INTER_BROKER_LISTENER_NAME).eq_ignore_ascii_case("CONTROLLER") {
         definition.set_default(keys::CONTROLLER_LISTENER_NAMES, "QUORUM");
     }
-    if !definition.is_set(keys::LISTENERS) {
+    if !has_listeners {
         set_broker_listeners(definition);
     }
     let controllers = definition.controller_listeners();
     if let Some(name) = controllers.first().filter(|_| may_extend && definition.has_role("controller"))
         && !definition.endpoints(keys::LISTENERS).iter().any(|(name, _)| controllers.contains(name))
     {
-        add_controller_listener(definition, name);
+        let port = controller_port(definition, has_listeners);
+        add_controller_listener(definition, name, port);
     }
     let port = free_port(definition, HTTP_PORT);
     definition.set_default(keys::QUORATE_HTTP_LISTENER, &format!("0.0.0.0:{port}"));
@@ -90,9 +94,24 @@ fn set_broker_listeners(definition: &mut Definition<'_>) {
     definition.set_default(keys::LISTENERS, &listeners.join(","));
 }
 
-fn add_controller_listener(definition: &mut Definition<'_>, name: &str) {
+/// The node's port in the voters, unless that may be a published port which leads to the default one.
+fn controller_port(definition: &mut Definition<'_>, has_listeners: bool) -> u16 {
+    let default = free_port(definition, CONTROLLER_PORT);
     let voter = definition.id().and_then(|id| definition.voters().remove(&NodeId(id)));
-    let port = voter.map_or_else(|| free_port(definition, CONTROLLER_PORT), |voter| voter.port);
+    let Some(voter) = voter.filter(|voter| voter.port != default) else { return default };
+    let is_of_other_image = has_listeners || definition.zookeeper.is_some() || definition.is_bitnami();
+    if is_of_other_image || default != CONTROLLER_PORT || voter.port == SUGGESTED_PORT || is_loopback(&voter)
+    {
+        return voter.port;
+    }
+    definition.note(format!(
+        "this voter has the address {voter}, and listens on port {default}: publish that port, or set {}",
+        keys::LISTENERS.name
+    ));
+    default
+}
+
+fn add_controller_listener(definition: &mut Definition<'_>, name: &str, port: u16) {
     let host = if definition.is_single() { "127.0.0.1" } else { "" };
     let is_secured =
         |listener: &String| definition.has(listener, |protocol| protocol != SecurityProtocol::Plaintext);

@@ -11,7 +11,7 @@ use quorate_core::metadata::{
 
 use super::{
     Definition,
-    listeners::{CLIENT_PORT, free_port},
+    listeners::{CLIENT_PORT, SUGGESTED_PORT, free_port},
 };
 use crate::config::{
     endpoints::{Endpoint, is_loopback, items},
@@ -28,8 +28,6 @@ const REPLICAS: [&Key; 5] = [
     &keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.key,
 ];
 
-/// Other brokers of the definition often have 9093, 19093 or 29093 for clients.
-const SUGGESTED_PORT: u16 = 9650;
 const ANONYMOUS: &str = "User:ANONYMOUS";
 
 /// A node that has data is a cluster already, and only gets a warning.
