@@ -51,7 +51,7 @@ def debian_components():
     sources = subprocess.check_output([*command, "bash-static", "busybox-static"], text=True)
     for name, version in re.findall(r"(\S+) \(= (\S+)\)", sources):
         reference = f"pkg:deb/debian/{name}@{quote(version)}?arch=source"
-        yield component(name, version, DEBIAN_LICENCES[name], None) | {"bom-ref": reference, "purl": reference}
+        yield component(name, version, DEBIAN_LICENCES.get(name), None) | {"bom-ref": reference, "purl": reference}
 
 
 def main():

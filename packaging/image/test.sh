@@ -226,7 +226,7 @@ shift 3
     mounted_file_secures_a_node compose_file_runs_on_raft compose_file_runs_on_etcd \
     tools_archive_is_small_and_reproducible tools_run_programs_and_commands tools_probe_ports_and_brokers \
     tools_start_as_each_image_does tools_run_edited_steps tools_evaluate_the_variables_of_wurstmeister \
-    tools_announce_no_start_without_a_quorum testcontainers_start_the_image
+    tools_ignore_no_command_and_no_file tools_announce_no_start_without_a_quorum testcontainers_start_the_image
 cd "$TMPDIR"
 trap print_logs EXIT
 

@@ -41,14 +41,14 @@ add_shell() {
 }
 
 add_licences() {
-    for package in bash-static busybox-static libc6; do
+    for package in bash-static busybox-static libc6 libtinfo6; do
         install -D -m 644 -t "usr/share/doc/$package" "/usr/share/doc/$package/copyright"
     done
     for licence in GPL-2 GPL-3 LGPL-2.1; do
         install -D -m 644 -t usr/share/common-licenses "/usr/share/common-licenses/$licence"
     done
     {
-        echo "bash and busybox are unchanged programs of Debian, and contain its C library."
+        echo "bash and busybox are unchanged programs of Debian, and contain its C library. bash also contains ncurses."
         echo "Debian's archive and its snapshots have their source code, which 'apt-get source NAME=VERSION' downloads:"
         dpkg-query --show --showformat '${Package}: ${source:Package} (= ${source:Version}), ${Built-Using}\n' bash-static busybox-static
     } >usr/share/doc/SOURCES

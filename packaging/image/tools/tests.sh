@@ -51,6 +51,7 @@ tools_probe_ports_and_brokers() {
     for probe in 'nc -z kafka 9' 'nc -vz kafka 9' 'cub kafka-ready -b kafka:9092 2 1' 'cub kafka-ready -b kafka:9 1 1'; do
         ! podman exec node sh -c "$probe" 2>/dev/null || fail "$probe succeeds"
     done
+    eventually podman exec node sh -c '! ps -o stat,comm | grep -w "timeout\|busybox"'
 }
 
 # serves_after START_COMMAND [OPTION…]
@@ -90,11 +91,31 @@ tools_run_edited_steps() {
 tools_evaluate_the_variables_of_wurstmeister() {
     serves_after start-kafka.sh -e 'KAFKA_CREATE_TOPICS=plain:2:1, compacted:1:1:compact' -e 'BROKER_ID_COMMAND=expr 6 + 1' \
         -e 'HOSTNAME_COMMAND=echo localhost' -e KAFKA_INTER_BROKER_LISTENER_NAME=INSIDE \
-        -e 'KAFKA_ADVERTISED_LISTENERS=OUTSIDE://_{HOSTNAME_COMMAND}:9092,INSIDE://localhost:19092'
+        --hostname kafka -e KAFKA_LISTENERS=OUTSIDE://:9092,INSIDE://kafka:19092 \
+        -e 'KAFKA_ADVERTISED_LISTENERS=OUTSIDE://_{HOSTNAME_COMMAND}:9092,INSIDE://kafka:19092'
     eventually logs node 'Created topic compacted'
     in_shell node 'kafka-topics.sh --bootstrap-server localhost:9092 --describe >topics
         grep "plain.*Partition: 1.*Leader: 7" topics; grep "compacted.*cleanup.policy=compact" topics' >/dev/null
     stop node
+}
+
+# refuses TEXT OPTION…
+refuses() {
+    text=$1
+    shift
+    ! podman run --rm --timeout 30 "$@" quorate:tools >refusal 2>&1 || fail "the node ignores $*"
+    grep -q "$text" refusal || fail "the node does not report '$text' for $*: $(cat refusal)"
+}
+
+tools_ignore_no_command_and_no_file() {
+    refuses 'VOTERS_COMMAND has failed' -e 'KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND=echo 1@localhost:9093; false'
+    refuses 'HOSTNAME_COMMAND has failed' -e 'HOSTNAME_COMMAND=docker info | cut -d " " -f 2'
+    mkdir -p init
+    echo num.partitions=many >init/server.properties
+    echo 'echo num.partitions=many >>"$KAFKA_CONF_FILE"' >init/edit.sh
+    refuses num.partitions -v "$PWD/init/server.properties:/etc/kafka/docker/server.properties"
+    refuses num.partitions -v "$PWD/init:/docker-entrypoint-initdb.d"
+    refuses num.partitions -e 'CUSTOM_INIT_SCRIPT=echo num.partitions=many >>$KAFKA_HOME/config/server.properties'
 }
 
 tools_announce_no_start_without_a_quorum() {
