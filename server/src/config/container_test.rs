@@ -227,6 +227,8 @@ fn a_broker_with_zookeeper_starts_with_the_printed_line_or_with_its_data() {
     let error = in_image(broker).unwrap_err();
     let line = error.lines().nth(2).unwrap().trim();
     assert_eq!(line, "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=1@b1:9650,2@b2:9650,3@b3:9650");
+    let shifted = in_image(&broker.replace("BROKER_ID=2", "BROKER_ID=102")).unwrap_err();
+    assert!(shifted.contains("=101@b1:9650,102@b2:9650,103@b3:9650"), "{shifted}");
     assert_eq!(
         in_image(&format!("{broker} {line}")).unwrap().file["listeners"],
         "A://:9093,CONTROLLER://:9650"

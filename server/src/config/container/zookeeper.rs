@@ -84,9 +84,14 @@ fn doubt(definition: &Definition<'_>, address: Option<&Endpoint>, servers: &str)
 fn lines(definition: &Definition<'_>, origin: &Origin, address: Option<Endpoint>) -> String {
     let host = address.map(|address| address.host).unwrap_or_default();
     let stem = host.trim_end_matches(|c: char| c.is_ascii_digit());
-    let stem = if stem.len() < host.len() && !stem.contains('.') { stem } else { "kafka-" };
-    let (first, port) = (i32::from(definition.id() != Some(0)), free_port(definition, SUGGESTED_PORT));
-    let voters: Vec<String> = (first..first + 3).map(|id| format!("{id}@{stem}{id}:{port}")).collect();
+    let number =
+        host.strip_prefix(stem).filter(|_| !stem.contains('.')).and_then(|end| end.parse::<u16>().ok());
+    let (stem, id) = (if number.is_some() { stem } else { "kafka-" }, definition.id().map(i64::from));
+    // The hosts kafka1 to kafka3 may have the ids 0 to 2, or 101 to 103.
+    let shift = id.zip(number).map_or(0, |(id, number)| (id - i64::from(number)).max(-1));
+    let first = i64::from(number.map(i64::from).or(id) != Some(0));
+    let port = free_port(definition, SUGGESTED_PORT);
+    let voters: Vec<String> = (first..first + 3).map(|n| format!("{}@{stem}{n}:{port}", n + shift)).collect();
     let mut lines: Vec<(&Key, String)> = vec![(keys::CONTROLLER_QUORUM_VOTERS, voters.join(","))];
     if definition.id().is_none() {
         lines.push((keys::NODE_ID, "ID".to_owned()));
