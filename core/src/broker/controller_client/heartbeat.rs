@@ -97,7 +97,13 @@ impl BrokerSession {
             return None;
         }
         if self.is_unregistered() {
-            self.node.fail("this broker was unregistered while it was fenced: start it again to register it");
+            // The fence completes a controlled shutdown, and the unregistration may overtake its response.
+            if *self.client.lifecycle.wants_shutdown.borrow() {
+                self.client.lifecycle.set_state(BrokerState::Stopped);
+            } else {
+                self.node
+                    .fail("this broker was unregistered while it was fenced: start it again to register it");
+            }
             return None;
         }
         let is_bootstrapped = self.node.image().bootstrap.is_some();
