@@ -90,6 +90,9 @@ fn an_own_key_store_needs_no_file_of_bitnami_and_an_open_controller_listener_is_
     assert!(printed.contains("CONTROLLER://127.0.0.1:9093 has no TLS or SASL"), "{printed}");
     let error = in_image(&format!("{tls} KAFKA_TLS_CLIENT_AUTH=required")).unwrap_err();
     assert!(error.contains("kafka.truststore.jks"), "{error}");
+    let path = "/bitnami/kafka/config/certs/kafka.truststore.jks";
+    let (config, _) = Container::with(&[]).write(path, "a").start(tls).unwrap();
+    assert_eq!(config.security.properties.of_listener("SSL").get("ssl.truststore.location"), Some(path));
 }
 
 #[test]

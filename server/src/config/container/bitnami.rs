@@ -132,14 +132,13 @@ fn set_stores(definition: &mut Definition<'_>) {
     for (key, extension) in own_key {
         set_store(definition, key, &format!("kafka.keystore.{extension}"));
     }
+    let trusted = if is_pem { "kafka.truststore.pem" } else { "kafka.truststore.jks" };
+    let is_mounted = find_file(definition, &format!("certs/{trusted}")).is_some();
     match read(definition, TRUST_STORE) {
         Some((path, origin)) => definition.imply(keys::SSL_TRUSTSTORE_LOCATION.name, &path, origin),
-        None if has_trust || (has_key && !asks_clients) => {}
+        None if has_trust || (has_key && !asks_clients && !is_mounted) => {}
         // Without it, a listener would accept the clients of any public CA.
-        None => {
-            let name = if is_pem { "kafka.truststore.pem" } else { "kafka.truststore.jks" };
-            set_store(definition, keys::SSL_TRUSTSTORE_LOCATION, name);
-        }
+        None => set_store(definition, keys::SSL_TRUSTSTORE_LOCATION, trusted),
     }
     if let Some((password, origin)) = read(definition, STORE_PASSWORD) {
         let keys = [
