@@ -73,6 +73,7 @@ fn redelivered(events: &[GroupEvent]) -> BTreeSet<GroupAnomaly> {
     // The highest acknowledged position of each partition, and its value when a member got the partition.
     let mut committed: BTreeMap<i32, i64> = BTreeMap::new();
     let mut at_assignment: BTreeMap<(&str, i32), i64> = BTreeMap::new();
+    let mut generations: BTreeMap<i32, i32> = BTreeMap::new();
     let mut found = BTreeSet::new();
     for event in by_time {
         let partition = event.partition;
@@ -84,7 +85,16 @@ fn redelivered(events: &[GroupEvent]) -> BTreeSet<GroupAnomaly> {
             EventKind::Revoked => {}
             EventKind::Committed => {
                 let position = committed.entry(partition).or_default();
+                let generation = generations.entry(partition).or_default();
+                // A member that has rejoined after a pause may commit what it has read before. As in Kafka, that moves the
+                // position back, because the coordinator checks only the generation.
+                if event.offset < *position && event.generation > *generation {
+                    *position = event.offset;
+                    let assigned = at_assignment.iter_mut().filter(|((_, own), _)| *own == partition);
+                    assigned.for_each(|(_, start)| *start = (*start).min(event.offset));
+                }
                 *position = (*position).max(event.offset);
+                *generation = (*generation).max(event.generation);
             }
             EventKind::Delivered => {
                 let committed = at_assignment.get(&(event.member.as_str(), partition)).copied().unwrap_or(0);
@@ -134,6 +144,21 @@ mod tests {
             event(8, "a", 1, Revoked, -1),
         ];
         assert_eq!(group_anomalies(&[produced(0), produced(1)], &events), BTreeSet::new());
+    }
+
+    #[test]
+    fn only_a_commit_of_a_later_generation_moves_the_position_back() {
+        use EventKind::{Assigned, Committed, Delivered};
+        let is_redelivered = |generation| {
+            let events = [
+                event(1, "a", 2, Committed, 9),
+                event(2, "b", generation, Committed, 5),
+                event(3, "c", 4, Assigned, -1),
+                event(4, "c", 4, Delivered, 5),
+            ];
+            !redelivered(&events).is_empty()
+        };
+        assert_eq!([1, 2, 3].map(is_redelivered), [true, true, false]);
     }
 
     #[test]
