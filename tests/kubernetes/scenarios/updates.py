@@ -54,7 +54,7 @@ def lagging_follower(cluster: Cluster) -> None:
 def refused_while_pod_is_down(cluster: Cluster) -> None:
     with cluster.down(2):
         output = cluster.refused_upgrade(new_config(cluster))
-        assert "quorate-can-stop" in output and "Start the nodes that are down" in output, output
+        assert "quorate-can-stop" in output and "would be below min.insync.replicas" in output, output
 
 
 def switch_of_backend(cluster: Cluster) -> None:
