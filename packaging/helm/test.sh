@@ -61,6 +61,11 @@ for value in podLabels podAnnotations; do
     renders 'mesh: none' "$value.mesh=none" --show-only templates/jobs.yaml
 done
 
+renders quorate.console.enable=true "$everything"
+renders offsets.topic.replication.factor=1 controllers.replicas=1,replicationFactor=1,minInSyncReplicas=1
+! render upgrade.canStop=false | grep -q can-stop || fail "upgrade.canStop=false keeps its Job"
+! render jobs.enabled=false | grep -q 'helm.sh/hook: p' || fail "jobs.enabled=false keeps a hook"
+
 checksums() {
     render "$pool,external.type=NodePort,external.host=h,$1" | grep checksum/config
 }

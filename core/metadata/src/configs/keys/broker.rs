@@ -264,7 +264,7 @@ keys! {
     /// Format of the messages that this process logs to standard error. It does not concern the records in log.dirs.
     QUORATE_LOG_FORMAT: String = key("quorate.log.format", OneOf(&["text", "json"]), Some("text"), ReadOnly);
 
-    /// What a broker does that starts without logs of which it had the last complete replica: 'exit', or 'wait', live and
+    /// Action of a broker that starts without logs of which it had the last complete replica: 'exit', or 'wait', live and
     /// not ready, for 'quorate broker accept-loss'.
     QUORATE_LOG_LOSS_ACTION: String =
         key("quorate.log.loss.action", OneOf(&["exit", "wait"]), Some("exit"), ReadOnly);
