@@ -62,13 +62,13 @@ func fillKeys(bootstrap, topic string, records, valueBytes int) {
 	check(c.Flush(context.Background()))
 }
 
-func setConfig(bootstrap, topic, name, value string) {
+func setConfig(bootstrap string, kind kmsg.ConfigResourceType, resource, name, value string) {
 	c := client(bootstrap)
 	defer c.Close()
 	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	request.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeTopic,
-		ResourceName: topic,
+		ResourceType: kind,
+		ResourceName: resource,
 		Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}},
 	}}
 	response, err := request.RequestWith(context.Background(), c)

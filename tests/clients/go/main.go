@@ -32,6 +32,14 @@
 //	quorate-go-client fill-transactions BOOTSTRAP TOPIC TRANSACTIONS RECORDS  commits nine of ten transactions
 //	quorate-go-client fill-ids          BOOTSTRAP PREFIX IDS CONNECTIONS      initializes transactional ids
 //
+// With share groups:
+//
+//	quorate-go-client set-group-config BOOTSTRAP GROUP NAME VALUE  sets a group config
+//	quorate-go-client share-lag        BOOTSTRAP GROUP             prints the lag of each partition
+//	quorate-go-client share-start      BOOTSTRAP TOPIC             prints the time until the first record of a new group
+//	quorate-go-client share-rate       BOOTSTRAP TOPIC SECONDS     prints the accepted records per second
+//	quorate-go-client share-gap        BOOTSTRAP TOPIC             prints the longest time without a delivery
+//
 // With GROUP_PROTOCOLS=consumer, members use the consumer protocol (KIP-848). CLIENT_CONFIG names a file with the
 // settings for TLS and SASL.
 package main
@@ -49,6 +57,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 const deadline = 90 * time.Second
@@ -63,10 +72,7 @@ func main() {
 		logins()
 		return
 	}
-	if len(args) == 4 && args[1] == "read-committed" {
-		readCommitted(args[2], args[3])
-	}
-	if len(args) < 6 {
+	if len(args) < 4 {
 		fail("usage: see main.go")
 	}
 	bootstrap, topic := args[2], args[3]
@@ -86,6 +92,18 @@ func main() {
 		consume(bootstrap, topic, int32(number(4)), int64(number(5)), number(6))
 	case "subscribe":
 		subscribe(bootstrap, topic, args[4], args[5])
+	case "share":
+		share(bootstrap, topic, args[4], args[5])
+	case "share-lag":
+		shareLag(bootstrap, args[3])
+	case "share-start":
+		shareStart(bootstrap, topic)
+	case "share-rate":
+		shareRate(bootstrap, topic, time.Duration(number(4))*time.Second)
+	case "share-gap":
+		shareGap(bootstrap, topic)
+	case "read-committed":
+		readCommitted(bootstrap, topic)
 	case "transact":
 		transact(bootstrap, topic, args[4], args[5], number(6))
 	case "files":
@@ -125,7 +143,9 @@ func main() {
 	case "fill-ids":
 		fillTransactionalIDs(bootstrap, topic, number(4), number(5))
 	case "set-config":
-		setConfig(bootstrap, topic, args[4], args[5])
+		setConfig(bootstrap, kmsg.ConfigResourceTypeTopic, topic, args[4], args[5])
+	case "set-group-config":
+		setConfig(bootstrap, kmsg.ConfigResourceTypeGroupConfig, args[3], args[4], args[5])
 	case "dump":
 		dump(bootstrap, topic, number(4), args[5])
 	default:

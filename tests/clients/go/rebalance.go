@@ -93,7 +93,7 @@ func (g *measuredGroup) remove(member int) {
 	delete(g.owned, member)
 }
 
-func must(response kmsg.Response, err error) kmsg.Response {
+func must[T any](response T, err error) T {
 	check(err)
 	return response
 }

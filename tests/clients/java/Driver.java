@@ -36,6 +36,7 @@ public final class Driver {
             case "produce" -> produce(args[1], partition(args), args[4]);
             case "consume" -> consume(args[1], partition(args), Long.parseLong(args[4]), Integer.parseInt(args[5]));
             case "subscribe" -> subscribe(args[1], args[2], args[3], args[4]);
+            case "share" -> ShareMember.run(args[1], args[2], args[3], args[4]);
             case "transact" -> transact(args[1], args[2], args[3], args[4], Integer.parseInt(args[5]));
             case "logins" -> Logins.run();
             default -> administer(args);

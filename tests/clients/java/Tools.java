@@ -45,6 +45,7 @@ final class Tools {
         entry("kafka-metadata-quorum", PACKAGE + "MetadataQuorumCommand"),
         entry("kafka-producer-perf-test", PACKAGE + "ProducerPerformance"),
         entry("kafka-reassign-partitions", PACKAGE + "reassign.ReassignPartitionsCommand"),
+        entry("kafka-share-consumer-perf-test", PACKAGE + "ShareConsumerPerformance"),
         entry("kafka-share-groups", PACKAGE + "consumer.group.ShareGroupCommand"),
         entry("kafka-streams-application-reset", PACKAGE + "StreamsResetter"),
         entry("kafka-streams-groups", PACKAGE + "streams.StreamsGroupCommand"),
@@ -59,7 +60,8 @@ final class Tools {
         "kafka-console-share-consumer", PACKAGE + "consumer.ConsoleShareConsumer",
         "kafka-replica-verification", PACKAGE + "ReplicaVerificationTool",
         "kafka-verifiable-consumer", PACKAGE + "VerifiableConsumer",
-        "kafka-verifiable-producer", PACKAGE + "VerifiableProducer");
+        "kafka-verifiable-producer", PACKAGE + "VerifiableProducer",
+        "kafka-verifiable-share-consumer", PACKAGE + "VerifiableShareConsumer");
 
     /** If false, the output of a command is only its standard output. */
     static boolean includesStderr = true;

@@ -7,7 +7,7 @@ import hashlib
 import sys
 import time
 
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import AcknowledgeType, Consumer, KafkaError, Message, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 import driver
@@ -62,6 +62,33 @@ def subscribe(bootstrap, topic, group, protocol):
     while is_open():
         for message in poll(consumer, 1):
             print(driver.decode(message.value()))
+    consumer.close()
+
+
+def print_share_event(kind: str, time_ns: int, message: Message) -> None:
+    position = (message.partition(), message.offset(), message.delivery_count())
+    print(kind, time_ns // 1000, *position, driver.decode(message.value()))
+
+
+def share(bootstrap: str, topic: str, group: str, mode: str) -> None:
+    consumer = ShareConsumer({"bootstrap.servers": bootstrap, "group.id": group, "share.acknowledgement.mode": mode})
+    consumer.subscribe([topic])
+    is_open, previous = driver.watch_input(), time.time_ns()
+    while is_open():
+        begun, finished = time.time_ns(), []
+        for message in consumer.poll(0.1):
+            print_share_event("delivered", previous, message)
+            if message.value().startswith(b"release-") and message.delivery_count() == 1:
+                consumer.acknowledge(message, AcknowledgeType.RELEASE)
+                continue
+            is_rejected = message.value().startswith(b"reject-")
+            consumer.acknowledge(message, AcknowledgeType.REJECT if is_rejected else AcknowledgeType.ACCEPT)
+            finished.append(message)
+        confirmed = {key.partition for key, error in consumer.commit_sync().items() if error is None}
+        for message in finished:
+            if message.partition() in confirmed:
+                print_share_event("finished", time.time_ns(), message)
+        previous = begun
     consumer.close()
 
 
@@ -139,6 +166,7 @@ driver.main(
     produce=produce,
     consume=consume,
     subscribe=subscribe,
+    share=share,
     transact=transact,
     create=create,
     list=list_topics,
