@@ -1,5 +1,5 @@
-//! Bodies of control plane messages. Only this module, `own_bodies` and `schemas` refer to `kafka_protocol`, so that it can
-//! be replaced.
+//! Bodies of control plane messages. Only this module, `derived`, `own_bodies` and `schemas` refer to `kafka_protocol`, so that
+//! it can be replaced.
 //!
 //! Every body is checked against its schema before the crate decodes it.
 

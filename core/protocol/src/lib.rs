@@ -2,9 +2,9 @@
 //! versions.
 //!
 //! Message bodies come from the crate `kafka-protocol`, which has those of Kafka 4.1 and trusts their lengths, so a
-//! body is checked first. Produce, Fetch, OffsetCommit and OffsetFetch have codecs of their own, and so does every API
-//! or version beyond the crate. There is no generator: it would be larger than these codecs, and need Kafka's schema
-//! files in the tree or its jars in the build. `make compare` checks the agreement with the schemas: Kafka's own
+//! body is checked first. Produce, Fetch, OffsetCommit and OffsetFetch have codecs of their own, and so do a few small
+//! messages beyond the crate. Those of share groups and streams groups that it lacks are derived from their layouts, so the
+//! build needs neither Kafka's schema files nor its jars. `make compare` checks the agreement with the schemas: Kafka's own
 //! classes write every version of a request and read its response.
 #![forbid(unsafe_code)]
 
@@ -18,6 +18,7 @@ pub mod client;
 pub mod compression;
 pub mod consumer_protocol;
 pub mod current_leader;
+mod derived;
 pub mod endpoint;
 pub mod errors;
 pub mod fetch;
@@ -46,6 +47,7 @@ pub mod records;
 pub mod response_errors;
 pub mod schema;
 pub mod schemas;
+pub mod share;
 pub mod status;
 pub mod tags;
 pub mod throttle_time;

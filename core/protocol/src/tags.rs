@@ -24,3 +24,5 @@ pub const TAG_REPORTS_CORDONS: i32 = 10_001;
 /// In the request ApiVersions, without content: the response also lists Quorate's own APIs. A node that ignores the tag lacks
 /// those from DescribeStatus on.
 pub const TAG_OWN_APIS: i32 = 10_000;
+/// In a partition of the response to ReadShareGroupState: the leader epoch of the last write, as INT32.
+pub const TAG_WRITTEN_EPOCH: i32 = 10_000;

@@ -7,6 +7,10 @@ mod nodes;
 pub(crate) mod notation;
 mod partitions;
 mod security;
+mod share_fetch;
+mod share_groups;
+mod share_state;
+mod streams_groups;
 mod topics;
 mod transactions;
 
@@ -17,11 +21,13 @@ use super::{
     schema::{Layout, Schema},
 };
 
-/// The types of `kafka_protocol` that have a schema.
+/// The types that have a schema: those of `kafka_protocol`, and the derived ones.
 pub(crate) mod generated {
     pub use super::{
         cluster::generated::*, configs::generated::*, groups::generated::*, nodes::generated::*,
-        partitions::generated::*, security::generated::*, topics::generated::*, transactions::generated::*,
+        partitions::generated::*, security::generated::*, share_fetch::generated::*,
+        share_groups::generated::*, share_state::generated::*, streams_groups::generated::*,
+        topics::generated::*, transactions::generated::*,
     };
 }
 
@@ -32,6 +38,10 @@ const SUBJECTS: &[&[Schema]] = &[
     nodes::SCHEMAS,
     partitions::SCHEMAS,
     security::SCHEMAS,
+    share_fetch::SCHEMAS,
+    share_groups::SCHEMAS,
+    share_state::SCHEMAS,
+    streams_groups::SCHEMAS,
     topics::SCHEMAS,
     transactions::SCHEMAS,
 ];

@@ -3,8 +3,8 @@
 /// Defines the schemas of some APIs, and for each the constant of its key.
 ///
 /// `request` and `response` name the types of `kafka_protocol`, which `bodies` then exports, and have their fields in the
-/// notation of [`layout`]. `errors` has the paths to the error codes of the response. An API with a codec of its own has none
-/// of the three.
+/// notation of [`layout`]. `errors` has the paths to the error codes of the response. `derived` names types of
+/// `derived::structs` instead, in modules beside the schemas. An API with a codec of its own has none of these.
 macro_rules! schemas {
     ($(
         $name:ident = $key:literal, versions $min:literal..=$max:literal $(, flexible $flexible:literal..)?
@@ -12,6 +12,10 @@ macro_rules! schemas {
             request $($request_module:ident::$request:ident)? { $($request_fields:tt)* }
             response $($response_module:ident::$response:ident)? { $($response_fields:tt)* }
             $(errors $errors:tt)?
+        )?
+        $(,
+            derived $own_request_module:ident::$own_request:ident -> $own_response_module:ident::$own_response:ident
+            errors $own_errors:tt
         )?;
     )*) => {
         use $crate::{
@@ -31,19 +35,37 @@ macro_rules! schemas {
             min: $min,
             max: $max,
             flexible: first!($($flexible,)? i16::MAX),
-            request: first!($(Some(layout!($($request_fields)*)),)? None),
-            response: first!($(Some(layout!($($response_fields)*)),)? None),
+            request: first!($(Some(layout!($($request_fields)*)),)? $(Some(layout!(@of generated::$own_request)),)? None),
+            response: first!($(Some(layout!($($response_fields)*)),)? $(Some(layout!(@of generated::$own_response)),)? None),
         }),*];
 
         pub(super) mod generated {
-            pub use kafka_protocol::messages::{$($($($request_module, $request, $response_module, $response,)?)?)*};
+            $($($(pub use kafka_protocol::messages::{$request_module, $request, $response_module, $response};)?)?)*
+            $($(pub use super::{
+                $own_request_module::{self, $own_request},
+                $own_response_module::{self, $own_response},
+            };)?)*
         }
 
         $($($(error_paths!(generated::$response, $errors);)?)?)*
 
+        $(schemas!(@derived $name, $min..=$max $(, $own_request -> $own_response, $own_errors)?);)*
+
         #[test]
         fn layouts_match_the_codec() {
             $($($($crate::bodies::tests::prove_both::<generated::$request>();)?)?)*
+            $($($crate::bodies::tests::prove_both::<generated::$own_request>();)?)*
+        }
+    };
+    (@derived $name:ident, $min:literal..=$max:literal) => {};
+    (@derived $name:ident, $min:literal..=$max:literal, $request:ident -> $response:ident, $errors:tt) => {
+        $crate::derived::message!(generated::$request, header 2, versions $min..=$max);
+        $crate::derived::message!(generated::$response, header 1, versions $min..=$max);
+        error_paths!(generated::$response, $errors);
+
+        impl $crate::own_bodies::Request for generated::$request {
+            const KEY: i16 = ApiKey::$name.0;
+            type Response = generated::$response;
         }
     };
 }
@@ -68,6 +90,7 @@ macro_rules! layout {
             is_throttle_time: layout!(@is_throttle_time $name),
         }),*]
     };
+    (@of $derived:ty) => { <$derived as $crate::derived::Struct>::LAYOUT };
     (@is_throttle_time throttle_time_ms) => { true };
     (@is_throttle_time $other:ident) => { false };
     (@versions) => { 0..=i16::MAX };
