@@ -7,7 +7,7 @@ use quorate_metadata::{
     configs::{
         AddressLimits, ConfigError, ConfigScope, Configs, Key, Kind, affects_flushes, broker_key,
         broker_keys, broker_setting, client_metrics_keys, conflict, flush_conflict, group_conflict,
-        group_key, items, keys, listener_key, request_scope,
+        group_key, invalid_group_text, items, keys, listener_key, request_scope,
         resource_type::{BROKER, CLIENT_METRICS, GROUP, TOPIC},
         topic_key, topic_setting,
     },
@@ -223,7 +223,11 @@ impl ConfigPlanner<'_> {
         value: &str,
     ) -> Result<Vec<ConfigChange>, RequestError> {
         if operation == ConfigOperation::Set {
-            return Ok(vec![change(key.name, operation, key.read(value)?)]);
+            let value = key.read(value)?;
+            return match invalid_group_text(key.name, &value) {
+                Some(reason) => Err(RequestError::new(ErrorCode::INVALID_CONFIG, reason)),
+                None => Ok(vec![change(key.name, operation, value)]),
+            };
         }
         // As in Kafka, the lists of groups and subscriptions have no items to append or subtract.
         if !key.is_list() || matches!(target, ConfigTarget::Group(_) | ConfigTarget::ClientMetrics(_)) {

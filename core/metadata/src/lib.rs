@@ -34,6 +34,7 @@ pub mod restore;
 pub mod security;
 mod security_protocol;
 pub mod settings;
+pub mod share;
 pub mod snapshot;
 pub mod switch;
 pub mod version;

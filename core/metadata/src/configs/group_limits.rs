@@ -1,7 +1,8 @@
 //! Limits of group configs, which are broker configs: `group.consumer.min.session.timeout.ms` and
 //! `group.consumer.max.session.timeout.ms` limit `consumer.session.timeout.ms`.
 
-use super::Configs;
+use super::{ConfigScope, Configs, TypedKey, Value, Values, broker_key};
+use crate::Image;
 
 /// The protocols whose groups have a session timeout and a heartbeat interval.
 const PROTOCOLS: [&str; 3] = ["consumer", "share", "streams"];
@@ -27,6 +28,28 @@ pub fn group_conflict(configs: &Configs, broker: &dyn Fn(&str) -> Option<i64>) -
     conflicts
         .next()
         .or_else(|| PROTOCOLS.iter().find_map(|protocol| session_conflict(protocol, configs, broker)))
+}
+
+/// Returns the value of a group config: that of the group, or else that of `broker`. The limits of the broker apply, because
+/// they may have changed since the group's value was set.
+#[must_use]
+pub fn group_value<T: Value>(image: &Image, group: &str, key: &'static TypedKey<T>, broker: Values<'_>) -> T {
+    let of_broker = |name: &str| broker.text(broker_key(name).ok()?);
+    let within_limits = |own: &String| {
+        let Ok(number) = own.parse::<i64>() else { return T::parse(own) };
+        let limit = |end| of_broker(&limit_key(key.name, end)?)?.parse::<i64>().ok();
+        match (limit("min"), limit("max")) {
+            (Some(min), _) if number < min => T::parse(&min.to_string()),
+            (_, Some(max)) if number > max => T::parse(&max.to_string()),
+            _ => T::parse(own),
+        }
+    };
+    let inherited = || match key.scope {
+        ConfigScope::Group { broker } => T::parse(&of_broker(broker)?),
+        _ => None,
+    };
+    let own = image.group_configs.get(group).and_then(|configs| configs.get(key.name));
+    own.and_then(within_limits).or_else(inherited).unwrap_or_else(|| key.default_value())
 }
 
 /// Returns the broker config that limits a group config. `end` is `min` or `max`.
@@ -72,6 +95,21 @@ mod tests {
         group_conflict(&configs, &|name| {
             limits.iter().find(|(limit, _)| *limit == name).map(|(_, value)| *value)
         })
+    }
+
+    #[test]
+    fn a_group_inherits_from_the_broker_and_stays_within_its_limits() {
+        use crate::configs::keys::{self, group};
+        let configs = |name: &str, value: &str| Configs::from([(name.to_owned(), value.to_owned())]);
+        let (mut image, file) = (Image::default(), configs(keys::GROUP_SHARE_DELIVERY_COUNT_LIMIT.name, "7"));
+        for value in ["1", "3", "70000"] {
+            image
+                .group_configs
+                .insert(value.into(), configs(group::SHARE_DELIVERY_COUNT_LIMIT.name, value).into());
+        }
+        let limit = |id| group_value(&image, id, group::SHARE_DELIVERY_COUNT_LIMIT, Values::of(&file));
+        assert_eq!(["1", "3", "70000", "other"].map(limit), [2, 3, 10, 7]);
+        assert!(group_value(&image, "3", group::SHARE_RENEW_ACKNOWLEDGE_ENABLE, Values::of(&file)));
     }
 
     #[test]

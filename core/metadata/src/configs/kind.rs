@@ -123,8 +123,7 @@ const UNSAFE_TO_IGNORE: &[(&str, &str)] = &[
 ];
 
 /// Topic keys that would have an effect in Kafka. They are rejected, because a client does not see a broker's warnings.
-const UNSUPPORTED_FOR_TOPICS: [&str; 4] =
-    ["compression.lz4.level", "errors.deadletterqueue.group.enable", "internal.segment.bytes", "preallocate"];
+const UNSUPPORTED_FOR_TOPICS: [&str; 3] = ["compression.lz4.level", "internal.segment.bytes", "preallocate"];
 
 impl Key {
     /// Parses a value and returns its canonical text: trimmed, booleans in lower case.

@@ -4,8 +4,10 @@
 mod address_limits;
 pub mod client_metrics_keys;
 mod controller_keys;
+mod duration;
 mod flush;
 mod group_limits;
+mod group_texts;
 mod ignored;
 mod internal_keys;
 pub mod keys;
@@ -22,12 +24,14 @@ use std::{collections::BTreeMap, sync::LazyLock};
 
 pub use address_limits::AddressLimits;
 pub use controller_keys::CONTROLLER_KEYS;
+pub use duration::parse_duration_ms;
 pub use flush::{affects_flushes, flush_conflict};
-pub use group_limits::group_conflict;
+pub use group_limits::{group_conflict, group_value};
+pub use group_texts::invalid_group_text;
 pub use internal_keys::is_internal_key;
 use keys::{
-    BROKER_KEYS, COORDINATOR_KEYS, SECURITY_KEYS, TOPIC_DEFAULT_KEYS, TRANSACTION_KEYS, group::GROUP_KEYS,
-    topic::TOPIC_KEYS,
+    BROKER_KEYS, COORDINATOR_KEYS, SECURITY_KEYS, SHARE_KEYS, STREAMS_KEYS, TOPIC_DEFAULT_KEYS,
+    TRANSACTION_KEYS, group::GROUP_KEYS, topic::TOPIC_KEYS,
 };
 pub use kind::{Kind, items};
 pub use listener_keys::{LISTENER_PREFIX, listener_key};
@@ -110,7 +114,8 @@ pub enum ConfigError {
 /// Iterates over the keys of brokers. Those with an effect come first, because they are looked up for every partition.
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
     let keys = BROKER_KEYS.iter().chain(TOPIC_DEFAULT_KEYS).chain(COORDINATOR_KEYS).chain(SECURITY_KEYS);
-    keys.chain(TRANSACTION_KEYS).chain(ignored::BROKER_KEYS.into_iter().flatten())
+    let keys = keys.chain(TRANSACTION_KEYS).chain(SHARE_KEYS).chain(STREAMS_KEYS);
+    keys.chain(ignored::BROKER_KEYS.into_iter().flatten())
 }
 
 /// Iterates over the broker keys of encryption, authentication and authorization.
@@ -232,7 +237,13 @@ mod tests {
     fn keys_are_sorted_and_unique() {
         let tables =
             [TOPIC_KEYS, GROUP_KEYS, BROKER_KEYS, COORDINATOR_KEYS, SECURITY_KEYS, TOPIC_DEFAULT_KEYS];
-        let tables = tables.into_iter().chain([TRANSACTION_KEYS, ignored::TOPIC_KEYS, ignored::GROUP_KEYS]);
+        let tables = tables.into_iter().chain([
+            TRANSACTION_KEYS,
+            SHARE_KEYS,
+            STREAMS_KEYS,
+            ignored::TOPIC_KEYS,
+            ignored::GROUP_KEYS,
+        ]);
         for keys in tables.chain(ignored::BROKER_KEYS) {
             let names: Vec<&str> = keys.iter().map(|key| key.name).collect();
             let mut sorted = names.clone();

@@ -17,7 +17,6 @@ const FLUSHING: &str = "quorate.durability and a topic's flush.messages control 
 const JAVA: &str = "Java classes are not loaded";
 const LZ4: &str = "the LZ4 encoder has one level";
 const PREALLOCATION: &str = "a segment has the length of its batches";
-const SHARE: &str = "share groups are not supported yet";
 const TIERS: &str = "tiered storage is not supported yet";
 
 const MAX: i64 = i32::MAX as i64;
@@ -37,7 +36,6 @@ pub(super) const GROUP_KEYS: &[Key] = groups::GROUP_KEYS;
 /// Topic keys, sorted by name.
 pub(super) const TOPIC_KEYS: &[Key] = &[
     topic("compression.lz4.level", "compression.lz4.level"),
-    key("errors.deadletterqueue.group.enable", Boolean, Some("false"), ConfigScope::TopicOnly, SHARE),
     topic("file.delete.delay.ms", "log.segment.delete.delay.ms"),
     key(
         "internal.segment.bytes",

@@ -28,6 +28,8 @@ pub mod client_metrics;
 mod coordinator;
 pub mod group;
 mod security;
+mod share;
+mod streams;
 pub mod topic;
 mod topic_defaults;
 mod transaction;
@@ -35,6 +37,8 @@ mod transaction;
 pub use broker::*;
 pub use coordinator::*;
 pub use security::*;
+pub use share::*;
+pub use streams::*;
 pub use topic_defaults::*;
 pub use transaction::*;
 

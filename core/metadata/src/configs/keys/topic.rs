@@ -2,7 +2,7 @@
 
 use super::{
     ConfigScope::{Topic, TopicOnly},
-    Kind::{Long, Replicas},
+    Kind::{Boolean, Long, Replicas},
     key, topic_override,
 };
 
@@ -24,6 +24,10 @@ keys! {
 
     /// Time for which a tombstone is kept after its first cleaning, in milliseconds, so that readers see the deletion.
     DELETE_RETENTION_MS: i64 = topic_override("delete.retention.ms", super::LOG_CLEANER_DELETE_RETENTION_MS);
+
+    /// Whether share groups may write their dead letters to the topic.
+    ERRORS_DEADLETTERQUEUE_GROUP_ENABLE: bool =
+        key("errors.deadletterqueue.group.enable", Boolean, Some("false"), TopicOnly);
 
     /// Durability: 9223372036854775807 acknowledges from the page cache of the in-sync replicas (replicated), anything
     /// smaller after their fdatasync (synced). Unset, the topic follows quorate.durability.

@@ -81,8 +81,8 @@ impl Target {
             "shift-by" => Self::Shift(options.number("shift-by")?.unwrap_or(0)),
             "to-datetime" => Self::Time(parse_datetime(value).map_err(invalid)?),
             "by-duration" => {
-                let duration_ms =
-                    parse_duration(value).ok_or_else(|| invalid("use the format P1DT2H3M4S".to_owned()))?;
+                let duration_ms = quorate_metadata::configs::parse_duration_ms(value)
+                    .ok_or_else(|| invalid("use the format P1DT2H3M4S".to_owned()))?;
                 Self::Time(now_ms.saturating_sub(duration_ms))
             }
             _ => Self::File(parse_csv(&read_text(value)?, &options.values("group"))?),
@@ -195,23 +195,6 @@ pub(super) async fn selected_partitions(
         whole.remove(&topic.name);
     }
     Ok((partitions, whole))
-}
-
-/// Parses a duration of ISO 8601 with days, hours, minutes and seconds, and returns it in ms.
-pub(super) fn parse_duration(text: &str) -> Option<i64> {
-    let text = text.to_uppercase();
-    let parts = text.strip_prefix('P')?;
-    let (days, time) = parts.split_once('T').unwrap_or((parts, ""));
-    let (mut rest, mut seconds) = ([days, time], None);
-    for (part, unit, factor) in [(0, 'D', 86_400.0), (1, 'H', 3600.0), (1, 'M', 60.0), (1, 'S', 1.0)] {
-        let rest = rest.get_mut(part)?;
-        if let Some((count, after)) = rest.split_once(unit) {
-            *seconds.get_or_insert(0.0) +=
-                count.parse::<f64>().ok().filter(|count| count.is_finite())? * factor;
-            *rest = after;
-        }
-    }
-    seconds.filter(|_| rest == ["", ""]).map(|seconds: f64| (seconds * 1000.0) as i64)
 }
 
 pub(super) fn quoted(field: &str) -> String {

@@ -14,7 +14,7 @@ use super::{
     configs::{self, parse_configs},
     format::{class_name, constant_name, decimal, table},
     line_format::{Formatter, LineParser},
-    offset_reset::{parse_csv, parse_duration, quoted},
+    offset_reset::{parse_csv, quoted},
     options::{Failure, Options, Outcome, Rule, command, name_of},
     run_tool,
 };
@@ -218,15 +218,6 @@ fn exported_offsets_are_read_again() {
     }
     assert!(parse_csv("t,1,9", &["g"]).unwrap().contains_key("g"));
     assert!(parse_csv("t,1,9", &["g", "h"]).is_err());
-}
-
-#[test]
-fn durations_are_those_of_iso_8601() {
-    assert_eq!(
-        ["P1DT1H1M1.5S", "pt30m", "P2D"].map(parse_duration),
-        [90_061_500, 1_800_000, 172_800_000].map(Some)
-    );
-    assert_eq!(["", "P", "PT", "1H", "P1H", "PT1S1M", "PT1"].map(parse_duration), [None; 7]);
 }
 
 #[test]
