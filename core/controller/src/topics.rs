@@ -12,7 +12,7 @@ use quorate_metadata::{
     configs::{self, Configs, Values, keys, topic_key},
     cordon::is_cordoned,
     image::{Nodes, Topic},
-    internal_topics::{TRANSACTION_STATE, is_internal},
+    internal_topics::{SHARE_GROUP_STATE, TRANSACTION_STATE, is_internal},
     settings::cluster_durability,
     version::{self, MetadataVersion},
 };
@@ -135,6 +135,7 @@ pub fn plan_partitions(
     if is_internal(name) {
         let loss = match name.as_str() {
             TRANSACTION_STATE => "producers would lose their transactions",
+            SHARE_GROUP_STATE => "share groups would lose their delivery states",
             _ => "groups would lose their offsets",
         };
         return invalid(format!("The number of partitions of {name} cannot change: {loss}."));

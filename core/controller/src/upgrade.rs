@@ -27,13 +27,10 @@ pub fn next_upgrade_step(image: &Image, controllers: &BTreeMap<NodeId, u32>) -> 
     if finalized >= latest {
         // UpdateFeatures and a recovery raise the metadata version alone.
         let lacks_groups = !image.features.contains_key(version::GROUP_VERSION.0) && supports_groups(image);
-        let missing: Vec<_> = [
-            (lacks_groups, version::GROUP_VERSION),
-            (!version::has_transactions(image), version::TRANSACTION_VERSION),
-        ]
-        .into_iter()
-        .filter_map(|(is_missing, feature)| is_missing.then_some(feature))
-        .collect();
+        let is_missing =
+            |(name, level): &(&str, u32)| image.features.get(*name).is_none_or(|set| set < level);
+        let groups = lacks_groups.then_some(version::GROUP_VERSION);
+        let missing: Vec<_> = groups.into_iter().chain(implied_features(latest).filter(is_missing)).collect();
         return if missing.is_empty() { UpgradeStep::Complete } else { finalize(&missing) };
     }
     let old = nodes_below(image, controllers, finalized + 1);
@@ -51,10 +48,14 @@ pub fn next_upgrade_step(image: &Image, controllers: &BTreeMap<NodeId, u32>) -> 
     if supports_groups(image) {
         features.push(version::GROUP_VERSION);
     }
-    if level >= MetadataVersion::Transactions.level() {
-        features.push(version::TRANSACTION_VERSION);
-    }
+    features.extend(implied_features(level));
     finalize(&features)
+}
+
+/// Returns the features that all nodes of a cluster with the metadata version `level` support.
+fn implied_features(level: u32) -> impl Iterator<Item = (&'static str, u32)> {
+    let implied = version::IMPLIED_FEATURES.iter().filter(move |(since, _)| level >= since.level());
+    implied.map(|(_, feature)| *feature)
 }
 
 /// Returns the nodes that do not support the metadata version `level`, without brokers that may have been removed.
@@ -103,6 +104,7 @@ mod tests {
         };
         metadata.accept(*command);
         assert_eq!(metadata.image.features.get("group.version"), Some(&1), "an upgraded cluster has groups");
+        assert!(version::has_dead_letters(&metadata.image) && version::has_streams_groups(&metadata.image));
         assert_eq!(next_upgrade_step(&metadata.image, &controller(0)), UpgradeStep::Complete);
     }
 
@@ -110,8 +112,13 @@ mod tests {
     fn the_other_features_follow_a_version_that_was_raised_alone() {
         let mut image = Image::clone(&TestMetadata::of_initial_version(0, &[]).image);
         image.features.insert(version::FEATURE.into(), MetadataVersion::LATEST.level());
-        let both = finalize(&[version::GROUP_VERSION, version::TRANSACTION_VERSION]);
-        assert_eq!(next_upgrade_step(&image, &BTreeMap::new()), both);
+        let others = finalize(&[
+            version::GROUP_VERSION,
+            version::TRANSACTION_VERSION,
+            version::SHARE_VERSION,
+            version::STREAMS_VERSION,
+        ]);
+        assert_eq!(next_upgrade_step(&image, &BTreeMap::new()), others);
     }
 
     #[test]

@@ -42,8 +42,9 @@ pub struct TestMetadata {
 impl TestMetadata {
     /// Returns a bootstrapped cluster in its first epoch, with these dynamic configs.
     pub fn bootstrapped(configs: &[(&str, &str)]) -> Self {
-        let features = [(version::FEATURE, MetadataVersion::LATEST.level()), version::TRANSACTION_VERSION];
-        let features = features.map(|(name, level)| FeatureLevel { name: name.to_owned(), level }).into();
+        let implied = version::IMPLIED_FEATURES.iter().map(|(_, feature)| *feature);
+        let features = [(version::FEATURE, MetadataVersion::LATEST.level())].into_iter().chain(implied);
+        let features = features.map(|(name, level)| FeatureLevel { name: name.to_owned(), level }).collect();
         let command = BootstrapCluster { features, ..bootstrap(configs) };
         Self::bootstrapped_by(command, MetadataVersion::LATEST)
     }
@@ -243,9 +244,9 @@ pub fn metadata_versions(highest: MetadataVersion) -> Vec<FeatureRange> {
     let since = [
         (MetadataVersion::LastKnownLeader, (version::FEATURE, highest.level())),
         (MetadataVersion::LastKnownLeader, version::GROUP_VERSION),
-        (MetadataVersion::Transactions, version::TRANSACTION_VERSION),
     ];
-    let supported = since.into_iter().filter(|(since, _)| highest >= *since);
+    let features = since.into_iter().chain(version::IMPLIED_FEATURES.iter().copied());
+    let supported = features.filter(|(since, _)| highest >= *since);
     supported.map(|(_, (name, max))| FeatureRange { name: name.to_owned(), min: 0, max }).collect()
 }
 

@@ -17,17 +17,32 @@ pub const GROUP_VERSION: (&str, u32) = ("group.version", 1);
 /// Kafka's feature that selects the transaction protocol of KIP-890 at level 2. Below it, a cluster has no transactions.
 pub const TRANSACTION_VERSION: (&str, u32) = ("transaction.version", 2);
 
+/// Kafka's feature that enables share groups (KIP-932) at level 1, and their dead letters (KIP-1191) at level 2.
+pub const SHARE_VERSION: (&str, u32) = ("share.version", 2);
+
+/// Kafka's feature that enables streams groups (KIP-1071) at level 1.
+pub const STREAMS_VERSION: (&str, u32) = ("streams.version", 1);
+
+/// Kafka's features that a cluster finalizes by itself, each with the metadata version from which all its nodes support it.
+pub const IMPLIED_FEATURES: &[(MetadataVersion, (&str, u32))] = &[
+    (MetadataVersion::Transactions, TRANSACTION_VERSION),
+    (MetadataVersion::ShareGroups, SHARE_VERSION),
+    (MetadataVersion::ShareGroups, STREAMS_VERSION),
+];
+
 /// The features that this build supports: name, lowest and highest level. `metadata.version` 29 is that of Kafka 4.2.
 pub const FEATURES: &[(&str, i16, i16)] = &[
     (GROUP_VERSION.0, 0, 1),
     ("kraft.version", 0, 1),
     ("metadata.version", 7, 29),
     (FEATURE, MetadataVersion::Initial as i16, MetadataVersion::LATEST as i16),
+    (SHARE_VERSION.0, 0, 2),
+    (STREAMS_VERSION.0, 0, 1),
     (TRANSACTION_VERSION.0, 0, 2),
 ];
 
 /// The first four of [`FEATURES`].
-#[deprecated(note = "use FEATURES, which also has transaction.version")]
+#[deprecated(note = "use FEATURES, which also has the later features")]
 pub const SUPPORTED_FEATURES: [(&str, i16, i16); 4] = *FEATURES.first_chunk().expect("no feature is removed");
 
 /// Levels of the feature. Their numbers are persisted: they are explicit and never reused.
@@ -72,11 +87,13 @@ pub enum MetadataVersion {
     Adoptions = 15,
     /// Topics can be mirrors of those of another cluster, and users can be imported. Cordoned brokers get no new partitions.
     Mirrors = 16,
+    /// The cluster has share groups and streams groups. An older release would skip their records, and reuse their ids.
+    ShareGroups = 17,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::Mirrors;
+    pub const LATEST: Self = Self::ShareGroups;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -105,16 +122,37 @@ pub fn of(image: &Image) -> MetadataVersion {
         13 => MetadataVersion::Transactions,
         14 => MetadataVersion::Generations,
         15 => MetadataVersion::Adoptions,
-        _ => MetadataVersion::Mirrors,
+        16 => MetadataVersion::Mirrors,
+        _ => MetadataVersion::ShareGroups,
     }
 }
 
 /// Returns whether transactions may be written. The metadata version keeps brokers without them from registering.
 #[must_use]
 pub fn has_transactions(image: &Image) -> bool {
-    let (name, level) = TRANSACTION_VERSION;
-    of(image) >= MetadataVersion::Transactions
-        && image.features.get(name).is_some_and(|finalized| *finalized >= level)
+    has_feature(image, MetadataVersion::Transactions, TRANSACTION_VERSION)
+}
+
+/// Returns whether share groups may be used.
+#[must_use]
+pub fn has_share_groups(image: &Image) -> bool {
+    has_feature(image, MetadataVersion::ShareGroups, (SHARE_VERSION.0, 1))
+}
+
+/// Returns whether share groups write dead letters.
+#[must_use]
+pub fn has_dead_letters(image: &Image) -> bool {
+    has_feature(image, MetadataVersion::ShareGroups, SHARE_VERSION)
+}
+
+/// Returns whether streams groups may be used.
+#[must_use]
+pub fn has_streams_groups(image: &Image) -> bool {
+    has_feature(image, MetadataVersion::ShareGroups, STREAMS_VERSION)
+}
+
+fn has_feature(image: &Image, since: MetadataVersion, (name, level): (&str, u32)) -> bool {
+    of(image) >= since && image.features.get(name).is_some_and(|finalized| *finalized >= level)
 }
 
 /// Checks that the cluster has at least this version: nodes of earlier releases would compute other images.
