@@ -184,6 +184,28 @@ fn a_truncation_is_an_unclean_election_and_lasts_until_a_leader_has_recovered() 
 }
 
 #[test]
+fn resyncs_record_the_leader_epochs_that_outdate_the_states_of_share_groups() {
+    let mut metadata = with_copy();
+    let mut before = Vec::new();
+    for end in [10, 40, 30, 50, 60, 70, 80, 90, 100] {
+        before.push(metadata.partition("a").leader_epoch);
+        halt(&mut metadata, Some(end));
+        metadata.alter_mirror(resume(Some(end))).unwrap();
+    }
+    before.push(metadata.partition("a").leader_epoch);
+    let ends = before.iter().map(|epoch| first(&metadata).truncated_since(*epoch).unwrap_or(-1));
+    assert_eq!(Vec::from_iter(ends), [10, 10, 30, 50, 60, 70, 80, 90, 100, -1]);
+    assert_stored(&metadata);
+
+    let mut metadata = with_copy();
+    assert!(metadata.image.mirrors.imports(topic_id("a"), "g"));
+    promote(&mut metadata);
+    assert!(!metadata.image.mirrors.imports(topic_id("a"), "g"));
+    metadata.alter_mirror(MirrorChange::follow(topic_id("a"), original(&[50]))).unwrap();
+    assert_eq!(first(&metadata).since_epoch, metadata.partition("a").leader_epoch.0);
+}
+
+#[test]
 fn following_and_replacing_never_lower_an_epoch() {
     let mut metadata = with_copy();
     promote(&mut metadata);

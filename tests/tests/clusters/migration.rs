@@ -1,11 +1,13 @@
-//! Runs the commands of `docs/migrating-from-kafka.md` against Apache Kafka, and compares their output with the page.
+//! Runs the commands of `docs/migrating-from-kafka.md` against Apache Kafka, and compares their output with the page. Moves
+//! share groups between two clusters of Quorate.
 
 use std::process::Command;
 
 use quorate_tests::{
     cluster::{binary, free_ports, run},
     kafka::Kafka,
-    migration::{Applications, Side, TIMEOUT, configs},
+    migration::{Applications, Side, TIMEOUT, configs, define_source, prepare_target, start},
+    share::ShareGroup,
 };
 
 use crate::quickstart::{PRELUDE, matches, start_cluster};
@@ -54,4 +56,50 @@ fn applications_move_in_and_back_by_the_commands_on_the_page() {
     assert!(cluster.is_some() && moves == 3, "the page moves in, back and in again");
     applications.stop();
     applications.finish(&target);
+}
+
+#[test]
+fn share_groups_move_in_and_back_and_skip_no_record() {
+    let [first, second] =
+        [(); 2].map(|()| start(prepare_target(1, "share.coordinator.state.topic.num.partitions=2\n")));
+    let (source, target) = (Side::of(&first), Side::of(&second));
+    let take = |side: &Side, group: &str, count: usize| {
+        side.quorate(&format!("consume jobs --share {group} --max {count}")).replace('\n', " ")
+    };
+    let configure = |side: &Side, config| {
+        let (bootstrap, directory) = (side.bootstrap.as_str(), first.directory());
+        ShareGroup { bootstrap, topic: "jobs", name: "workers", directory }.configure(&[config]);
+    };
+    source.quorate("topic create jobs --partitions 1");
+    source.produce("jobs", "a b c d");
+    for group in ["workers", "early"] {
+        source.quorate(&format!("group reset-offsets {group} --share --topic jobs --to-earliest --execute"));
+    }
+    configure(&source, ("share.delivery.count.limit", "3"));
+    assert_eq!(take(&source, "workers", 2), "a b ");
+
+    define_source(&second, &source);
+    assert!(target.quorate("mirror check source").contains("and 2 groups"));
+    target.quorate("mirror create source");
+    target.quorate("mirror status source --wait");
+    assert_eq!(take(&target, "early", 3), "a b c ");
+    assert_eq!(take(&target, "not-imported", 1), "a ");
+    assert_eq!(take(&source, "early", 1), "a ");
+    assert_eq!(take(&source, "workers", 1), "c ");
+
+    let moved = target.try_quorate("migrate source --yes", "");
+    assert!(moved.ok && moved.stdout.contains("and 2 groups"), "{moved:?}");
+    assert!(moved.stderr.contains("keep their own offsets: early"), "{moved:?}");
+    target.produce("jobs", "e f g");
+    assert_eq!([take(&target, "workers", 2), take(&target, "early", 1)], ["d e ", "d "]);
+
+    configure(&target, ("share.isolation.level", "read_committed"));
+    let returned = target.quorate("mirror return source --yes");
+    assert!(returned.contains("set share.isolation.level=read_committed on group workers"), "{returned}");
+    assert_eq!([take(&source, "workers", 1), take(&source, "not-imported", 1)], ["f ", "b "]);
+
+    // The progress in the target is from before the return, so the source's replaces it, although that is lower.
+    source.quorate("group reset-offsets workers --topic jobs --to-offset 1 --execute");
+    target.quorate("migrate source --yes");
+    assert_eq!(take(&target, "workers", 1), "b ");
 }

@@ -159,6 +159,14 @@ impl MirrorMetadata {
         self.mirrors.values().any(|mirror| mirror.spec.selects_topic(name))
     }
 
+    /// Returns whether a mirror imports the offsets that `group` has in `topic` in its source.
+    #[must_use]
+    pub fn imports(&self, topic: TopicId, group: &str) -> bool {
+        let importing = self.topics.get(&topic).filter(|mirrored| mirrored.state().takes_imports());
+        let mirror = importing.and_then(|mirrored| self.mirrors.get(mirrored.mirror.as_str()));
+        mirror.is_some_and(|mirror| mirror.spec.selects_group(group))
+    }
+
     /// Checks that a client may delete the topic.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use prost::{Enumeration, Message};
+use quorate_consensus::ids::LeaderEpoch;
 
 use crate::command::Id;
 
@@ -156,6 +157,35 @@ pub struct MirroredPartition {
     /// The last truncation by a resync. Coordinators lower the offsets that were committed before it.
     #[prost(message, optional, tag = "15")]
     pub truncation: Option<Truncation>,
+    /// The leader epoch with which an existing topic began to follow the source. Earlier progress of share groups is outdated.
+    #[prost(int32, tag = "16")]
+    pub since_epoch: i32,
+    /// The leader epochs that began with a truncation by a resync, each with its end. The state of a share group is lowered
+    /// only when a leader loads it, which may be several resyncs later.
+    #[prost(btree_map = "int32, int64", tag = "17")]
+    pub truncated_epochs: BTreeMap<i32, i64>,
+}
+
+impl MirroredPartition {
+    /// Limits the size of an image.
+    const TRUNCATED_EPOCHS_MAX: usize = 8;
+
+    /// Returns the lowest offset at which a resync has truncated the log after `epoch`.
+    #[must_use]
+    pub fn truncated_since(&self, epoch: LeaderEpoch) -> Option<i64> {
+        self.truncated_epochs.iter().filter(|(first, _)| **first > epoch.0).map(|(_, end)| *end).min()
+    }
+
+    /// Past the limit, the oldest truncation is merged into the next: a share group then repeats more records.
+    pub(crate) fn record_truncation(&mut self, epoch: LeaderEpoch, end: i64) {
+        self.truncated_epochs.insert(epoch.0, end);
+        if self.truncated_epochs.len() > Self::TRUNCATED_EPOCHS_MAX
+            && let Some((_, oldest)) = self.truncated_epochs.pop_first()
+            && let Some(next) = self.truncated_epochs.values_mut().next()
+        {
+            *next = oldest.min(*next);
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Message)]

@@ -12,6 +12,7 @@ mod append;
 pub(super) mod check;
 mod describe;
 mod fetcher;
+mod group_configs;
 mod leaderships;
 mod link;
 mod lookup;
@@ -30,12 +31,14 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 use self::{leaderships::Fetchers, offsets::OffsetImports};
-use crate::broker::{coordinator::groups::GroupShards, replication::Replication};
+use crate::broker::{
+    coordinator::groups::GroupShards, replication::Replication, share_state::ShareStateClient,
+};
 
 /// Limits the threads that build reports.
 const REPORTS_MAX: usize = 2;
 
-/// Copies the records and the committed offsets of the sources.
+/// Copies the records of the sources, and the offsets of their groups.
 pub(crate) struct Mirrors {
     replication: Arc<Replication>,
     fetchers: Arc<Fetchers>,
@@ -44,11 +47,15 @@ pub(crate) struct Mirrors {
 }
 
 impl Mirrors {
-    pub(super) fn new(replication: &Arc<Replication>, groups: &Arc<GroupShards>) -> Arc<Self> {
+    pub(super) fn new(
+        replication: &Arc<Replication>,
+        groups: &Arc<GroupShards>,
+        share_state: &Arc<ShareStateClient>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             replication: replication.clone(),
             fetchers: Arc::default(),
-            offsets: OffsetImports::new(replication, groups),
+            offsets: OffsetImports::new(replication, groups, share_state),
             reports: Arc::new(Semaphore::new(REPORTS_MAX)),
         })
     }

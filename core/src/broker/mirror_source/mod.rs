@@ -3,6 +3,7 @@
 mod access;
 mod client;
 mod error;
+mod groups;
 mod metadata;
 mod offsets;
 mod topic_configs;
@@ -10,6 +11,7 @@ mod topic_configs;
 pub(crate) use self::{
     client::{REQUEST_TIMEOUT, SourceClient},
     error::{SourceError, printable},
+    groups::GroupKind,
     metadata::{SourceMetadata, TopicMetadata},
     offsets::OffsetQuery,
 };

@@ -1,11 +1,11 @@
-//! The committed offsets of many groups and the topics of their members, with a few requests to each coordinator.
+//! The offsets of many groups and the topics of their members, with a few requests to each coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_metadata::internal_topics::CONSUMER_OFFSETS;
 use quorate_protocol::{bodies::text, errors::ErrorCode};
 
-use super::{describe::describe_at, list, offsets::fetch_at};
+use super::{describe::describe_at, list, offsets::fetch_at, share_error, share_offsets::share_offsets_at};
 use crate::{
     cluster::{AttemptError, ClusterClient, Coordinator, REQUEST_TIMEOUT},
     offsets::{Isolation, TopicPartition},
@@ -13,11 +13,13 @@ use crate::{
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
+    pub(crate) is_share_group: bool,
     pub(crate) has_members: bool,
     /// The topics that are assigned to members.
     pub(crate) assigned: BTreeSet<String>,
     /// The group is stable, and its assignments can be read: the members consume no other topics than `assigned`.
     pub(crate) is_settled: bool,
+    /// The committed offsets, or the start offsets of a share group with 0 for a partition that has none yet.
     pub(crate) offsets: BTreeMap<TopicPartition, i64>,
     /// An open transaction may replace an offset.
     pub(crate) is_unstable: bool,
@@ -44,7 +46,8 @@ pub(crate) async fn positions(
     let mut positions = BTreeMap::new();
     for (name, group) in listed.groups.into_iter().filter(|(name, _)| selects(name)) {
         let has_members = !["Empty", "Dead"].contains(&group.group_state.as_str());
-        positions.insert(name, Position { has_members, ..Position::default() });
+        let is_share_group = group.group_type.eq_ignore_ascii_case("share");
+        positions.insert(name, Position { is_share_group, has_members, ..Position::default() });
     }
     let Some(node) = cluster.brokers().await?.pop().filter(|_| !positions.is_empty()) else {
         return Ok(positions);
@@ -59,7 +62,10 @@ pub(crate) async fn positions(
     for (node, names) in coordinated {
         let coordinator = Coordinator { node, client: cluster.broker(node).await? };
         add_assignments(cluster, &coordinator, &names, &mut positions).await?;
-        add_offsets(cluster, &coordinator, names, &mut positions).await?;
+        let (shares, others): (Vec<_>, Vec<_>) =
+            names.into_iter().partition(|name| positions.get(name).is_some_and(|group| group.is_share_group));
+        add_start_offsets(cluster, &coordinator, &shares, &mut positions).await?;
+        add_offsets(cluster, &coordinator, others, &mut positions).await?;
     }
     Ok(positions)
 }
@@ -83,6 +89,28 @@ async fn add_assignments(
         let assigned = group.members.into_iter().filter_map(|member| member.assignment).flatten();
         position.assigned =
             assigned.filter(|(_, indexes)| !indexes.is_empty()).map(|(topic, _)| topic).collect();
+    }
+    Ok(())
+}
+
+async fn add_start_offsets(
+    cluster: &mut ClusterClient,
+    coordinator: &Coordinator,
+    names: &[String],
+    positions: &mut BTreeMap<String, Position>,
+) -> Result<(), AttemptError> {
+    for (name, described) in share_offsets_at(cluster, &coordinator.client, names).await? {
+        let failed = |error| share_error(error, &format!("group '{name}'"), None);
+        let Some(position) = positions.get_mut(&name) else { continue };
+        if described == Err(ErrorCode::GROUP_ID_NOT_FOUND) {
+            continue;
+        }
+        for (partition, offset) in described.map_err(failed)? {
+            if !offset.error.is_none() {
+                return Err(failed(offset.error));
+            }
+            position.offsets.insert(partition, offset.start.unwrap_or(0));
+        }
     }
     Ok(())
 }

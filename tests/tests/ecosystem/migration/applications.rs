@@ -41,6 +41,18 @@ fn streams_moves_in_and_back_with_exact_counts() {
     });
 }
 
+#[test]
+fn a_streams_group_moves_in_and_back_with_exact_counts() {
+    move_in_and_back(
+        "streams-group",
+        java("streams", "Count").env("GROUP_PROTOCOL", "streams"),
+        |pipeline| {
+            pipeline.kill("instance");
+            pipeline.close_input();
+        },
+    );
+}
+
 /// A checkpoint with an unfinished transaction can be restored only on the cluster that coordinates it.
 #[test]
 fn flink_moves_in_and_back_from_its_checkpoint() {

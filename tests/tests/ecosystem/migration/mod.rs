@@ -5,6 +5,7 @@ mod clients;
 mod faults;
 mod round_trip;
 mod secured;
+mod share_groups;
 mod standby;
 
 use quorate_tests::{

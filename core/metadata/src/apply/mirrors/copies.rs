@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_consensus::ids::{PartitionId, TopicId};
 
-use super::{Outcome, find_topic, member, partition_ids, renew, states, topic_mut};
+use super::{Outcome, edit_partition, find_topic, member, partition_ids, renew, states, topic_mut};
 use crate::{
     apply::{Rejection, cluster, topics},
     command::{ConfigTarget, Id, SetConfigs, uuid},
@@ -14,6 +14,7 @@ use crate::{
         command::{CreateCopy, Follow, Original, UpdateCopy},
         epoch_above,
     },
+    version::{self, MetadataVersion},
 };
 
 /// A broker that has missed more resyncs of a topic deletes its log instead of keeping it.
@@ -92,10 +93,18 @@ pub(super) fn follow(draft: &mut Image, name: &str, change: &Follow, now_ms: i64
     mirrored.had_records = true;
     mirrored.return_record = None;
     mirrored.partitions.retain(|_, partition| {
-        *partition = MirroredPartition { truncation: partition.truncation, ..MirroredPartition::default() };
+        let MirroredPartition { truncation, truncated_epochs, .. } = std::mem::take(partition);
+        *partition = MirroredPartition { truncation, truncated_epochs, ..MirroredPartition::default() };
         partition.truncation.is_some()
     });
-    raise_epochs(draft, (topic.id, 0), &change.original, 0)
+    raise_epochs(draft, (topic.id, 0), &change.original, 0)?;
+    if version::of(draft) >= MetadataVersion::ShareGroups {
+        for id in partition_ids(&topic) {
+            let epoch = draft.partition(id).ok_or(Rejection::UnknownTopic)?.leader_epoch;
+            edit_partition(draft, id, |partition| partition.since_epoch = epoch.0);
+        }
+    }
+    Ok(())
 }
 
 /// Raises the leader epochs of the partitions from `first` on above those of the source, and at least to `epoch_min`.

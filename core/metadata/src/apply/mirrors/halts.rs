@@ -14,6 +14,7 @@ use crate::{
         epoch_above,
         events::{EVENTS_MAX, MirrorEvent, PartitionEvents},
     },
+    version::{self, MetadataVersion},
 };
 
 pub(super) fn report(draft: &mut Image, change: PartitionEvents) -> Outcome {
@@ -74,10 +75,15 @@ fn truncate(draft: &mut Image, topic: &Topic, id: PartitionId, end: i64) -> Outc
     let Some(before) = topic.partition(id.index).filter(|partition| partition.has_leader()) else {
         return Err(MirrorError::NoLeader { topic: topic.name.clone(), index: id.index }.into());
     };
-    store(draft, id, election::lead_uncleanly(before)?);
+    let change = election::lead_uncleanly(before)?;
+    let epoch = (version::of(draft) >= MetadataVersion::ShareGroups).then_some(change.after.leader_epoch);
+    store(draft, id, change);
     edit_partition(draft, id, |partition| {
         partition.truncate_to = Some(truncation.end);
         partition.truncation = Some(truncation);
+        if let Some(epoch) = epoch {
+            partition.record_truncation(epoch, end);
+        }
     });
     Ok(())
 }

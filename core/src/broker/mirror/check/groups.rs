@@ -11,23 +11,15 @@ use quorate_protocol::{
 use super::{
     Clusters,
     findings::{Findings, some_of},
+    group_types,
 };
 use crate::{
-    broker::mirror_source::{REQUEST_TIMEOUT, SourceError},
+    broker::mirror_source::{GroupKind, REQUEST_TIMEOUT, SourceError},
     ids::NodeId,
     metadata::security::Operation,
 };
 
 const GROUPS_PER_REQUEST: usize = 1000;
-
-/// The types of groups whose protocol this cluster lacks, with the consequence.
-const OTHER_TYPES: [(&str, &str); 2] = [
-    (
-        "share",
-        "their state is not copied, and their consumers cannot move, because Quorate has no share groups",
-    ),
-    ("streams", "their offsets are copied, but the applications need group.protocol=classic here"),
-];
 
 /// Returns the number of selected groups.
 pub(super) async fn check(clusters: &Clusters<'_>, findings: &mut Findings) -> Result<u32, SourceError> {
@@ -53,10 +45,10 @@ pub(super) async fn check(clusters: &Clusters<'_>, findings: &mut Findings) -> R
             findings.warning("", format!("the groups of the source's broker {id} are not checked: {error}"));
         }
         groups.retain(|group| clusters.spec.selects_group(&group.group_id));
-        check_types(&groups, findings);
-        groups.retain(|group| !group.group_type.eq_ignore_ascii_case("share"));
         count = count.saturating_add(groups.len().try_into().unwrap_or(u32::MAX));
-        let denied = denied_groups(clusters, *id, &groups).await?;
+        let mut denied = group_types::check(clusters, *id, &groups, findings).await?;
+        groups.retain(|group| GroupKind::of(group) != GroupKind::Share);
+        denied.extend(denied_groups(clusters, *id, &groups).await?);
         if !denied.is_empty() {
             let text = format!(
                 "the node's login may not read the offsets of the groups {}: allow it Describe on them in the source, or \
@@ -67,17 +59,6 @@ pub(super) async fn check(clusters: &Clusters<'_>, findings: &mut Findings) -> R
         }
     }
     Ok(count)
-}
-
-fn check_types(groups: &[ListedGroup], findings: &mut Findings) {
-    for (kind, consequence) in OTHER_TYPES {
-        let of_kind = groups.iter().filter(|group| group.group_type.eq_ignore_ascii_case(kind));
-        let names: BTreeSet<_> = of_kind.map(|group| group.group_id.as_str()).collect();
-        if !names.is_empty() {
-            findings
-                .warning("", format!("the source has the {kind} groups {}: {consequence}", some_of(names)));
-        }
-    }
 }
 
 /// Requests the offsets of no topic, which only checks the permission.
@@ -100,25 +81,4 @@ async fn denied_groups(
         denied.extend(refused.map(|group| group.group.to_string()));
     }
     Ok(denied)
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_protocol::bodies::{GroupId, text};
-
-    use super::*;
-
-    #[test]
-    fn share_and_streams_groups_are_named() {
-        let group =
-            |kind| ListedGroup::default().with_group_id(GroupId(text(kind))).with_group_type(text(kind));
-        let mut findings = Findings::default();
-        check_types(&["", "classic", "consumer", "Share", "streams"].map(group), &mut findings);
-        let findings = findings.into_sorted();
-        let subjects: Vec<_> = findings.iter().filter_map(|finding| finding.text.split(':').next()).collect();
-        assert_eq!(
-            subjects,
-            ["the source has the share groups 'Share'", "the source has the streams groups 'streams'"]
-        );
-    }
 }

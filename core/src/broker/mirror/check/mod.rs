@@ -3,6 +3,7 @@
 mod access;
 mod brokers;
 mod findings;
+mod group_types;
 mod groups;
 mod partitions;
 mod space;

@@ -7,35 +7,37 @@ use std::{
 
 use futures_util::future::join_all;
 use quorate_protocol::{
-    bodies::{self, CreateTopicsRequest},
     errors::ErrorCode,
     offset_fetch::{FetchedGroup, FetchedOffset},
     topics::TopicRef,
 };
 
 use super::{
+    OffsetImports,
+    controller::create_offsets_topic,
     high_watermarks::Leaders,
+    shares::Settled,
     source_groups::{self, CONCURRENT_REQUESTS_MAX, GROUPS_PER_REQUEST, Listing},
 };
 use crate::{
     broker::{
-        controller::{requester::Requester, service::ControllerRequest},
         coordinator::groups::GroupShards,
-        internal_topics, lost_topics,
-        mirror_source::{SourceClient, SourceError, printable},
+        mirror_source::{GroupKind, SourceClient, SourceError, printable},
         replication::Replication,
+        share_state::ShareStateClient,
     },
     coordinator::group::{
         partition_of_group,
         request::{GroupId, HighWatermarks, ImportOffsets, ImportedOffsets, SourceOffset},
     },
-    ids::{NodeId, PartitionId},
+    ids::{NodeId, PartitionId, TopicId},
     metadata::{
         Image,
         configs::keys,
         internal_topics::CONSUMER_OFFSETS,
-        mirror::{MirrorState, report::GroupsReport},
+        mirror::{MirrorState, MirroredTopic, report::GroupsReport},
     },
+    runtime::Moment,
 };
 
 /// Limits the time of a shard's thread for one request to about a millisecond.
@@ -49,43 +51,60 @@ const MOVED_GROUPS_MAX: usize = 100;
 pub(super) struct Importer {
     pub(super) replication: Arc<Replication>,
     pub(super) mirror: Arc<str>,
-    groups: Arc<GroupShards>,
-    source: SourceClient,
-    leaders: Leaders,
+    pub(super) groups: Arc<GroupShards>,
+    pub(super) share_state: Arc<ShareStateClient>,
+    pub(super) source: SourceClient,
+    pub(super) leaders: Leaders,
     /// This broker's groups that had offsets of the mirror's topics when they were last read.
-    known: BTreeSet<GroupId>,
+    pub(super) known: BTreeMap<GroupId, GroupKind>,
+    pub(super) settled: Settled,
+    /// The groups whose configs have been compared since `configured_at`.
+    pub(super) configured: BTreeSet<GroupId>,
+    pub(super) configured_at: Moment,
 }
 
 /// The state of an import.
 #[derive(Default)]
-struct Import {
-    image: Arc<Image>,
+pub(super) struct Import {
+    pub(super) image: Arc<Image>,
     /// A promotion waits for the import.
-    is_requested: bool,
+    pub(super) is_requested: bool,
     /// The first reason why it is incomplete.
     error: Option<String>,
     /// The groups of this broker whose offsets have not arrived yet.
-    unread: BTreeSet<GroupId>,
+    pub(super) unread: BTreeSet<GroupId>,
+    /// The streams groups among this broker's.
+    streams: BTreeSet<GroupId>,
+    /// The groups that have moved, or have offsets in a promoted topic. They keep their configs.
+    pub(super) in_use: BTreeSet<GroupId>,
+    /// The share groups with settled partitions, in which they may have moved since.
+    pub(super) unverified: BTreeSet<GroupId>,
     /// The offsets that differ from the stored ones.
     waiting: Vec<SourceOffset>,
     moved: BTreeSet<GroupId>,
     other_coordinators: BTreeSet<i32>,
 }
 
+/// The groups of this broker by their coordinator in the source.
+#[derive(Default)]
+struct Listed {
+    with_commits: BTreeMap<NodeId, Vec<GroupId>>,
+    shares: BTreeMap<NodeId, Vec<GroupId>>,
+}
+
 impl Importer {
-    pub(super) fn new(
-        replication: &Arc<Replication>,
-        groups: &Arc<GroupShards>,
-        mirror: &Arc<str>,
-        source_cluster: &str,
-    ) -> Self {
+    pub(super) fn new(imports: &OffsetImports, mirror: &Arc<str>, source_cluster: &str) -> Self {
         Self {
-            replication: replication.clone(),
+            replication: imports.replication.clone(),
             mirror: mirror.clone(),
-            groups: groups.clone(),
-            source: SourceClient::new(&replication.node, mirror, Some(source_cluster)),
+            groups: imports.groups.clone(),
+            share_state: imports.share_state.clone(),
+            source: SourceClient::new(&imports.replication.node, mirror, Some(source_cluster)),
             leaders: Leaders::default(),
-            known: BTreeSet::new(),
+            known: BTreeMap::new(),
+            settled: Settled::default(),
+            configured: BTreeSet::new(),
+            configured_at: Moment::default(),
         }
     }
 
@@ -94,8 +113,17 @@ impl Importer {
         let mut import =
             Import { image: self.replication.node.image_arc(), is_requested, ..Import::default() };
         match self.list(&mut import).await {
-            Ok(groups) => self.read_and_write(&mut import, &groups).await,
+            Ok(groups) => {
+                self.read_and_write(&mut import, &groups.with_commits).await;
+                self.import_shares(&mut import, &groups.shares).await;
+                // It is not known whether an unread group has moved.
+                import.in_use.extend(import.unread.iter().cloned());
+                self.copy_configs(&mut import).await;
+            }
             Err(error) => import.fail(error),
+        }
+        if let Some(group) = import.unread.first() {
+            import.fail(format!("the source has no coordinator for group '{}'", printable(group)));
         }
         let mut report = GroupsReport::default();
         report.count = u32::try_from(self.known.len()).unwrap_or(u32::MAX);
@@ -105,15 +133,14 @@ impl Importer {
         report
     }
 
-    /// Returns the groups of this broker by their coordinator in the source.
-    async fn list(&mut self, import: &mut Import) -> Result<BTreeMap<NodeId, Vec<GroupId>>, String> {
+    async fn list(&mut self, import: &mut Import) -> Result<Listed, String> {
         let (image, node) = (import.image.clone(), self.replication.node.id());
         let has_topics =
             image.mirrors.topics_of(&self.mirror).any(|(_, topic)| topic.state().takes_imports());
         let spec = image.mirrors.mirrors.get(&self.mirror).map(|mirror| &mirror.spec);
         let Some(spec) = spec.filter(|spec| has_topics && !spec.groups.is_empty()) else {
             self.known.clear();
-            return Ok(BTreeMap::new());
+            return Ok(Listed::default());
         };
         let metadata = source_groups::describe(&self.source).await?;
         let mut listing = Listing::read(&self.source, &metadata, spec).await;
@@ -127,19 +154,22 @@ impl Importer {
             created.map_err(|error| format!("{CONSUMER_OFFSETS} cannot be created: {error}"))?;
             import.image = self.replication.node.image_arc();
         }
-        self.known.retain(|group| spec.selects_group(group) && import.coordinates(node, group));
+        self.known.retain(|group, _| spec.selects_group(group) && import.coordinates(node, group));
         if listing.error.is_none() {
             listing.add_missing(&self.source, &self.known).await;
         }
         if let Some(error) = listing.error {
             import.fail(error);
         }
-        import.unread = self.known.clone();
-        let mut groups = BTreeMap::<NodeId, Vec<GroupId>>::new();
-        for (group, coordinator) in listing.coordinators {
+        import.unread = self.known.keys().cloned().collect();
+        let mut groups = Listed::default();
+        for (group, (coordinator, kind)) in listing.coordinators {
             if import.coordinates(node, &group) {
                 import.unread.insert(group.clone());
-                groups.entry(coordinator).or_default().push(group);
+                import.streams.extend((kind == GroupKind::Streams).then(|| group.clone()));
+                let of_kind =
+                    if kind == GroupKind::Share { &mut groups.shares } else { &mut groups.with_commits };
+                of_kind.entry(coordinator).or_default().push(group);
             }
         }
         Ok(groups)
@@ -172,9 +202,6 @@ impl Importer {
             }
         }
         self.write(import).await;
-        if let Some(group) = import.unread.first() {
-            import.fail(format!("the source has no coordinator for group '{}'", printable(group)));
-        }
     }
 
     /// Adds the offsets that differ to the waiting ones.
@@ -190,7 +217,9 @@ impl Importer {
             let before = offsets.len();
             import.select(&self.mirror, &id, &group, metadata_max, &mut offsets);
             if offsets.len() > before {
-                self.known.insert(id);
+                let kind =
+                    if import.streams.contains(&id) { GroupKind::Streams } else { GroupKind::Consumer };
+                self.known.insert(id, kind);
             } else {
                 self.known.remove(&id);
             }
@@ -253,9 +282,7 @@ impl Importer {
             match result {
                 Ok(mut imported) => {
                     waiting.append(&mut imported.waiting);
-                    let limit = if import.is_requested { usize::MAX } else { MOVED_GROUPS_MAX };
-                    let free = limit.saturating_sub(import.moved.len());
-                    import.moved.extend(imported.moved.into_iter().take(free));
+                    imported.moved.iter().for_each(|group| import.add_moved(group));
                 }
                 Err(error) => import.fail(error),
             }
@@ -288,8 +315,31 @@ impl Importer {
 }
 
 impl Import {
-    fn fail(&mut self, error: String) {
+    pub(super) fn fail(&mut self, error: String) {
         self.error.get_or_insert(error);
+    }
+
+    pub(super) fn add_moved(&mut self, group: &GroupId) {
+        self.in_use.insert(group.clone());
+        if self.is_requested || self.moved.len() < MOVED_GROUPS_MAX {
+            self.moved.insert(group.clone());
+        }
+    }
+
+    /// Returns the topic in which `group` has offsets in the source, if it takes imports of `mirror`.
+    pub(super) fn importing_topic<'a>(
+        &mut self,
+        image: &'a Image,
+        mirror: &str,
+        group: &GroupId,
+        name: &str,
+    ) -> Option<(TopicId, &'a MirroredTopic)> {
+        let id = *image.names.get(name)?;
+        let mirrored = image.mirrors.topics.get(&id).filter(|one| one.mirror == mirror)?;
+        if mirrored.state().is_writable() {
+            self.in_use.insert(group.clone());
+        }
+        mirrored.state().takes_imports().then_some((id, &**mirrored))
     }
 
     /// Returns whether `node` is the coordinator of a group, and otherwise records that the group is left out.
@@ -316,13 +366,9 @@ impl Import {
         let image = self.image.clone();
         for (topic, partitions) in &group.topics {
             let TopicRef::Name(name) = topic else { continue };
-            let Some(&topic) = image.names.get(name.as_str()) else { continue };
-            let mirrored = image
-                .mirrors
-                .topics
-                .get(&topic)
-                .filter(|one| one.mirror == mirror && one.state().takes_imports());
-            let Some(mirrored) = mirrored else { continue };
+            let Some((topic, mirrored)) = self.importing_topic(&image, mirror, id, name.as_str()) else {
+                continue;
+            };
             let is_promoting = mirrored.fence.is_some() || mirrored.state() == MirrorState::Stopped;
             for FetchedOffset { index, offset, leader_epoch, metadata, error } in partitions {
                 let metadata = metadata.as_deref().unwrap_or_default();
@@ -355,28 +401,4 @@ impl Import {
             }
         }
     }
-}
-
-/// No client may have requested a coordinator yet.
-async fn create_offsets_topic(replication: &Replication) -> Result<(), String> {
-    let node = &replication.node;
-    let topics = vec![internal_topics::creation(node, CONSUMER_OFFSETS)];
-    let topics = lost_topics::without_lost_topics(replication, topics).await;
-    if topics.is_empty() {
-        return Err("its logs are still to be adopted".to_owned());
-    }
-    let request = ControllerRequest::encode(&CreateTopicsRequest::default().with_topics(topics));
-    let (request, requester) = (request.map_err(|error| error.to_string())?, Requester::node());
-    let deadline = node.runtime.clock.now().plus(node.config.timings.request);
-    let body = replication
-        .controller
-        .forward(&request, &requester, deadline)
-        .await
-        .map_err(|error| error.to_string())?;
-    let response = bodies::decode_response::<CreateTopicsRequest>(body, request.version);
-    let topics = response.map_err(|error| error.to_string())?.topics;
-    let is_failure = |code| !matches!(ErrorCode(code), ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS);
-    let Some(failed) = topics.iter().find(|topic| is_failure(topic.error_code)) else { return Ok(()) };
-    let (reason, key) = (failed.error_message.as_deref(), keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name);
-    Err(format!("{}; start more brokers, or set {key}", reason.unwrap_or_default()))
 }

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Partition 0 of `orders` has one record. Only the source has `__consumer_offsets`.
-async fn start() -> Pair {
+pub(super) async fn start() -> Pair {
     let pair = Pair::start(0).await;
     let (broker, clock) = (pair.source.broker(1), &pair.source.clock);
     let request =
@@ -32,12 +32,12 @@ async fn start() -> Pair {
     pair
 }
 
-fn coordinator<'a>(cluster: &'a SimulatedCluster, group: &str) -> &'a Broker {
+pub(super) fn coordinator<'a>(cluster: &'a SimulatedCluster, group: &str) -> &'a Broker {
     let image = cluster.broker(1).image_arc();
     cluster.broker(image.partition(partition_of_group(&image, group).unwrap()).unwrap().leader.0)
 }
 
-async fn commit(cluster: &SimulatedCluster, group: &str, offset: i64, metadata: &str) {
+pub(super) async fn commit(cluster: &SimulatedCluster, group: &str, offset: i64, metadata: &str) {
     let broker = coordinator(cluster, group);
     let (metadata, commit_time_ms) = (metadata.into(), cluster.clock.wall_ms());
     let value = OffsetAndMetadata { offset, leader_epoch: 0, metadata, commit_time_ms, expire_time_ms: None };
@@ -61,7 +61,7 @@ async fn stored(pair: &Pair, group: &str) -> String {
 }
 
 /// Imports on all brokers, and returns the merged report.
-async fn import_now(pair: &Pair) -> GroupsReport {
+pub(super) async fn import_now(pair: &Pair) -> GroupsReport {
     let mut reports = Vec::new();
     for node in 1..=3 {
         let mut report = pair.target.broker(node).describe_mirrors("source", true).await.unwrap();

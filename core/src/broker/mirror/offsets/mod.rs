@@ -1,12 +1,18 @@
-//! Imports the committed offsets of the sources' groups. Each broker imports those of the groups that it coordinates.
+//! Imports the offsets of the sources' groups. Each broker imports those of the groups that it coordinates.
 //!
 //! The shards compare the offsets with theirs, so an import has no position that a new coordinator would have to recover.
 
+mod configs;
+mod controller;
 mod high_watermarks;
 mod import;
 #[cfg(test)]
 mod import_test;
+mod shares;
+#[cfg(test)]
+mod shares_test;
 mod source_groups;
+mod start_offset;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -14,7 +20,7 @@ use parking_lot::Mutex;
 
 use self::import::Importer;
 use crate::{
-    broker::{coordinator::groups::GroupShards, replication::Replication},
+    broker::{coordinator::groups::GroupShards, replication::Replication, share_state::ShareStateClient},
     metadata::mirror::report::GroupsReport,
     runtime::{Moment, watch},
 };
@@ -31,6 +37,7 @@ const WARNING_DELAY: Duration = Duration::from_secs(15);
 pub(super) struct OffsetImports {
     replication: Arc<Replication>,
     groups: Arc<GroupShards>,
+    share_state: Arc<ShareStateClient>,
     tasks: Mutex<BTreeMap<Arc<str>, ImportTask>>,
 }
 
@@ -52,8 +59,17 @@ struct Status {
 }
 
 impl OffsetImports {
-    pub(super) fn new(replication: &Arc<Replication>, groups: &Arc<GroupShards>) -> Arc<Self> {
-        Arc::new(Self { replication: replication.clone(), groups: groups.clone(), tasks: Mutex::default() })
+    pub(super) fn new(
+        replication: &Arc<Replication>,
+        groups: &Arc<GroupShards>,
+        share_state: &Arc<ShareStateClient>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            replication: replication.clone(),
+            groups: groups.clone(),
+            share_state: share_state.clone(),
+            tasks: Mutex::default(),
+        })
     }
 
     /// Keeps the tasks equal to the mirrors of the image, until the node stops.
@@ -122,7 +138,7 @@ impl OffsetImports {
     fn start_task(&self, name: &Arc<str>, source_cluster: &str) -> ImportTask {
         let ((requests, requested), (publish, status)) =
             (watch::channel(0), watch::channel(Status::default()));
-        let importer = Importer::new(&self.replication, &self.groups, name, source_cluster);
+        let importer = Importer::new(self, name, source_cluster);
         let tasks = self.replication.node.runtime.tasks.clone();
         self.replication.node.runtime.tasks.spawn_thread("offset-import", async move {
             tokio::select! { biased;

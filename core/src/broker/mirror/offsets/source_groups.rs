@@ -1,16 +1,16 @@
 //! Lists the groups of a source, and reads their offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use quorate_protocol::{
-    bodies::{ListGroupsRequest, ListGroupsResponse, list_groups_response::ListedGroup, text},
+    bodies::{ListGroupsRequest, ListGroupsResponse, text},
     errors::ErrorCode,
     offset_fetch::{FetchedGroup, OffsetFetchGroup, OffsetFetchRequest},
 };
 
 use crate::{
-    broker::mirror_source::{REQUEST_TIMEOUT, SourceClient, SourceError, SourceMetadata},
+    broker::mirror_source::{GroupKind, REQUEST_TIMEOUT, SourceClient, SourceError, SourceMetadata},
     coordinator::group::request::GroupId,
     ids::NodeId,
     metadata::{internal_topics::CONSUMER_OFFSETS, mirror::MirrorSpec},
@@ -26,10 +26,10 @@ const GROUP_OVERHEAD_BYTES: usize = 128;
 /// The type of a key in FindCoordinator.
 const GROUP_KEY: i8 = 0;
 
-/// The selected groups of a source with their coordinators there.
+/// The selected groups of a source with their coordinators there, and their types.
 #[derive(Default)]
 pub(super) struct Listing {
-    pub(super) coordinators: BTreeMap<GroupId, NodeId>,
+    pub(super) coordinators: BTreeMap<GroupId, (NodeId, GroupKind)>,
     /// The reason why groups may be missing.
     pub(super) error: Option<String>,
     bytes: usize,
@@ -72,14 +72,12 @@ impl Listing {
         response: &ListGroupsResponse,
         spec: &MirrorSpec,
     ) -> Result<(), String> {
-        for group in
-            response.groups.iter().filter(|group| is_imported(group) && spec.selects_group(&group.group_id))
-        {
+        for group in response.groups.iter().filter(|group| spec.selects_group(&group.group_id)) {
             self.bytes += group.group_id.len() + GROUP_OVERHEAD_BYTES;
             if self.bytes > LISTING_BYTES_MAX {
                 return Err("they are too many: select fewer with --groups".to_owned());
             }
-            self.coordinators.insert(group.group_id.as_str().into(), broker);
+            self.coordinators.insert(group.group_id.as_str().into(), (broker, GroupKind::of(group)));
         }
         match ErrorCode(response.error_code) {
             ErrorCode::NONE => Ok(()),
@@ -88,22 +86,20 @@ impl Listing {
     }
 
     /// Adds groups that are known from an earlier listing. No broker lists a group while its coordinator moves.
-    pub(super) async fn add_missing(&mut self, source: &SourceClient, known: &BTreeSet<GroupId>) {
-        let missing: Vec<&GroupId> = known.iter().filter(|id| !self.coordinators.contains_key(*id)).collect();
+    pub(super) async fn add_missing(&mut self, source: &SourceClient, known: &BTreeMap<GroupId, GroupKind>) {
+        let missing: Vec<&GroupId> = known.keys().filter(|id| !self.coordinators.contains_key(*id)).collect();
         for groups in missing.chunks(GROUPS_PER_REQUEST) {
             match find_coordinators(source, groups).await {
-                Ok(found) => self.coordinators.extend(found),
+                Ok(found) => self.coordinators.extend(found.into_iter().filter_map(|(id, broker)| {
+                    let kind = *known.get(&id)?;
+                    Some((id, (broker, kind)))
+                })),
                 Err(error) => {
                     return self.error = Some(format!("the coordinators of the source's groups: {error}"));
                 }
             }
         }
     }
-}
-
-/// A share group has no committed offsets.
-fn is_imported(group: &ListedGroup) -> bool {
-    !group.group_type.eq_ignore_ascii_case("share") && group.protocol_type.as_str() != "share"
 }
 
 async fn list(source: &SourceClient, broker: NodeId) -> Result<ListGroupsResponse, SourceError> {
@@ -142,12 +138,12 @@ pub(super) async fn fetch_offsets(
 
 #[cfg(test)]
 mod tests {
-    use quorate_protocol::bodies;
+    use quorate_protocol::bodies::{self, list_groups_response::ListedGroup};
 
     use super::*;
 
     #[test]
-    fn a_listing_has_the_selected_groups_with_offsets_also_of_a_broker_that_loads() {
+    fn a_listing_has_the_selected_groups_with_their_types_also_of_a_broker_that_loads() {
         let groups = [
             ("a-simple", "", ""),
             ("a-classic", "Classic", "consumer"),
@@ -165,12 +161,17 @@ mod tests {
         let (mut listing, mut spec) = (Listing::default(), MirrorSpec::new("source"));
         spec.groups = vec!["a-*".to_owned()];
         assert!(listing.add(NodeId(1), &response, &spec).unwrap_err().contains("LOAD_IN_PROGRESS"));
-        assert!(listing.coordinators.keys().map(|id| &**id).eq([
-            "a-classic",
-            "a-consumer",
-            "a-simple",
-            "a-streams"
-        ]));
+        let listed = listing.coordinators.iter().map(|(id, (_, kind))| format!("{id} {kind:?}"));
+        assert_eq!(
+            Vec::from_iter(listed),
+            [
+                "a-classic Consumer",
+                "a-consumer Consumer",
+                "a-share Share",
+                "a-simple Consumer",
+                "a-streams Streams"
+            ]
+        );
         listing.bytes = LISTING_BYTES_MAX;
         assert!(listing.add(NodeId(1), &response, &spec).unwrap_err().contains("--groups"));
     }

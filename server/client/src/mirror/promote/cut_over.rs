@@ -217,6 +217,7 @@ async fn import(
     let ours =
         Box::pin(session.cluster.retry(async |cluster| groups::positions(cluster, &is_observed).await))
             .await?;
+    observed.check_types(&ours)?;
     let (moved, missing): (Vec<_>, Vec<_>) =
         observed.unimported(&ours).into_iter().cloned().partition(|name| {
             status.groups.moved.contains(name) || ours.get(name).is_some_and(|group| group.has_members)

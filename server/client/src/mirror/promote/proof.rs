@@ -172,6 +172,20 @@ impl Observation {
         differing.map(|(name, _)| name).collect()
     }
 
+    /// Fails for a name that is a share group in only one of the clusters: its applications could not start here.
+    pub(super) fn check_types(&self, ours: &BTreeMap<String, Position>) -> Result<(), String> {
+        let conflicts = self.groups.iter().filter(|(name, theirs)| {
+            ours.get(*name).is_some_and(|own| own.is_share_group != theirs.is_share_group)
+        });
+        match some_of(conflicts.map(|(name, _)| name)) {
+            names if names.is_empty() => Ok(()),
+            names => Err(format!(
+                "these groups are share groups in only one of the clusters, so their offsets cannot be imported: {names}; \
+                 delete them here with 'quorate group delete', or select other groups with --groups"
+            )),
+        }
+    }
+
     pub(super) fn has_offsets_of(&self, other: &Self) -> bool {
         let offsets = |observation: &Self| {
             Vec::from_iter(
@@ -251,6 +265,18 @@ mod tests {
             );
             let users = source.users(&topics).concat();
             assert!(users.contains(expected) && users.is_empty() == expected.is_empty(), "{users}");
+        }
+    }
+
+    #[test]
+    fn a_share_group_needs_its_name_in_this_cluster() {
+        let groups = |is_share_group| {
+            BTreeMap::from([("g".to_owned(), Position { is_share_group, ..Position::default() })])
+        };
+        for (theirs, ours) in [(true, true), (true, false), (false, true), (false, false)] {
+            let source = Observation { groups: groups(theirs), ..Observation::default() };
+            assert_eq!(source.check_types(&groups(ours)).is_ok(), theirs == ours);
+            assert_eq!(source.check_types(&BTreeMap::new()), Ok(()));
         }
     }
 

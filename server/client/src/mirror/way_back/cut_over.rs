@@ -7,7 +7,9 @@ use quorate_metadata::mirror::{MirrorSpec, MirrorState};
 use super::{
     claim::Claim,
     copy::Copier,
-    groups::{self, Commits, Verdict},
+    group_configs,
+    groups::{self, Returned, Verdict},
+    share_groups,
     side::Offsets,
 };
 use crate::{
@@ -105,16 +107,18 @@ async fn commit_offsets(
     session: &mut Session<'_>,
     copier: &mut Copier,
     spec: &MirrorSpec,
-    commits: &BTreeMap<String, Commits>,
+    commits: &BTreeMap<String, Returned>,
     ends: &Offsets,
 ) -> Result<(), String> {
     let names = copier.names.clone();
+    let listed = copier.source.retry(groups::list).await.map_err(source::failed)?;
     for (group, ours) in commits {
         session.check_interrupt()?;
-        let examined =
-            copier.source.retry(async |source| groups::examine(source, spec, &names, (group, ours)).await);
-        match examined.await.map_err(source::failed)? {
-            Verdict::Commit => groups::commit(&mut copier.source(), (group, ours), ends).await?,
+        let examined = copier
+            .source
+            .retry(async |source| groups::examine(source, (spec, &listed), &names, (group, ours)).await);
+        match Box::pin(examined).await.map_err(source::failed)? {
+            Verdict::Commit => Box::pin(commit_group(session, copier, (group, ours), ends)).await?,
             Verdict::Leave(warning) => session.operator.warn(&warning),
             Verdict::Blocked(problem) => return Err(problem),
         }
@@ -123,8 +127,35 @@ async fn commit_offsets(
     let theirs = copier.source.retry(async |source| positions(source, &is_returned).await);
     let theirs = &Box::pin(theirs).await.map_err(source::failed)?;
     let offsets = commits.iter().flat_map(|(group, ours)| {
-        ours.iter().map(move |(key, (offset, _))| (group, key, offset_of(theirs, group, key), *offset))
+        ours.commits
+            .iter()
+            .map(move |(key, (offset, _))| (group, key, offset_of(theirs, group, key), *offset))
     });
     show_offsets(session, offsets);
+    Ok(())
+}
+
+async fn commit_group(
+    session: &mut Session<'_>,
+    copier: &mut Copier,
+    (group, ours): (&str, &Returned),
+    ends: &Offsets,
+) -> Result<(), String> {
+    match ours.is_share_group {
+        true => share_groups::commit(&mut copier.source, (group, &ours.commits), ends).await?,
+        false => groups::commit(&mut copier.source(), (group, &ours.commits), ends).await?,
+    }
+    if !ours.has_configs {
+        return Ok(());
+    }
+    let altered = match group_configs::changes(session.cluster, &mut copier.source, group).await {
+        Ok(changes) if changes.is_empty() => Ok(()),
+        Ok(changes) => group_configs::alter(&mut copier.source, group, &changes).await,
+        Err(problem) => Err(problem),
+    };
+    // The writers wait, and the operator can set the configs afterwards.
+    if let Err(problem) = altered {
+        session.operator.warn(&format!("group '{group}' keeps its configs in the source: {problem}"));
+    }
     Ok(())
 }

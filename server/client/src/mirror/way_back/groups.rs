@@ -5,14 +5,17 @@ use std::collections::BTreeMap;
 use quorate_metadata::mirror::MirrorSpec;
 use quorate_protocol::{
     apis::ApiKey,
-    bodies::{StrBytes, text},
+    bodies::{StrBytes, list_groups_response::ListedGroup, text},
     errors::ErrorCode,
     offset_commit::{OffsetCommitPartition, OffsetCommitRequest},
     offset_fetch::{OffsetFetchGroup, OffsetFetchRequest},
     topics::TopicRef,
 };
 
-use super::side::{Offsets, Side};
+use super::{
+    share_groups,
+    side::{Offsets, Side},
+};
 use crate::{
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
     groups::{self, coordinator, describe_group},
@@ -21,6 +24,14 @@ use crate::{
 
 /// Offsets with their metadata, in which Kafka Streams keeps the time of a partition.
 pub(super) type Commits = BTreeMap<TopicPartition, (i64, Option<StrBytes>)>;
+
+/// A group of this cluster with its offsets in the returned topics.
+pub(super) struct Returned {
+    pub(super) is_share_group: bool,
+    /// It is a share group or a streams group.
+    pub(super) has_configs: bool,
+    pub(super) commits: Commits,
+}
 
 /// The treatment of a group in the source.
 #[derive(Debug, PartialEq)]
@@ -37,11 +48,19 @@ pub(super) async fn commits(
     cluster: &mut ClusterClient,
     topics: &[String],
     isolation: Isolation,
-) -> Result<BTreeMap<String, Commits>, String> {
+) -> Result<BTreeMap<String, Returned>, String> {
     let mut all = BTreeMap::new();
-    for group in cluster.retry(list).await?.groups.into_keys() {
-        let commits = cluster.retry(async |cluster| fetch(cluster, &group, topics, isolation).await).await?;
-        all.extend((!commits.is_empty()).then_some((group, commits)));
+    for (group, listed) in cluster.retry(list).await?.groups {
+        let is_share_group = is_share_group(&listed);
+        let fetched = cluster.retry(async |cluster| match is_share_group {
+            true => share_groups::fetch(cluster, &group, topics).await,
+            false => fetch(cluster, &group, topics, isolation).await,
+        });
+        let commits = Box::pin(fetched).await?;
+        let has_configs = is_share_group || listed.group_type.eq_ignore_ascii_case("streams");
+        all.extend(
+            (!commits.is_empty()).then_some((group, Returned { is_share_group, has_configs, commits })),
+        );
     }
     Ok(all)
 }
@@ -56,16 +75,35 @@ pub(super) async fn consuming(
     Ok(groups.into_keys().collect())
 }
 
-/// Looks at a group in the source. `ours` are its offsets in `topics` in this cluster.
+/// Looks at a group in the source, whose groups are `listed`.
 pub(super) async fn examine(
     source: &mut ClusterClient,
-    spec: &MirrorSpec,
+    (spec, listed): (&MirrorSpec, &groups::GroupList),
     topics: &[String],
-    (group, ours): (&str, &Commits),
+    (group, ours): (&str, &Returned),
 ) -> Result<Verdict, AttemptError> {
-    let theirs = fetch(source, group, topics, Isolation::ReadUncommitted).await?;
+    if listed.groups.get(group).is_some_and(|theirs| is_share_group(theirs) != ours.is_share_group) {
+        let conflict = format!("group '{group}' is a share group in only one of the clusters");
+        return Ok(match spec.selects_group(group) {
+            true => Verdict::Blocked(format!("{conflict}: delete it in one of them, and repeat the command")),
+            false => Verdict::Leave(format!("{conflict}, and keeps its own offsets in the source")),
+        });
+    }
+    let theirs = if !ours.is_share_group {
+        fetch(source, group, topics, Isolation::ReadUncommitted).await?
+    } else if coordinator(source, group).await?.client.version(ApiKey::ALTER_SHARE_GROUP_OFFSETS).is_some() {
+        share_groups::fetch(source, group, topics).await?
+    } else {
+        return Ok(Verdict::Leave(format!(
+            "share group '{group}' is not returned, because that needs Kafka 4.1 or later"
+        )));
+    };
     let is_active = describe_group(source, group).await?.is_some_and(|group| !group.members.is_empty());
-    Ok(verdict(group, (ours, &theirs), is_active, spec.selects_group(group)))
+    Ok(verdict(group, (&ours.commits, &theirs), is_active, spec.selects_group(group)))
+}
+
+fn is_share_group(group: &ListedGroup) -> bool {
+    group.group_type.eq_ignore_ascii_case("share")
 }
 
 pub(super) fn verdict(
@@ -145,7 +183,7 @@ pub(super) async fn commit(
     committed.await
 }
 
-async fn list(cluster: &mut ClusterClient) -> Result<groups::GroupList, AttemptError> {
+pub(super) async fn list(cluster: &mut ClusterClient) -> Result<groups::GroupList, AttemptError> {
     let list = groups::list(cluster).await?;
     if list.is_complete {
         Ok(list)

@@ -14,6 +14,7 @@ mod configs;
 mod copy;
 mod cursor;
 mod cut_over;
+mod group_configs;
 mod groups;
 mod permissions;
 mod plan;
@@ -22,6 +23,7 @@ mod producer;
 mod proof;
 mod read;
 mod selection;
+mod share_groups;
 mod side;
 #[cfg(test)]
 mod way_back_test;

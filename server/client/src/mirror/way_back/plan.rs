@@ -14,6 +14,7 @@ use super::{
     Options,
     configs::{self, Configs},
     copy::{Copier, NO_WAY_BACK},
+    group_configs,
     groups::{self, Verdict},
     permissions,
     selection::{Selection, is_from_source},
@@ -246,18 +247,25 @@ impl Plan {
         status: &MirrorStatus,
     ) -> Result<(), String> {
         let (names, mut committed) = (&copier.names, Vec::new());
-        for (group, commits) in
+        let listed = copier.source.retry(groups::list).await.map_err(source::failed)?;
+        for (group, ours) in
             Box::pin(groups::commits(session.cluster, names, Isolation::ReadUncommitted)).await?
         {
             let examined = copier.source.retry(async |source| {
-                let verdict = groups::examine(source, &status.spec, names, (&group, &commits)).await?;
+                let verdict =
+                    groups::examine(source, (&status.spec, &listed), names, (&group, &ours)).await?;
                 if verdict == Verdict::Commit {
                     permissions::check_group(source, &group).await?;
                 }
                 Ok(verdict)
             });
             match Box::pin(examined).await.map_err(source::failed)? {
-                Verdict::Commit => committed.push(group),
+                Verdict::Commit => {
+                    if ours.has_configs {
+                        Box::pin(self.describe_group_configs(session, &mut copier.source, &group)).await;
+                    }
+                    committed.push(group);
+                }
                 Verdict::Leave(warning) => session.operator.warn(&warning),
                 Verdict::Blocked(problem) => return Err(problem),
             }
@@ -278,6 +286,25 @@ impl Plan {
             ));
         }
         Ok(())
+    }
+
+    async fn describe_group_configs(
+        &mut self,
+        session: &mut Session<'_>,
+        source: &mut ClusterClient,
+        group: &str,
+    ) {
+        match group_configs::changes(session.cluster, source, group).await {
+            Ok(changes) if changes.is_empty() => {}
+            Ok(changes) => {
+                let values =
+                    Vec::from_iter(changes.iter().map(|(key, value)| format!("{key}={value}"))).join(", ");
+                self.changes.push(format!("set {values} on group {group}"));
+            }
+            Err(problem) => {
+                session.operator.warn(&format!("group '{group}' keeps its configs in the source: {problem}"))
+            }
+        }
     }
 }
 

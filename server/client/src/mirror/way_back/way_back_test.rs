@@ -18,9 +18,11 @@ use super::{
     chunk::{Chunk, Content},
     configs::{self, Config, Configs, Overrides},
     cursor::{Cursor, ProducerState, Write},
+    group_configs,
     groups::{Commits, Verdict, verdict},
     producer::{RECORDS_PRODUCER, filler, is_own, marker_producer},
     proof::{check_producers, compare},
+    share_groups,
 };
 use crate::mirror::{
     selection::names,
@@ -273,6 +275,35 @@ fn only_a_group_without_members_in_the_source_gets_our_offsets() {
         [of(commits(5), true, true), of(commits(4), false, false)],
         [Verdict::Leave(_), Verdict::Leave(_)]
     ));
+}
+
+#[test]
+fn a_share_group_gets_a_start_offset_in_each_partition_of_its_topics() {
+    let key = |topic: &str, index| (topic.to_owned(), index);
+    let ours =
+        Commits::from([(0, 5), (1, 12), (2, 3)].map(|(index, offset)| (key("t", index), (offset, None))));
+    let ends = [key("other", 0), key("t", 0), key("t", 1), key("t", 2), key("t", 3)].map(|key| (key, 10));
+    let theirs = [(key("t", 0), 7), (key("t", 2), 3)];
+    assert_eq!(
+        share_groups::changes(&ours, &theirs.into(), &ends.into()),
+        [(key("t", 0), 5), (key("t", 1), 10), (key("t", 3), 0)].into()
+    );
+}
+
+#[test]
+fn the_configs_that_a_group_sets_in_either_cluster_are_returned() {
+    let keys = ["consumer.a", "share.a", "share.b", "share.c", "streams.a"];
+    let configs = |value: &str, overrides: &[bool]| {
+        let configs =
+            overrides.iter().map(|is_override| Config { value: value.to_owned(), is_override: *is_override });
+        Configs::from_iter(keys.map(str::to_owned).into_iter().zip(configs))
+    };
+    let (ours, theirs) =
+        (configs("1", &[true, true, false, false, true]), configs("2", &[true, false, true, false]));
+    assert_eq!(
+        Vec::from_iter(group_configs::differences(&ours, &theirs).into_keys()),
+        ["share.a", "share.b"]
+    );
 }
 
 #[test]

@@ -1,0 +1,80 @@
+//! Gives share groups and streams groups in the source the configs that they have in this cluster.
+
+use std::collections::BTreeMap;
+
+use quorate_metadata::configs::{Source, resource_type::GROUP};
+use quorate_protocol::{
+    bodies::{
+        DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+        describe_configs_request::DescribeConfigsResource, text,
+    },
+    errors::ErrorCode,
+};
+
+use super::configs::{Config, Configs, Overrides};
+use crate::{
+    cluster::{AttemptError, ClusterClient},
+    topics::config_changes,
+};
+
+const PREFIXES: [&str; 3] = ["errors.deadletterqueue.", "share.", "streams."];
+
+/// Returns the configs of a group that the source has to change. Keys that it does not know are left out.
+pub(super) async fn changes(
+    ours: &mut ClusterClient,
+    source: &mut ClusterClient,
+    group: &str,
+) -> Result<Overrides, String> {
+    Ok(differences(&describe(ours, group).await?, &describe(source, group).await?))
+}
+
+pub(super) async fn alter(
+    source: &mut ClusterClient,
+    group: &str,
+    changes: &Overrides,
+) -> Result<(), String> {
+    let values = changes
+        .iter()
+        .map(|(key, value)| (key.as_str(), Some(value.as_str()).filter(|value| !value.is_empty())));
+    let resource = config_changes(GROUP, group, &Vec::from_iter(values));
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let altered = source.retry(async |source| {
+        source.send_to_controller(&request).await?.responses.iter().try_for_each(|result| {
+            let subject = format!("the configs of group '{group}' in the source");
+            AttemptError::check(ErrorCode(result.error_code), &subject, result.error_message.as_deref())
+        })
+    });
+    altered.await
+}
+
+/// Compares the keys that the group sets in either cluster. The defaults of the brokers stay with their cluster.
+pub(super) fn differences(ours: &Configs, theirs: &Configs) -> Overrides {
+    let changes = ours.iter().filter(|(key, own)| {
+        let differs = |other: &Config| (own.is_override || other.is_override) && own.value != other.value;
+        PREFIXES.iter().any(|prefix| key.starts_with(prefix)) && theirs.get(*key).is_some_and(differs)
+    });
+    changes.map(|(key, own)| (key.clone(), own.value.clone())).collect()
+}
+
+async fn describe(cluster: &mut ClusterClient, group: &str) -> Result<Configs, String> {
+    let resource =
+        DescribeConfigsResource::default().with_resource_type(GROUP).with_resource_name(text(group));
+    let request =
+        DescribeConfigsRequest::default().with_resources(vec![resource.with_configuration_keys(None)]);
+    let described = cluster.retry(async |cluster| {
+        let mut configs = BTreeMap::new();
+        for result in cluster.send(&request).await?.results {
+            let subject = format!("the configs of group '{group}'");
+            AttemptError::check(ErrorCode(result.error_code), &subject, result.error_message.as_deref())?;
+            configs.extend(result.configs.iter().map(|config| {
+                let value = config.value.as_deref().unwrap_or_default().to_owned();
+                (
+                    config.name.to_string(),
+                    Config { value, is_override: config.config_source == Source::Group as i8 },
+                )
+            }));
+        }
+        Ok(configs)
+    });
+    described.await
+}
