@@ -116,7 +116,7 @@ pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>)
     }
 }
 
-pub(super) fn no_coordinator(subject: &str, topic: &str) -> String {
+pub(crate) fn no_coordinator(subject: &str, topic: &str) -> String {
     format!(
         "{subject} has no coordinator: check that enough brokers are running for the partitions of {topic}, and that \
          they have the listener in use"

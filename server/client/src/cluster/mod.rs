@@ -18,7 +18,7 @@ pub(crate) use self::{
     client::{CONTROLLER_TIMEOUT_MS, REQUEST_TIMEOUT, endpoint},
     connection::{BrokerConnection, is_allowed},
     coordinator::{Coordinator, CoordinatorKey},
-    error::{ADD_LISTENER, LACKS_LISTENER, error_text, is_denial},
+    error::{ADD_LISTENER, LACKS_LISTENER, error_text, is_denial, no_coordinator},
     metadata::topics_request,
     own_apis::earlier_release,
     pool::CONNECT_TIMEOUT,

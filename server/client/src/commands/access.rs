@@ -58,9 +58,11 @@ impl<'a> Access<'a> {
             }
             C::Topic(TopicCommand::Adopt(args)) => Self::to(&args.cluster).on_all("Alter", Cluster),
             C::Produce(args) => Self::to(&args.cluster).on("Write,Create", Topic, [&args.topic]),
-            C::Consume(args) => {
-                Self::to(&args.cluster).on("Read", Topic, [&args.topic]).on("Read", Group, &args.group)
-            }
+            C::Consume(args) => Self::to(&args.cluster).on("Read", Topic, [&args.topic]).on(
+                "Read",
+                Group,
+                args.group.iter().chain(&args.share),
+            ),
             C::Group(command) => Self::of_group(command),
             C::Transaction(command) => Self::of_transaction(command),
             C::Broker(BrokerCommand::Drain { args, .. }) => Self::of_reassignment(&args.cluster),

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_metadata::version::{FEATURE, GROUP_VERSION, MetadataVersion, TRANSACTION_VERSION};
+use quorate_metadata::version::{
+    FEATURE, GROUP_VERSION, MetadataVersion, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
+};
 use quorate_protocol::{
     bodies::{
         ApiVersionsRequest, ApiVersionsResponse, UpdateFeaturesRequest, text,
@@ -70,7 +72,11 @@ impl Features {
             self.supported(FEATURE).into_keys().max().filter(|level| *level > self.finalized(FEATURE));
         let others = [GROUP_VERSION, TRANSACTION_VERSION].map(|(name, level)| (name, level as i16));
         let wanted = [(FEATURE, highest.unwrap_or(MetadataVersion::LATEST as i16))].into_iter().chain(others);
-        wanted.filter(|(name, level)| *level > self.finalized(name)).collect()
+        // A cluster of an earlier release would refuse the whole upgrade because of these.
+        let newer = [SHARE_VERSION, STREAMS_VERSION].map(|(name, level)| (name, level as i16));
+        let newer =
+            newer.into_iter().filter(|(name, level)| self.supported(name).keys().any(|max| max >= level));
+        wanted.chain(newer).filter(|(name, level)| *level > self.finalized(name)).collect()
     }
 }
 
@@ -157,5 +163,15 @@ mod tests {
         assert_eq!(upgrades(&[(FEATURE, 10)], [10, 14]), [(FEATURE, 14), groups, transactions]);
         assert_eq!(upgrades(&[(FEATURE, 14), groups, transactions], [14, 14]), [(FEATURE, latest)]);
         assert_eq!(upgrades(&[(FEATURE, latest), groups], [latest, latest]), [transactions]);
+    }
+
+    #[test]
+    fn an_upgrade_enables_share_groups_and_streams_groups_if_a_broker_has_them() {
+        let features = [("share.version", 2), ("streams.version", 1)];
+        let supported = features.map(|(name, level)| {
+            SupportedFeatureKey::default().with_name(text(name)).with_max_version(level)
+        });
+        let response = ApiVersionsResponse::default().with_supported_features(supported.into());
+        assert!(Features([(1, response)].into()).upgrades().ends_with(&features));
     }
 }

@@ -1,20 +1,24 @@
-//! The state and the members of a group, of either protocol.
+//! The state and the members of a group, of any type.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, convert::identity};
 
 use quorate_protocol::{
     apis::ApiKey,
     bodies::{
-        ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, consumer_group_describe_response,
+        ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ShareGroupDescribeRequest, StrBytes,
+        StreamsGroupDescribeRequest, consumer_group_describe_response,
         describe_groups_response::{DescribedGroup, DescribedGroupMember},
-        text,
+        share_group_describe_response, streams_group_describe_response, text,
     },
     consumer_protocol::{Assignment, TopicPartitions},
     errors::ErrorCode,
 };
 
-use super::coordinator::coordinator;
+use super::{coordinator::coordinator, streams::StreamsDetails};
 use crate::cluster::{AttemptError, ClusterClient, Coordinator, REQUEST_TIMEOUT};
+
+/// The type of share groups.
+pub(super) const SHARE: &str = "share";
 
 /// A group as its coordinator describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +40,7 @@ pub struct Member {
     pub instance: Option<String>,
     pub client_id: String,
     pub host: String,
-    /// `None` if only the clients can read the assignment.
+    /// `None` if only the clients can read the assignment. A streams group has the partitions of its active tasks here.
     pub assignment: Option<TopicPartitions>,
 }
 
@@ -45,10 +49,18 @@ pub struct Member {
 /// # Errors
 /// [`AttemptError`].
 pub async fn describe_group(cluster: &mut ClusterClient, name: &str) -> Result<Option<Group>, AttemptError> {
+    Ok(describe_with_type(cluster, name).await?.map(|(_, group)| group))
+}
+
+/// As [`describe_group`], with [`Description::protocol`].
+pub(super) async fn describe_with_type(
+    cluster: &mut ClusterClient,
+    name: &str,
+) -> Result<Option<(&'static str, Group)>, AttemptError> {
     let coordinator = coordinator(cluster, name).await?;
     let subject = format!("group '{name}'");
     match describe_at(cluster, &coordinator, &[name.to_owned()]).await?.remove(name) {
-        Some(Description { group: Ok(group), .. }) => Ok(Some(group)),
+        Some(Description { protocol, group: Ok(group), .. }) => Ok(Some((protocol, group))),
         Some(Description { group: Err(ErrorCode::GROUP_ID_NOT_FOUND), .. }) => Ok(None),
         Some(Description { group: Err(error), .. }) => Err(AttemptError::new(error, &subject, None)),
         None => Err(AttemptError::Fatal(format!("{subject}: missing in the response"))),
@@ -56,88 +68,143 @@ pub async fn describe_group(cluster: &mut ClusterClient, name: &str) -> Result<O
 }
 
 pub(super) struct Description {
-    /// The value of `group.protocol` whose API has responded.
+    /// The type of group whose API has responded.
     pub(super) protocol: &'static str,
     pub(super) group: Result<Group, ErrorCode>,
+    pub(super) streams: Option<StreamsDetails>,
 }
 
-/// Describes groups of one coordinator. DescribeGroups does not find those of the consumer protocol (KIP-848).
+/// The responses of a coordinator so far.
+struct Descriptions<'a> {
+    coordinator: &'a Coordinator,
+    groups: BTreeMap<String, Description>,
+}
+
+/// Describes groups of one coordinator. Each type of group has its own API, which does not find the others.
 pub(super) async fn describe_at(
     cluster: &mut ClusterClient,
-    Coordinator { node, client }: &Coordinator,
+    coordinator: &Coordinator,
     names: &[String],
 ) -> Result<BTreeMap<String, Description>, AttemptError> {
-    let coordinator = || (*node, client.endpoint().to_owned());
-    let check = |code| if ErrorCode(code).is_none() { Ok(()) } else { Err(ErrorCode(code)) };
-    let (mut described, mut others) = (BTreeMap::new(), Vec::new());
-    let ids = names.iter().map(|name| GroupId(text(name)));
-    let request = DescribeGroupsRequest::default().with_groups(ids.collect());
-    for mut found in cluster.check_result(client, client.call(&request, REQUEST_TIMEOUT).await)?.groups {
-        // Earlier versions describe an unknown group as dead (KIP-1043).
-        if client.version(ApiKey::DESCRIBE_GROUPS) < Some(6)
-            && found.error_code == 0
-            && &*found.group_state == "Dead"
-        {
-            found.error_code = ErrorCode::GROUP_ID_NOT_FOUND.0;
-        }
-        if found.error_code == ErrorCode::GROUP_ID_NOT_FOUND.0 {
-            others.push(found.group_id.clone());
-        }
-        let name = found.group_id.to_string();
-        let group = check(found.error_code).map(|()| group(found, coordinator()));
-        described.insert(name, Description { protocol: "classic", group });
-    }
-    if others.is_empty() || client.version(ApiKey::CONSUMER_GROUP_DESCRIBE).is_none() {
-        return Ok(described);
-    }
-    let request = ConsumerGroupDescribeRequest::default().with_group_ids(others);
+    let (client, mut described) =
+        (&coordinator.client, Descriptions { coordinator, groups: BTreeMap::new() });
+    let request =
+        DescribeGroupsRequest::default().with_groups(names.iter().map(|name| GroupId(text(name))).collect());
     for found in cluster.check_result(client, client.call(&request, REQUEST_TIMEOUT).await)?.groups {
-        // Kafka 3 has the API even if the consumer protocol is disabled.
-        if found.error_code == ErrorCode::UNSUPPORTED_VERSION.0 {
-            continue;
-        }
-        let name = found.group_id.to_string();
-        let group = check(found.error_code).map(|()| Group {
-            name: name.clone(),
-            state: found.group_state.to_string(),
-            assignor: found.assignor_name.to_string(),
-            coordinator: coordinator(),
-            members: found.members.into_iter().map(consumer_member).collect(),
-        });
-        described.insert(name, Description { protocol: "consumer", group });
+        described.add_classic(found);
     }
-    Ok(described)
+    if let Some(ids) = described.remaining(ApiKey::CONSUMER_GROUP_DESCRIBE, GroupId) {
+        let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids);
+        for found in cluster.check_result(client, client.call(&request, REQUEST_TIMEOUT).await)?.groups {
+            let members = found.members.into_iter().map(consumer_member).collect();
+            let group = described.group(&found.group_id, &found.group_state, &found.assignor_name, members);
+            described.add("consumer", found.error_code, group, None);
+        }
+    }
+    if let Some(ids) = described.remaining(ApiKey::SHARE_GROUP_DESCRIBE, GroupId) {
+        let request = ShareGroupDescribeRequest::default().with_group_ids(ids);
+        for found in cluster.check_result(client, client.call(&request, REQUEST_TIMEOUT).await)?.groups {
+            let members = found.members.into_iter().map(share_member).collect();
+            let group = described.group(&found.group_id, &found.group_state, &found.assignor_name, members);
+            described.add(SHARE, found.error_code, group, None);
+        }
+    }
+    if let Some(ids) = described.remaining(ApiKey::STREAMS_GROUP_DESCRIBE, identity) {
+        let request = StreamsGroupDescribeRequest::default().with_group_ids(ids);
+        for found in cluster.check_result(client, client.call(&request, REQUEST_TIMEOUT).await)?.groups {
+            let streams = StreamsDetails::new(&found);
+            let members = found.members.iter().map(|member| streams_member(member, &streams)).collect();
+            let assignor = found.assignor_name.as_deref().unwrap_or_default();
+            let group = described.group(&found.group_id, &found.group_state, assignor, members);
+            described.add("streams", found.error_code, group, Some(streams));
+        }
+    }
+    Ok(described.groups)
+}
+
+impl Descriptions<'_> {
+    /// Returns the groups that are not found yet, if there are some and the coordinator has the API.
+    fn remaining<Id>(&self, api: ApiKey, id: fn(StrBytes) -> Id) -> Option<Vec<Id>> {
+        self.coordinator.client.version(api)?;
+        let unknown =
+            self.groups.iter().filter(|(_, found)| found.group == Err(ErrorCode::GROUP_ID_NOT_FOUND));
+        Some(Vec::from_iter(unknown.map(|(name, _)| id(text(name))))).filter(|ids| !ids.is_empty())
+    }
+
+    fn group(&self, name: &str, state: &str, assignor: &str, members: Vec<Member>) -> Group {
+        let coordinator = (self.coordinator.node, self.coordinator.client.endpoint().to_owned());
+        Group {
+            name: name.to_owned(),
+            state: state.to_owned(),
+            assignor: assignor.to_owned(),
+            coordinator,
+            members,
+        }
+    }
+
+    fn add(&mut self, protocol: &'static str, code: i16, group: Group, streams: Option<StreamsDetails>) {
+        let name = group.name.clone();
+        let description = match ErrorCode(code) {
+            ErrorCode::NONE => Description { protocol, group: Ok(group), streams },
+            // A broker has the API even if the type is disabled.
+            ErrorCode::UNSUPPORTED_VERSION | ErrorCode::GROUP_ID_NOT_FOUND
+                if self.groups.contains_key(&name) =>
+            {
+                return;
+            }
+            error => Description { protocol, group: Err(error), streams: None },
+        };
+        self.groups.insert(name, description);
+    }
+
+    fn add_classic(&mut self, found: DescribedGroup) {
+        // Earlier versions describe an unknown group as dead (KIP-1043).
+        let is_unknown = self.coordinator.client.version(ApiKey::DESCRIBE_GROUPS) < Some(6)
+            && found.error_code == 0
+            && &*found.group_state == "Dead";
+        let code = if is_unknown { ErrorCode::GROUP_ID_NOT_FOUND.0 } else { found.error_code };
+        let is_consumer = &*found.protocol_type == "consumer";
+        let members = found.members.into_iter().map(|member| classic_member(member, is_consumer)).collect();
+        let group = self.group(&found.group_id, &found.group_state, &found.protocol_data, members);
+        self.add("classic", code, group, None);
+    }
+}
+
+fn classic_member(member: DescribedGroupMember, is_consumer: bool) -> Member {
+    let assignment = Assignment::decode(&member.member_assignment).ok().filter(|_| is_consumer);
+    Member {
+        instance: member.group_instance_id.map(|instance| instance.to_string()),
+        assignment: assignment.map(|assignment| assignment.partitions),
+        ..unassigned(&member.member_id, &member.client_id, &member.client_host)
+    }
 }
 
 fn consumer_member(member: consumer_group_describe_response::Member) -> Member {
     let topics = member.assignment.topic_partitions.into_iter();
-    let assignment = topics.map(|topic| (topic.topic_name.to_string(), topic.partitions)).collect();
     Member {
-        id: member.member_id.to_string(),
         instance: member.instance_id.map(|instance| instance.to_string()),
-        client_id: member.client_id.to_string(),
-        host: member.client_host.trim_start_matches('/').to_owned(),
-        assignment: Some(assignment),
+        assignment: Some(topics.map(|topic| (topic.topic_name.to_string(), topic.partitions)).collect()),
+        ..unassigned(&member.member_id, &member.client_id, &member.client_host)
     }
 }
 
-fn group(found: DescribedGroup, coordinator: (i32, String)) -> Group {
-    let is_consumer = &*found.protocol_type == "consumer";
-    let member = |member: DescribedGroupMember| Member {
-        id: member.member_id.to_string(),
-        instance: member.group_instance_id.map(|instance| instance.to_string()),
-        client_id: member.client_id.to_string(),
-        host: member.client_host.trim_start_matches('/').to_owned(),
-        assignment: Assignment::decode(&member.member_assignment)
-            .ok()
-            .map(|assignment| assignment.partitions)
-            .filter(|_| is_consumer),
-    };
-    Group {
-        name: found.group_id.to_string(),
-        state: found.group_state.to_string(),
-        assignor: found.protocol_data.to_string(),
-        coordinator,
-        members: found.members.into_iter().map(member).collect(),
+fn share_member(member: share_group_describe_response::Member) -> Member {
+    let topics = member.assignment.topic_partitions.into_iter();
+    Member {
+        assignment: Some(topics.map(|topic| (topic.topic_name.to_string(), topic.partitions)).collect()),
+        ..unassigned(&member.member_id, &member.client_id, &member.client_host)
     }
+}
+
+fn streams_member(member: &streams_group_describe_response::Member, streams: &StreamsDetails) -> Member {
+    Member {
+        instance: member.instance_id.as_ref().map(StrBytes::to_string),
+        assignment: Some(streams.assignment(&member.member_id)),
+        ..unassigned(&member.member_id, &member.client_id, &member.client_host)
+    }
+}
+
+fn unassigned(id: &str, client_id: &str, host: &str) -> Member {
+    let host = host.trim_start_matches('/').to_owned();
+    Member { id: id.to_owned(), instance: None, client_id: client_id.to_owned(), host, assignment: None }
 }

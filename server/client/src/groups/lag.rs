@@ -2,12 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{
-    describe::{Group, Member},
-    offsets::{Offsets, offsets_by_topic},
-};
+use super::{describe::Member, offsets::Offsets};
 use crate::{
-    cluster::{AttemptError, ClusterClient, TopicDescription, look_up_topics},
+    cluster::{AttemptError, ClusterClient, TopicDescription},
     offsets::{Isolation, LATEST, LedPartitions, request_offsets},
 };
 
@@ -59,21 +56,6 @@ impl TotalLag {
     }
 }
 
-/// Requests the lag of all partitions of the topics that a group consumes: those with committed offsets, and those that are
-/// assigned to members. Also returns the assigned topics that the client may not describe.
-///
-/// # Errors
-/// [`AttemptError`].
-pub(crate) async fn partitions(
-    cluster: &mut ClusterClient,
-    group: &Group,
-) -> Result<(Vec<PartitionLag>, Vec<String>), AttemptError> {
-    let committed = offsets_by_topic(cluster, &group.name, Isolation::ReadUncommitted).await?;
-    let names = consumed_topics(&group.members, &committed);
-    let (topics, hidden) = look_up_topics(cluster, names.iter().copied()).await?;
-    Ok((LogEnds::request(cluster, &topics).await?.lags(&names, &committed), hidden))
-}
-
 pub(super) fn consumed_topics<'a>(members: &'a [Member], committed: &'a Offsets) -> BTreeSet<&'a String> {
     let assigned = members.iter().filter_map(|member| member.assignment.as_ref());
     committed.keys().chain(assigned.flat_map(BTreeMap::keys)).collect()
@@ -103,6 +85,10 @@ impl LogEnds {
             }
         }
         Ok(Self(ends))
+    }
+
+    pub(super) fn has(&self, topic: &str) -> bool {
+        self.0.contains_key(topic)
     }
 
     /// Returns all partitions of `topics`, and the deleted ones that have a committed offset.

@@ -1,4 +1,4 @@
-//! Consumer groups: their members, committed offsets and lag.
+//! Groups of all types: their members, offsets and lag.
 
 mod coordinator;
 mod describe;
@@ -8,6 +8,9 @@ mod offsets;
 mod positions;
 mod report;
 pub mod reset;
+pub(crate) mod share_member;
+mod share_offsets;
+mod streams;
 
 use std::collections::BTreeMap;
 
@@ -21,15 +24,17 @@ use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT};
 
 pub(crate) use self::{
     coordinator::{call_coordinator, coordinator},
-    lag::partitions,
     offsets::fetch_offsets,
     positions::{Position, positions},
+    share_offsets::share_error,
 };
 pub use self::{
     describe::{Group, Member, describe_group},
     lag::{LogEnd, PartitionLag, TotalLag},
     offsets::{Membership, commit_offsets, committed_offsets},
-    report::{Report, reports},
+    report::{DetailedReport, Report, detailed_report, detailed_reports, reports},
+    share_offsets::{ShareOffset, alter_share_offsets, share_offsets, share_start_offsets},
+    streams::{StreamsDetails, StreamsMember, Subtopology},
 };
 
 /// The groups of a cluster.
@@ -76,16 +81,21 @@ pub async fn describe_with_lag(
     cluster: &mut ClusterClient,
     name: &str,
 ) -> Result<(Group, Vec<PartitionLag>), AttemptError> {
-    let group = describe_group(cluster, name).await?.ok_or_else(|| unknown(name))?;
-    let (partitions, _) = partitions(cluster, &group).await?;
-    Ok((group, partitions))
+    let Report { group, partitions, .. } =
+        detailed_report(cluster, name).await?.ok_or_else(|| unknown(name))?.report;
+    Ok((group.ok_or_else(|| withheld(name))?, partitions))
+}
+
+/// The error for a [`Report`] without a group.
+pub(crate) fn withheld(name: &str) -> AttemptError {
+    AttemptError::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, &format!("group '{name}'"), None)
 }
 
 pub(crate) fn unknown(name: &str) -> AttemptError {
     AttemptError::new(ErrorCode::GROUP_ID_NOT_FOUND, &format!("group '{name}'"), None)
 }
 
-/// Deletes a group without members, with its committed offsets.
+/// Deletes a group without members, with its offsets.
 pub async fn delete(cluster: &mut ClusterClient, name: &str) -> Result<(), String> {
     let subject = format!("group '{name}'");
     let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(name))]);

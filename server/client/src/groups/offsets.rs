@@ -59,7 +59,7 @@ pub(crate) async fn fetch_offsets(
     Ok(offsets.collect())
 }
 
-pub(super) async fn offsets_by_topic(
+async fn offsets_by_topic(
     cluster: &mut ClusterClient,
     group: &str,
     isolation: Isolation,

@@ -10,11 +10,11 @@ use crate::{groups::reset::Target, offsets::parse_datetime};
 pub enum GroupCommand {
     /// List all groups.
     List(GroupListArgs),
-    /// Describe groups: state, coordinator, members with their partitions, committed offsets and lag.
+    /// Describe groups: state, coordinator, members with their partitions or tasks, offsets and lag.
     Describe(GroupDescribeArgs),
-    /// Delete groups without members, with their committed offsets.
+    /// Delete groups without members, with their offsets. The internal topics of a streams group remain.
     Delete(GroupDeleteArgs),
-    /// Reset the committed offsets of a group without members. Prints the old and new offsets, and commits the new ones only
+    /// Reset the committed offsets of a group without members, or the start offsets of a share group. Prints the old and new offsets, and commits the new ones only
     /// with --execute.
     ResetOffsets(ResetOffsetsArgs),
 }
@@ -54,6 +54,9 @@ pub struct ResetOffsetsArgs {
     pub(crate) scope: ResetScope,
     #[command(flatten)]
     pub(crate) target: ResetTarget,
+    /// Create the group as a share group if it does not exist
+    #[arg(long)]
+    pub(crate) share: bool,
     /// Commit the new offsets
     #[arg(long)]
     pub(crate) execute: bool,
@@ -71,7 +74,7 @@ pub struct ResetScope {
     /// A topic, or some of its partitions; may be repeated
     #[arg(long = "topic", value_name = "TOPIC[:0,1,…]")]
     pub(crate) topics: Vec<TopicPartitions>,
-    /// All partitions with a committed offset of the group
+    /// All partitions with an offset of the group
     #[arg(long)]
     pub(crate) all_topics: bool,
 }

@@ -49,7 +49,7 @@ pub enum ClientCommand {
     Produce(ProduceArgs),
     /// Read records and print their values.
     Consume(ConsumeArgs),
-    /// List, describe and delete consumer groups, and reset their offsets.
+    /// List, describe and delete consumer, share and streams groups, and reset their offsets.
     #[command(subcommand)]
     Group(GroupCommand),
     /// List, describe and abort transactions.
@@ -191,13 +191,17 @@ pub struct ConsumeArgs {
     /// and share the partitions with the other members
     #[arg(long, value_name = "GROUP")]
     pub(crate) group: Option<String>,
+    /// Read as a member of this share group, a queue: accept each record once it is printed. The group's configs
+    /// share.auto.offset.reset (default: latest) and share.isolation.level apply instead of --offset and --isolation
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "partition", "offset", "isolation"])]
+    pub(crate) share: Option<String>,
     /// The partition [default: all]
     #[arg(long, value_name = "P", value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "group")]
     pub(crate) partition: Option<i32>,
     /// The offset to start from, `beginning` or `end`; with --group, for partitions without a committed offset
     #[arg(long, value_name = "OFFSET", default_value = "beginning")]
     pub(crate) offset: String,
-    /// Same as --offset beginning, the default
+    /// Same as --offset beginning, the default; with --share, start there in partitions that the group has never read
     #[arg(long, conflicts_with = "offset")]
     pub(crate) from_beginning: bool,
     /// With read_committed, skip aborted transactions, and read only up to the first open one

@@ -5,6 +5,9 @@ use std::io::{self, ErrorKind, Write};
 /// The capacity of a pipe on Linux.
 const FULL_BYTES: usize = 64 << 10;
 
+/// `PIPE_BUF`: a pipe takes so many bytes at once or not at all.
+const ATOMIC_BYTES: usize = 4 << 10;
+
 /// Lines that are not printed yet. The position of a consumer advances only over printed ones, as a group commits it.
 #[derive(Default)]
 pub(super) struct LineBuffer {
@@ -43,6 +46,24 @@ impl LineBuffer {
         self.positions.clear();
         outcome
     }
+
+    /// Writes to an unbuffered `output`, and reports each position that is reached. A pipe that blocks or has several writers
+    /// gets no part of a line, unless that is longer than [`ATOMIC_BYTES`].
+    pub(super) fn write_whole_lines(
+        &self,
+        mut output: impl Write,
+        mut report: impl FnMut(i64),
+    ) -> io::Result<()> {
+        let (mut written, mut ends) = (0, self.positions.iter().peekable());
+        while let Some((length, position)) = ends.next() {
+            if ends.peek().is_none_or(|(next, _)| next - written > ATOMIC_BYTES) {
+                output.write_all(self.bytes.get(written..*length).unwrap_or_default())?;
+                written = *length;
+                report(*position);
+            }
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -61,6 +82,20 @@ mod tests {
             let (mut output, mut position) = (vec![0; space], 5);
             assert_eq!(lines.flush(output.as_mut_slice(), &mut position).is_ok(), space == 8);
             assert_eq!((output.as_slice(), position), (&b"one\ntwo\n"[..space], expected));
+        }
+    }
+
+    #[test]
+    fn a_position_is_reported_after_each_complete_write() {
+        let mut lines = LineBuffer::default();
+        for (length, position) in [(2000, 1), (2000, 2), (5000, 3), (10, 4)] {
+            lines.bytes.extend(vec![0; length]);
+            lines.advance_to(position);
+        }
+        for (space, expected) in [(3999, &[][..]), (8999, &[2]), (9010, &[2, 3, 4])] {
+            let mut reported = Vec::new();
+            let written = lines.write_whole_lines(vec![0; space].as_mut_slice(), |at| reported.push(at));
+            assert_eq!((written.is_ok(), reported.as_slice()), (space == 9010, expected));
         }
     }
 }

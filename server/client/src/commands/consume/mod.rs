@@ -4,6 +4,7 @@ mod group;
 mod line_buffer;
 mod output;
 mod reader;
+mod share;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,9 +30,10 @@ pub(crate) async fn run(args: &ConsumeArgs, mut cluster: ClusterClient) -> Resul
             .ok_or_else(|| format!("--offset {number}: use a number from 0, 'beginning' or 'end'"))?,
     };
     let topic = cluster.retry(async |cluster| cluster.topic(&args.topic, false).await).await?;
-    let outcome = match &args.group {
-        Some(group) => group::consume(cluster, Reader::new(topic, args)?, group, start).await,
-        None => read_selected(cluster, topic, args, start).await,
+    let outcome = match (&args.group, &args.share) {
+        (Some(group), _) => group::consume(cluster, Reader::new(topic, args)?, group, start).await,
+        (_, Some(group)) => Box::pin(share::consume(cluster, topic, args, group)).await,
+        (None, None) => read_selected(cluster, topic, args, start).await,
     };
     match outcome {
         // The reader of the standard output has closed it.

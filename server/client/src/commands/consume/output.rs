@@ -1,8 +1,16 @@
 //! The format of printed records.
 
+use std::{fs::File, io::stdout, os::fd::AsFd as _};
+
 use quorate_protocol::records::Record;
 
 use crate::terminal::escape::escaped_bytes;
+
+/// Returns standard output without the buffer of `std`, which would report lines as written before they are.
+pub(super) fn unbuffered_stdout() -> Result<File, String> {
+    let output = stdout().as_fd().try_clone_to_owned();
+    output.map(File::from).map_err(|error| format!("cannot write to standard output: {error}"))
+}
 
 /// Appends the value of a record as a line. A file or a pipe gets its exact bytes.
 pub(super) fn append_plain_line(lines: &mut Vec<u8>, record: &Record<'_>, is_for_terminal: bool) {

@@ -4,7 +4,6 @@ use std::{
     collections::BTreeMap,
     fs::File,
     io::{IsTerminal as _, stdout},
-    os::fd::AsFd as _,
 };
 
 use bytes::Bytes;
@@ -20,7 +19,7 @@ use quorate_protocol::{
 
 use super::{
     line_buffer::LineBuffer,
-    output::{append_plain_line, line},
+    output::{append_plain_line, line, unbuffered_stdout},
 };
 use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription},
@@ -52,7 +51,6 @@ pub(super) struct Reader {
     follow: bool,
     remaining: u64,
     details: bool,
-    /// Standard output without the buffer of `std`, which would report lines as written before they are.
     output: File,
     is_terminal: bool,
     /// The number of fetches, which selects the next leader and partition.
@@ -61,8 +59,6 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(topic: TopicDescription, args: &ConsumeArgs) -> Result<Self, String> {
-        let output = stdout().as_fd().try_clone_to_owned();
-        let output = output.map_err(|error| format!("cannot write to standard output: {error}"))?;
         Ok(Self {
             partition_count: topic.partitions.len(),
             topic,
@@ -72,7 +68,7 @@ impl Reader {
             follow: args.follow,
             remaining: args.max.unwrap_or(u64::MAX),
             details: args.details,
-            output: output.into(),
+            output: unbuffered_stdout()?,
             is_terminal: stdout().is_terminal(),
             fetches: 0,
         })

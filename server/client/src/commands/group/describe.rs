@@ -1,28 +1,77 @@
 //! `quorate group describe`: the state of a group, its members, and its offsets.
 
+use std::collections::BTreeMap;
+
 use crate::{
-    groups::{Group, LogEnd, Member, PartitionLag},
-    terminal::{escape::escaped, plural::plural, table::table},
+    groups::{DetailedReport, Group, LogEnd, Member, PartitionLag, StreamsDetails},
+    terminal::{
+        escape::escaped,
+        plural::plural,
+        table::{list, table},
+    },
 };
 
 /// Formats a group with its members and partitions.
-pub(super) fn description(group: &Group, partitions: &[PartitionLag]) -> String {
+pub(super) fn description(group: &Group, report: &DetailedReport) -> String {
     let (node, endpoint) = &group.coordinator;
-    let mut text = format!("{}  state {}", group.name, group.state);
+    let partitions = &report.report.partitions;
+    let mut text = group.name.clone();
+    if report.is_share() || report.streams.is_some() {
+        text += &format!("  type {}", report.report.protocol);
+    }
+    text += &format!("  state {}", group.state);
     if !group.assignor.is_empty() {
         text += &format!("  assignor {}", group.assignor);
     }
     text += &format!("  coordinator {node} ({endpoint})  {}", plural(group.members.len(), "member"));
-    text += &format!("  lag {}", partitions.iter().filter_map(PartitionLag::lag).sum::<i64>());
+    text += &match report.total_lag().known {
+        None if report.is_share() => "  lag unknown".to_owned(),
+        lag => format!("  lag {}", lag.unwrap_or(0)),
+    };
     text = escaped(text) + "\n";
-    if !group.members.is_empty() {
+    if let Some(streams) = &report.streams {
+        text += &indented(&tasks_and_topology(group, streams));
+    } else if !group.members.is_empty() {
         let rows: Vec<[String; 4]> = group.members.iter().map(member_row).collect();
         text += &indented(&table(["MEMBER", "CLIENT ID", "HOST", "PARTITIONS"], &rows));
     }
     if !partitions.is_empty() {
-        let rows: Vec<[String; 5]> = partitions.iter().map(partition_row).collect();
-        let header = ["TOPIC", "PARTITION", "COMMITTED OFFSET", "LOG END OFFSET", "LAG"];
+        let rows: Vec<[String; 5]> =
+            partitions.iter().map(|partition| partition_row(report, partition)).collect();
+        let header = ["TOPIC", "PARTITION", offset_column(report.is_share()).0, "LOG END OFFSET", "LAG"];
         text += &indented(&table(header, &rows));
+    }
+    text
+}
+
+/// The title of the column with a group's offsets, and the cell of a partition without one.
+pub(super) fn offset_column(is_share: bool) -> (&'static str, &'static str) {
+    if is_share { ("START OFFSET", "not started") } else { ("COMMITTED OFFSET", "never committed") }
+}
+
+fn tasks_and_topology(group: &Group, streams: &StreamsDetails) -> String {
+    let mut text = String::new();
+    if !streams.missing_topics.is_empty() {
+        text += &(escaped(format!("missing topics: {}", streams.missing_topics.join(" "))) + "\n");
+    }
+    let members = group.members.iter().filter_map(|member| {
+        let own = streams.members.get(&member.id)?;
+        let [id, client_id, host, _] = member_row(member);
+        Some([id, client_id, host, own.process_id.clone(), indexes(&own.active), indexes(&own.standby)])
+    });
+    if !group.members.is_empty() {
+        let header = ["MEMBER", "CLIENT ID", "HOST", "PROCESS", "ACTIVE TASKS", "STANDBY TASKS"];
+        text += &table(header, &Vec::from_iter(members));
+    }
+    let names = |topics: &[String]| if topics.is_empty() { "none".to_owned() } else { topics.join(" ") };
+    let parts = streams.subtopologies.iter().map(|part| {
+        [part.id.clone(), names(&part.sources), names(&part.repartition_sinks), names(&part.changelogs)]
+    });
+    if !streams.subtopologies.is_empty() {
+        text += &table(
+            ["SUBTOPOLOGY", "SOURCE TOPICS", "REPARTITION SINKS", "CHANGELOGS"],
+            &Vec::from_iter(parts),
+        );
     }
     text
 }
@@ -32,29 +81,27 @@ fn member_row(member: &Member) -> [String; 4] {
         Some(instance) => format!("{} (static: {instance})", member.id),
         None => member.id.clone(),
     };
-    let partitions = match &member.assignment {
-        None => "unknown".to_owned(),
-        Some(assignment) if assignment.values().all(Vec::is_empty) => "none".to_owned(),
-        Some(assignment) => {
-            let topics = assignment.iter().filter(|(_, partitions)| !partitions.is_empty());
-            let topics = topics.map(|(topic, partitions)| {
-                let partitions: Vec<String> = partitions.iter().map(i32::to_string).collect();
-                format!("{topic}:{}", partitions.join(","))
-            });
-            topics.collect::<Vec<_>>().join(" ")
-        }
-    };
+    let partitions = member.assignment.as_ref().map_or_else(|| "unknown".to_owned(), indexes);
     [id, member.client_id.clone(), member.host.clone(), partitions]
 }
 
-fn partition_row(partition: &PartitionLag) -> [String; 5] {
-    let committed = partition.committed.map_or_else(|| "never committed".to_owned(), |at| at.to_string());
+/// Formats partitions by topic or subtopology: `a:0,1 b:2`.
+fn indexes(assignment: &BTreeMap<String, Vec<i32>>) -> String {
+    let assigned = assignment.iter().filter(|(_, partitions)| !partitions.is_empty());
+    let assigned = assigned.map(|(name, partitions)| format!("{name}:{}", list(partitions)));
+    assigned.reduce(|first, next| first + " " + &next).unwrap_or_else(|| "none".to_owned())
+}
+
+fn partition_row(report: &DetailedReport, partition: &PartitionLag) -> [String; 5] {
+    let absent =
+        if report.is_unavailable(partition) { "not available" } else { offset_column(report.is_share()).1 };
+    let committed = partition.committed.map_or_else(|| absent.to_owned(), |at| at.to_string());
     let end = match partition.log_end {
         LogEnd::Offset(end) => end.to_string(),
         LogEnd::NoLeader => "no leader".to_owned(),
         LogEnd::Deleted => "topic deleted".to_owned(),
     };
-    let lag = partition.lag().map_or_else(|| "unknown".to_owned(), |lag| lag.to_string());
+    let lag = report.lag(partition).map_or_else(|| "unknown".to_owned(), |lag| lag.to_string());
     [partition.topic.clone(), partition.index.to_string(), committed, end, lag]
 }
 
@@ -65,6 +112,7 @@ fn indented(table: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::groups::Report;
 
     #[test]
     fn a_description_contains_members_and_the_reason_of_an_unknown_lag() {
@@ -99,6 +147,12 @@ g  state Stable  assignor range  coordinator 2 (h:9092)  2 members  lag 3
   t      1          never committed   7               unknown
   t      2          1                 no leader       unknown
 ";
-        assert_eq!(description(&group, &partitions), expected);
+        let report = Report {
+            protocol: "classic",
+            group: None,
+            partitions: partitions.into(),
+            has_hidden_topics: false,
+        };
+        assert_eq!(description(&group, &report.into()), expected);
     }
 }

@@ -1,4 +1,4 @@
-//! `quorate group`: lists, describes and deletes consumer groups, and resets their offsets.
+//! `quorate group`: lists, describes and deletes groups of all types, and resets their offsets.
 
 mod describe;
 mod reset_offsets;
@@ -82,14 +82,14 @@ async fn print_description(
     name: &str,
     is_listed: bool,
 ) -> Result<(), AttemptError> {
-    let Some(group) = groups::describe_group(cluster, name).await? else {
+    let Some(report) = groups::detailed_report(cluster, name).await? else {
         // A listed group may have ended meanwhile.
         return if is_listed { Ok(()) } else { Err(groups::unknown(name)) };
     };
-    let (partitions, hidden) = groups::partitions(cluster, &group).await?;
-    output!("{}", describe::description(&group, &partitions));
-    if let Some(first) = hidden.first() {
-        let topics = plural(hidden.len(), "topic");
+    let group = report.report.group.as_ref().ok_or_else(|| groups::withheld(name))?;
+    output!("{}", describe::description(group, &report));
+    if let Some(first) = report.hidden_topics.first() {
+        let topics = plural(report.hidden_topics.len(), "topic");
         errorln!(
             "quorate: the lag of group '{name}' lacks {topics} that you may not describe, such as '{first}'"
         );

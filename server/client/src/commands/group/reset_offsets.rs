@@ -1,5 +1,6 @@
-//! `quorate group reset-offsets`: moves the committed offsets of a group without members.
+//! `quorate group reset-offsets`: moves the offsets of a group without members.
 
+use super::describe::offset_column;
 use crate::{
     cluster::ClusterClient,
     commands::args::ResetOffsetsArgs,
@@ -14,14 +15,21 @@ use crate::{
 /// The message for the user.
 pub(super) async fn run(args: &ResetOffsetsArgs, mut cluster: ClusterClient) -> Result<(), String> {
     let (group, target) = (&args.group, args.target.target());
-    let plan =
-        cluster.retry(async |cluster| Plan::new(cluster, group, &args.scope.topics, target).await).await?;
+    let plan = cluster.retry(async |cluster| {
+        if args.share {
+            Plan::for_share_group(cluster, group, &args.scope.topics, target).await
+        } else {
+            Plan::new(cluster, group, &args.scope.topics, target).await
+        }
+    });
+    let plan = plan.await?;
+    let (title, absent) = offset_column(plan.is_share());
     let row = |((topic, index), reset): (&TopicPartition, &Reset)| {
-        let from = reset.from.map_or_else(|| "never committed".to_owned(), |from| from.to_string());
+        let from = reset.from.map_or_else(|| absent.to_owned(), |from| from.to_string());
         [topic.clone(), index.to_string(), from, reset.to.to_string(), reset.note.clone()]
     };
     let rows: Vec<[String; 5]> = plan.resets.iter().map(row).collect();
-    output!("{}", table(["TOPIC", "PARTITION", "COMMITTED OFFSET", "NEW OFFSET", "NOTE"], &rows));
+    output!("{}", table(["TOPIC", "PARTITION", title, "NEW OFFSET", "NOTE"], &rows));
     if !args.execute {
         outputln!("dry run: no offset was changed; commit the new offsets with --execute");
         return Ok(());

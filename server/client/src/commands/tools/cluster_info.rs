@@ -26,24 +26,6 @@ use crate::cluster::{
     endpoint, topics_request,
 };
 
-/// The APIs of Kafka's brokers that have no schema here.
-const OTHER_APIS: [(i16, &str); 15] = [
-    (76, "ShareGroupHeartbeat"),
-    (77, "ShareGroupDescribe"),
-    (78, "ShareFetch"),
-    (79, "ShareAcknowledge"),
-    (83, "InitializeShareGroupState"),
-    (84, "ReadShareGroupState"),
-    (85, "WriteShareGroupState"),
-    (86, "DeleteShareGroupState"),
-    (87, "ReadShareGroupStateSummary"),
-    (88, "StreamsGroupHeartbeat"),
-    (89, "StreamsGroupDescribe"),
-    (90, "DescribeShareGroupOffsets"),
-    (91, "AlterShareGroupOffsets"),
-    (92, "DeleteShareGroupOffsets"),
-    (93, "StreamsGroupTopologyDescriptionUpdate"),
-];
 /// These are not printed as unsupported, as only controllers have them.
 const CONTROLLER_APIS: [ApiKey; 5] = [
     ApiKey::ALTER_PARTITION,
@@ -140,8 +122,7 @@ fn api_lines(response: &ApiVersionsResponse) -> Vec<String> {
         .iter()
         .map(|schema| schema.key)
         .filter(|key| key.is_of_kafka() && !CONTROLLER_APIS.contains(key));
-    let mut names = BTreeMap::from_iter(keys.filter_map(|key| Some((key.0, class_name(key.name()?)))));
-    names.extend(OTHER_APIS.map(|(key, name)| (key, name.to_owned())));
+    let names = BTreeMap::from_iter(keys.filter_map(|key| Some((key.0, class_name(key.name()?)))));
     let mut lines =
         BTreeMap::from_iter(names.iter().map(|(key, name)| (*key, format!("{name}({key}): UNSUPPORTED"))));
     for api in &response.api_keys {

@@ -11,8 +11,9 @@ use super::{
 use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription, error_text},
     groups::{
-        describe::describe_group,
+        describe::{SHARE, describe_with_type},
         offsets::{Membership, commit_offsets, committed_offsets},
+        share_offsets::{alter_share_offsets, share_start_offsets},
     },
     offsets::{EARLIEST, LATEST, TopicPartition, list_offsets},
 };
@@ -22,6 +23,7 @@ pub struct Plan {
     pub resets: BTreeMap<TopicPartition, Reset>,
     group: String,
     topics: Vec<TopicDescription>,
+    is_share: bool,
 }
 
 impl Plan {
@@ -32,8 +34,42 @@ impl Plan {
         scope: &[TopicPartitions],
         target: Target,
     ) -> Result<Self, AttemptError> {
-        check_without_members(cluster, group).await?;
-        let committed = committed_offsets(cluster, group).await?;
+        let is_share = type_without_members(cluster, group).await? == Some(SHARE);
+        Self::of_type(cluster, group, scope, target, is_share).await
+    }
+
+    /// As [`Plan::new`]. A group that does not exist becomes a share group, and one of another type is an error.
+    pub async fn for_share_group(
+        cluster: &mut ClusterClient,
+        group: &str,
+        scope: &[TopicPartitions],
+        target: Target,
+    ) -> Result<Self, AttemptError> {
+        match type_without_members(cluster, group).await? {
+            None | Some(SHARE) => Self::of_type(cluster, group, scope, target, true).await,
+            Some(other) => {
+                Err(AttemptError::Fatal(format!("group '{group}' is a {other} group, not a share group")))
+            }
+        }
+    }
+
+    /// Returns true if the offsets are the start offsets of a share group.
+    pub fn is_share(&self) -> bool {
+        self.is_share
+    }
+
+    async fn of_type(
+        cluster: &mut ClusterClient,
+        group: &str,
+        scope: &[TopicPartitions],
+        target: Target,
+        is_share: bool,
+    ) -> Result<Self, AttemptError> {
+        let committed = if is_share {
+            share_start_offsets(cluster, group).await?
+        } else {
+            committed_offsets(cluster, group).await?
+        };
         let (topics, partitions) = select(cluster, scope, &committed).await?;
         if partitions.is_empty() {
             return Err(AttemptError::Fatal(format!(
@@ -52,7 +88,7 @@ impl Plan {
             let offset =
                 |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(&partition).copied().unwrap_or(-1);
             let log = Log { start: offset(&starts), end: offset(&ends), at_time: offset(&at_time) };
-            let from = committed.get(&partition).copied();
+            let from = committed.get(&partition).copied().filter(|offset| *offset >= 0);
             let reset = Reset::new(target, from, log).map_err(|problem| {
                 AttemptError::Fatal(format!(
                     "partition {} of topic '{}': {problem}",
@@ -61,7 +97,7 @@ impl Plan {
             })?;
             resets.insert(partition, reset);
         }
-        Ok(Self { resets, group: group.to_owned(), topics })
+        Ok(Self { resets, group: group.to_owned(), topics, is_share })
     }
 
     /// Returns the offsets as one line, for [`Plan::restore`].
@@ -86,11 +122,15 @@ impl Plan {
 
     /// Commits the new offsets.
     pub async fn commit(&self, cluster: &mut ClusterClient) -> Result<(), String> {
-        let Self { resets, group, topics } = self;
+        let Self { resets, group, topics, is_share } = self;
         let offsets: BTreeMap<TopicPartition, i64> =
             resets.iter().map(|(partition, reset)| (partition.clone(), reset.to)).collect();
         let committed = cluster.retry(async |cluster| {
-            commit_offsets(cluster, (group, &Membership::none()), topics, &offsets).await
+            if *is_share {
+                alter_share_offsets(cluster, group, &offsets).await
+            } else {
+                commit_offsets(cluster, (group, &Membership::none()), topics, &offsets).await
+            }
         });
         match committed.await? {
             ErrorCode::NONE => Ok(()),
@@ -108,13 +148,16 @@ fn entry_prefix((topic, index): &TopicPartition, reset: &Reset) -> String {
     format!("{topic}:{index}:{}:", reset.from.unwrap_or(-1))
 }
 
-/// Checks that a group has no members. A group that does not exist yet can also get offsets.
-async fn check_without_members(cluster: &mut ClusterClient, group: &str) -> Result<(), AttemptError> {
-    match describe_group(cluster, group).await? {
-        Some(found) if !found.members.is_empty() => {
+/// Returns the type of a group that has no members. A group that does not exist yet can also get offsets.
+async fn type_without_members(
+    cluster: &mut ClusterClient,
+    group: &str,
+) -> Result<Option<&'static str>, AttemptError> {
+    match describe_with_type(cluster, group).await? {
+        Some((_, found)) if !found.members.is_empty() => {
             Err(AttemptError::new(ErrorCode::NON_EMPTY_GROUP, &format!("group '{group}'"), None))
         }
-        _ => Ok(()),
+        found => Ok(found.map(|(protocol, _)| protocol)),
     }
 }
 
@@ -129,7 +172,7 @@ mod tests {
         let resets = (0..)
             .zip(committed)
             .map(|(index, from)| (("t".to_owned(), index), Reset::new(Target::Latest, *from, log).unwrap()));
-        Plan { resets: resets.collect(), group: "g".to_owned(), topics: Vec::new() }
+        Plan { resets: resets.collect(), group: "g".to_owned(), topics: Vec::new(), is_share: false }
     }
 
     #[test]

@@ -1,0 +1,124 @@
+//! Reads a topic as a member of a share group.
+
+mod fetcher;
+mod printer;
+mod session;
+mod start;
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use quorate_protocol::bodies::share_fetch_response::PartitionData;
+
+use self::{
+    fetcher::{Fetched, Fetcher},
+    printer::Printer,
+};
+use crate::{
+    cluster::{ClusterClient, TopicDescription},
+    commands::args::ConsumeArgs,
+    groups::share_member::ShareMember,
+    terminal::signals::Signals,
+};
+
+/// The time after a signal in which the acquired records are still printed.
+const PRINT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Prints and accepts records until none is available, or without end with `--follow`.
+///
+/// # Errors
+/// The message for the user, which is empty if the standard output is closed.
+pub(super) async fn consume(
+    mut cluster: ClusterClient,
+    topic: TopicDescription,
+    args: &ConsumeArgs,
+    group: &str,
+) -> Result<(), String> {
+    let mut is_new = false;
+    if args.from_beginning {
+        cluster.retry(async |cluster| start::start_at_beginning(cluster, group, &topic).await).await?;
+    } else if !args.follow {
+        // Only for a hint, so a failure does not matter.
+        let unstarted = start::unstarted(&mut cluster, group, &topic).await;
+        is_new = unstarted.is_ok_and(|unstarted| unstarted.len() == topic.partitions.len());
+    }
+    let mut consumer = ShareConsumer {
+        signals: Signals::new().map_err(|error| format!("cannot install signal handlers: {error}"))?,
+        printer: Printer::new(args, cluster.runtime.tasks.clone())?,
+        fetcher: Fetcher::new(ShareMember::new(&cluster, group), topic, args.follow),
+        cluster,
+    };
+    let wanted = consumer.printer.remaining;
+    let outcome = consumer.read().await;
+    let ShareConsumer { mut cluster, fetcher, printer, mut signals } = consumer;
+    if is_new && outcome.is_ok() && wanted > 0 && printer.remaining == wanted {
+        errorln!(
+            "quorate: group '{group}' is new to topic '{}', and starts at the log end unless --from-beginning or its \
+             share.auto.offset.reset is set; 'quorate group reset-offsets' moves it to earlier records",
+            args.topic
+        );
+    }
+    tokio::select! { biased;
+        _ = signals.next() => Err(format!("interrupted before this member has left group '{group}'")),
+        left = fetcher.leave(&mut cluster) => outcome.and(left),
+    }
+}
+
+struct ShareConsumer {
+    cluster: ClusterClient,
+    fetcher: Fetcher,
+    printer: Printer,
+    signals: Signals,
+}
+
+impl ShareConsumer {
+    async fn read(&mut self) -> Result<(), String> {
+        while self.printer.remaining > 0 {
+            let (fetcher, remaining) = (&mut self.fetcher, self.printer.remaining);
+            let fetched = tokio::select! { biased;
+                _ = self.signals.next() => break,
+                fetched = self.cluster.retry(async |cluster| fetcher.next(cluster, remaining).await) => fetched?,
+            };
+            match fetched {
+                Fetched::Records(leader, partitions) => {
+                    if !self.deliver(leader, &partitions).await? {
+                        break;
+                    }
+                }
+                Fetched::Nothing => {}
+                Fetched::End => break,
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints acquired records, and accepts those that were written. Returns false after a signal.
+    async fn deliver(&mut self, leader: i32, partitions: &[PartitionData]) -> Result<bool, String> {
+        let positions = Vec::from_iter(partitions.iter().map(|data| (data, Arc::new(AtomicI64::new(0)))));
+        let print = async {
+            for (data, position) in &positions {
+                self.printer.print(data, position).await?;
+            }
+            Ok(())
+        };
+        let mut is_interrupted = false;
+        let give_up = async {
+            self.signals.next().await;
+            is_interrupted = true;
+            let _ = self.cluster.runtime.clock.timeout(PRINT_TIMEOUT, self.signals.next()).await;
+        };
+        let outcome: Result<(), String> = tokio::select! { biased;
+            outcome = print => outcome,
+            () = give_up => Ok(()),
+        };
+        let printed =
+            Vec::from_iter(positions.iter().map(|(data, position)| (*data, position.load(Relaxed))));
+        self.fetcher.accept(&mut self.cluster, leader, &printed).await;
+        outcome.map(|()| !is_interrupted)
+    }
+}

@@ -1,0 +1,121 @@
+//! Prints acquired records on another thread, so that a signal ends a member whose output is blocked.
+
+use std::{
+    fs::File,
+    io::{IsTerminal as _, stdout},
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering::Relaxed},
+    },
+};
+
+use quorate_consensus::runtime::TaskScope;
+use quorate_protocol::{
+    batch::Batch, bodies::share_fetch_response::PartitionData, compression::STORED_BYTES_MAX,
+};
+
+use crate::{
+    commands::{
+        args::ConsumeArgs,
+        consume::{
+            line_buffer::LineBuffer,
+            output::{append_plain_line, line, unbuffered_stdout},
+        },
+    },
+    records::{StoredRecord, decompress, records_of, whole_batches},
+    terminal::output::record_error,
+};
+
+pub(super) struct Printer {
+    /// The number of records that `--max` still permits.
+    pub(super) remaining: u64,
+    topic: String,
+    details: bool,
+    is_terminal: bool,
+    output: Arc<File>,
+    tasks: TaskScope,
+}
+
+impl Printer {
+    pub(super) fn new(args: &ConsumeArgs, tasks: TaskScope) -> Result<Self, String> {
+        Ok(Self {
+            remaining: args.max.unwrap_or(u64::MAX),
+            topic: args.topic.clone(),
+            details: args.details,
+            is_terminal: stdout().is_terminal(),
+            output: Arc::new(unbuffered_stdout()?),
+            tasks,
+        })
+    }
+
+    /// Prints the acquired records of a partition. All of them below `position` are written, also if the future is dropped.
+    ///
+    /// # Errors
+    /// The message for the user, which is empty if the standard output is closed.
+    pub(super) async fn print(
+        &mut self,
+        data: &PartitionData,
+        position: &Arc<AtomicI64>,
+    ) -> Result<(), String> {
+        let index = data.partition_index;
+        for batch in whole_batches(&data.records) {
+            let mut lines = LineBuffer::default();
+            let decoded = match batch {
+                Ok(batch) => self.append_batch(data, &batch, &mut lines).await,
+                Err(error) => Err(error.to_string()),
+            };
+            // The records before an invalid one are printed.
+            self.write(lines, position.clone()).await?;
+            decoded.map_err(|error| {
+                format!("partition {index} of topic '{}': invalid records: {error}", self.topic)
+            })?;
+        }
+        if self.remaining > 0 {
+            // The other acquired offsets have markers, or the cleaner has removed their records.
+            position.store(i64::MAX, Relaxed);
+        }
+        Ok(())
+    }
+
+    async fn append_batch(
+        &mut self,
+        data: &PartitionData,
+        batch: &Batch<'_>,
+        lines: &mut LineBuffer,
+    ) -> Result<(), String> {
+        batch.check_crc().map_err(|error| error.to_string())?;
+        if batch.header().attributes.is_control() {
+            return Ok(());
+        }
+        let payload = decompress(batch, STORED_BYTES_MAX).await?;
+        for stored in records_of(batch.header(), &payload) {
+            let StoredRecord { offset, timestamp, record } = stored.map_err(|error| error.to_string())?;
+            // A batch also has the records of other members.
+            let mut acquired = data.acquired_records.iter();
+            if self.remaining == 0
+                || !acquired.any(|own| (own.first_offset..=own.last_offset).contains(&offset))
+            {
+                continue;
+            }
+            self.remaining -= 1;
+            if self.details {
+                lines.bytes.extend(line(data.partition_index, offset, timestamp, &record));
+            } else {
+                append_plain_line(&mut lines.bytes, &record, self.is_terminal);
+            }
+            lines.advance_to(offset.saturating_add(1));
+        }
+        Ok(())
+    }
+
+    async fn write(&self, lines: LineBuffer, position: Arc<AtomicI64>) -> Result<(), String> {
+        if lines.bytes.is_empty() {
+            return Ok(());
+        }
+        let output = self.output.clone();
+        let write = move || lines.write_whole_lines(&*output, |reached| position.store(reached, Relaxed));
+        let written =
+            self.tasks.run_blocking(write).await.and_then(|written| written.map_err(record_error).ok());
+        written.ok_or_else(String::new)
+    }
+}
