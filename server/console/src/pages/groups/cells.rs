@@ -1,7 +1,7 @@
 //! Values that several pages of groups show.
 
 use maud::{Markup, html};
-use quorate_client::groups::{Report, TotalLag};
+use quorate_client::groups::{DetailedReport, Report, TotalLag};
 
 use crate::ui::{self, Tone};
 
@@ -26,19 +26,38 @@ pub(super) fn member_count(report: &Report) -> Markup {
     report.group.as_ref().map_or_else(ui::absent, |group| html! { (ui::number(group.members.len())) })
 }
 
-pub(super) fn committed(offset: Option<i64>) -> Markup {
-    offset
-        .map_or_else(|| ui::badge(Tone::Warning, "never committed"), |offset| html! { (ui::number(offset)) })
+/// The words for the offsets of a group.
+#[derive(Clone, Copy)]
+pub(super) struct Terms {
+    pub(super) column: &'static str,
+    /// For a partition without an offset.
+    pub(super) absent: &'static str,
+    pub(super) unavailable: &'static str,
+}
+
+impl Terms {
+    pub(super) fn of(is_share: bool) -> Self {
+        if is_share {
+            Self { column: "#Start offset", absent: "not started", unavailable: "not available" }
+        } else {
+            Self { column: "#Committed offset", absent: "never committed", unavailable: "without a leader" }
+        }
+    }
+}
+
+pub(super) fn offset(offset: Option<i64>, absent: &str) -> Markup {
+    offset.map_or_else(|| ui::badge(Tone::Warning, absent), |offset| html! { (ui::number(offset)) })
 }
 
 /// Returns the lag of a group, and the partitions that it does not include.
-pub(super) fn total_lag(report: &Report) -> (String, Option<String>) {
-    let TotalLag { known, never_committed, leaderless } = TotalLag::of(&report.partitions);
-    let counted = [(never_committed, "never committed"), (leaderless, "without a leader")];
+pub(super) fn total_lag(detailed: &DetailedReport) -> (String, Option<String>) {
+    let TotalLag { known, never_committed, leaderless } = detailed.total_lag();
+    let terms = Terms::of(detailed.is_share());
+    let counted = [(never_committed, terms.absent), (leaderless, terms.unavailable)];
     let counted = counted.into_iter().filter(|(count, _)| *count > 0);
     let missing = counted
         .map(|(count, reason)| format!("{} {reason}", ui::number(count)))
-        .chain(report.has_hidden_topics.then(|| "hidden topics".to_owned()))
+        .chain(detailed.report.has_hidden_topics.then(|| "hidden topics".to_owned()))
         .reduce(|first, next| format!("{first}, {next}"));
     let lag = match known {
         None => "unknown".to_owned(),
@@ -70,7 +89,7 @@ mod tests {
             };
             let partitions = committed.map(partition).into();
             let report = Report { protocol: "classic", group: None, partitions, has_hidden_topics };
-            assert_eq!(total_lag(&report), (lag.to_owned(), missing.map(str::to_owned)));
+            assert_eq!(total_lag(&report.into()), (lag.to_owned(), missing.map(str::to_owned)));
         }
     }
 }

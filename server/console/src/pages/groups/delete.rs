@@ -22,7 +22,9 @@ async fn page(context: &Context, form: Form) -> Result<Page, Error> {
     let id = context.params.string("id")?;
     let effect = html! {
         "This deletes all committed offsets of the group, which must have no members. "
-        "Its next consumers start at their " code { "auto.offset.reset" } "."
+        "Its next consumers start at their " code { "auto.offset.reset" } ". "
+        "A share group loses its delivery states, and starts at its " code { "share.auto.offset.reset" } ". "
+        "The internal topics of a streams group remain."
     };
     let form = ui::form(&form, "Delete group", &group_url(id), ui::notice(Tone::Warning, effect));
     Ok(Page::new(Section::Groups, "Delete group").crumb(id, &group_url(id)).fixed(form))

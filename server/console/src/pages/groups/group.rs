@@ -2,13 +2,11 @@
 
 use maud::{Markup, html};
 use quorate_client::{
-    AttemptError, ClusterClient,
-    groups::{self, Report},
+    groups::{self, DetailedReport},
     terminal::plural::plural,
 };
-use quorate_protocol::errors::ErrorCode;
 
-use super::{cells, history::History, members, partitions};
+use super::{cells, history::History, members, partitions, streams};
 use crate::{
     context::Context,
     error::Error,
@@ -24,8 +22,9 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let tab = params.get("tab").unwrap_or("partitions");
     let mut history = std::mem::take(context.memory.get::<History>());
     let paced = Paced::request(context, async |cluster| {
-        let Some(report) = report(cluster, id).await? else { return Ok((None, 0)) };
-        Ok((Some(regions(&report, params, tab, &mut history, now_ms)), report.partitions.len()))
+        let Some(report) = groups::detailed_report(cluster, id).await? else { return Ok((None, 0)) };
+        let regions = regions(&report, params, tab, &mut history, now_ms);
+        Ok((Some((regions, report.streams.is_some())), report.report.partitions.len()))
     })
     .await;
     *context.memory.get::<History>() = history;
@@ -33,11 +32,14 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         let remedy = "This needs an ACL that allows Describe on the group and on its topics.";
         return Ok(page.fixed(ui::empty("You may not describe this group", remedy)));
     };
-    let [summary, charts, rows] =
+    let ([summary, charts, rows], has_topology) =
         paced.value.as_ref().ok_or_else(|| Error::not_found(format!("unknown group '{id}'")))?;
     let label = if tab == "members" { "Search members" } else { "Search topics" };
     let tabs = [("Partitions", "partitions"), ("By lag", "lagging"), ("Members", "members")]
+        .into_iter()
+        .chain(has_topology.then_some(("Topology", "topology")))
         .map(|(label, name)| (label, ui::url("/group", &[("id", id), ("tab", name)]), name == tab));
+    let tabs = Vec::from_iter(tabs);
     let actions = html! {
         (ui::button(&ui::url("/group/reset", &[("id", id)]), "Reset offsets", Tone::Neutral))
         (ui::button(&ui::url("/group/delete", &[("id", id)]), "Delete", Tone::Danger))
@@ -51,32 +53,43 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
 }
 
 /// Returns the summary, the charts and the table.
-fn regions(report: &Report, params: &Params, tab: &str, history: &mut History, now_ms: i64) -> [Markup; 3] {
-    let search = Search::new(params);
-    let (table, paging, charted) = if tab == "members" {
-        let found = members::find(report, &search);
-        let paging = Paging::new(params.get("page"), found.len());
-        (members::table(report, paging.slice(&found), &search), paging, report.partitions.iter().collect())
-    } else {
-        let found = partitions::find(report, &search, tab == "lagging");
-        let paging = Paging::new(params.get("page"), found.len());
-        (partitions::table(report, paging.slice(&found), &search), paging, found)
+fn regions(
+    detailed: &DetailedReport,
+    params: &Params,
+    tab: &str,
+    history: &mut History,
+    now_ms: i64,
+) -> [Markup; 3] {
+    let (report, search) = (&detailed.report, Search::new(params));
+    let all = || report.partitions.iter().collect();
+    let (table, paging, charted) = match (tab, &detailed.streams) {
+        ("members", details) => {
+            let found = members::find(report, &search);
+            let paging = Paging::new(params.get("page"), found.len());
+            let table = match details.as_ref().filter(|_| !found.is_empty()) {
+                Some(details) => streams::members(details, paging.slice(&found)),
+                None => members::table(report, paging.slice(&found), &search),
+            };
+            (table, paging, all())
+        }
+        ("topology", Some(details)) => {
+            let found = streams::find(details, &search);
+            let paging = Paging::new(params.get("page"), found.len());
+            (streams::topology(paging.slice(&found), &search), paging, all())
+        }
+        _ => {
+            let found = partitions::find(detailed, &search, tab == "lagging");
+            let paging = Paging::new(params.get("page"), found.len());
+            (partitions::table(detailed, paging.slice(&found), &search), paging, found)
+        }
     };
-    history.record(now_ms, &report.partitions, charted);
+    history.record(now_ms, detailed, charted);
     let kept = [("id", params.text("id")), ("tab", tab), ("q", search.text)];
-    [summary(report), history.charts(), html! { (table) (paging.links("/group", &kept)) }]
+    [summary(detailed), history.charts(), html! { (table) (paging.links("/group", &kept)) }]
 }
 
-/// Returns `None` for an unknown group.
-async fn report(cluster: &mut ClusterClient, id: &str) -> Result<Option<Report>, AttemptError> {
-    match groups::reports(cluster, &[id.to_owned()]).await?.next().map(|(_, report)| report).transpose() {
-        Err(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(None),
-        report => report.map_err(|error| AttemptError::new(error, &format!("group '{id}'"), None)),
-    }
-}
-
-fn summary(report: &Report) -> Markup {
-    let (lag, missing) = cells::total_lag(report);
+fn summary(detailed: &DetailedReport) -> Markup {
+    let (report, (lag, missing)) = (&detailed.report, cells::total_lag(detailed));
     let tone = if missing.is_some() { Tone::Warning } else { Tone::Neutral };
     let partitions = plural(report.partitions.len(), "partition");
     let hint = html! { (partitions) @if let Some(missing) = missing { ", " (missing) } };
@@ -99,6 +112,7 @@ fn summary(report: &Report) -> Markup {
         @if report.has_hidden_topics {
             (ui::notice(Tone::Warning, "The group consumes topics that you may not describe. Their lag is missing."))
         }
+        @if let Some(details) = &detailed.streams { (streams::missing_topics(details)) }
         (ui::stats(&tiles))
     }
 }

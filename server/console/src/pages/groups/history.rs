@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use maud::{Markup, html};
-use quorate_client::groups::{PartitionLag, TotalLag};
+use quorate_client::groups::{DetailedReport, PartitionLag, TotalLag};
 
 use super::partitions::sort_by_lag;
 use crate::ui::{self, Series, Unit};
@@ -29,19 +29,19 @@ struct Sample {
 }
 
 impl History {
-    /// Adds the total of `all` and the largest lags among `charted`.
-    pub(super) fn record(&mut self, time_ms: i64, all: &[PartitionLag], mut charted: Vec<&PartitionLag>) {
+    /// Adds the total of `report` and the largest lags among `charted`.
+    pub(super) fn record(&mut self, time_ms: i64, report: &DetailedReport, mut charted: Vec<&PartitionLag>) {
         if self.samples.len() == SAMPLES_MAX {
             self.samples.pop_front();
         }
-        sort_by_lag(&mut charted);
+        sort_by_lag(report, &mut charted);
         let largest = charted.iter().take(PARTITIONS_MAX).filter_map(|partition| {
-            Some((format!("{}-{}", partition.topic, partition.index), partition.lag()?))
+            Some((format!("{}-{}", partition.topic, partition.index), report.lag(partition)?))
         });
         self.lines = largest.clone().take(LINES_MAX).map(|(name, _)| name).collect();
         self.lines.sort();
         // The loss of a leader must not look like progress.
-        let TotalLag { known, leaderless, .. } = TotalLag::of(all);
+        let TotalLag { known, leaderless, .. } = report.total_lag();
         let total = known.filter(|_| leaderless == 0);
         self.samples.push_back(Sample { time_ms, total, partitions: largest.collect() });
     }
@@ -64,7 +64,7 @@ impl History {
 
 #[cfg(test)]
 mod tests {
-    use quorate_client::groups::LogEnd;
+    use quorate_client::groups::{LogEnd, Report};
 
     use super::*;
 
@@ -75,8 +75,14 @@ mod tests {
             committed,
             log_end,
         };
-        let all: Vec<_> = (0..).zip(offsets).map(partition).collect();
-        history.record(time_ms, &all, all.iter().collect());
+        let partitions = (0..).zip(offsets).map(partition).collect();
+        let all = DetailedReport::from(Report {
+            protocol: "classic",
+            group: None,
+            partitions,
+            has_hidden_topics: false,
+        });
+        history.record(time_ms, &all, all.report.partitions.iter().collect());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use quorate_client::{
     AttemptError, ClusterClient,
-    groups::{self, GroupList, Report},
+    groups::{self, DetailedReport, GroupList, Report},
 };
 use quorate_protocol::errors::ErrorCode;
 
@@ -24,7 +24,8 @@ const TOPICS_MAX: usize = 2;
 type Details = [Markup; 3];
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
-    let page = Page::new(Section::Groups, "Groups").lead("The consumer groups that you may describe.");
+    let page = Page::new(Section::Groups, "Groups")
+        .lead("The consumer, share and streams groups that you may describe.");
     let params = context.params.clone();
     let search = Search::new(&params);
     let Some(listed) =
@@ -88,10 +89,10 @@ async fn read_details(
     ids: &[String],
 ) -> Result<(BTreeMap<String, Details>, usize), AttemptError> {
     let (mut details, mut partitions) = (BTreeMap::new(), 0);
-    for (id, report) in groups::reports(cluster, ids).await? {
-        partitions += report.as_ref().map_or(0, |report| report.partitions.len());
+    for (id, report) in groups::detailed_reports(cluster, ids).await? {
+        partitions += report.as_ref().map_or(0, |detailed| detailed.report.partitions.len());
         let row = match report {
-            Ok(report) => [topics(&report), cells::member_count(&report), lag(&report)],
+            Ok(detailed) => [topics(&detailed.report), cells::member_count(&detailed.report), lag(&detailed)],
             Err(ErrorCode::GROUP_AUTHORIZATION_FAILED) => without_details("no permission"),
             Err(_) => without_details("not available"),
         };
@@ -120,7 +121,7 @@ fn topics(report: &Report) -> Markup {
     }
 }
 
-fn lag(report: &Report) -> Markup {
+fn lag(report: &DetailedReport) -> Markup {
     let (lag, missing) = cells::total_lag(report);
     html! { span { @if let Some(missing) = missing { (ui::badge(Tone::Warning, &missing)) " " } (lag) } }
 }

@@ -1,5 +1,7 @@
 //! The table of a group's members.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
 use quorate_client::groups::{Member, Report};
 
@@ -35,7 +37,11 @@ pub(super) fn table(report: &Report, members: &[&Member], search: &Search<'_>) -
 }
 
 fn assignment(member: &Member) -> Markup {
-    let Some(assignment) = &member.assignment else { return ui::muted("unknown") };
+    member.assignment.as_ref().map_or_else(|| ui::muted("unknown"), indexes)
+}
+
+/// Lists partitions by topic or subtopology.
+pub(super) fn indexes(assignment: &BTreeMap<String, Vec<i32>>) -> Markup {
     let topics: Vec<_> = assignment.iter().filter(|(_, indexes)| !indexes.is_empty()).collect();
     html! {
         div {

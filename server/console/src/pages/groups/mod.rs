@@ -1,4 +1,4 @@
-//! Consumer groups: their members and lag, the reset of their offsets, and their deletion.
+//! Groups of all types: their members and lag, the reset of their offsets, and their deletion.
 
 mod cells;
 mod delete;
@@ -8,6 +8,7 @@ mod list;
 mod members;
 mod partitions;
 mod reset;
+mod streams;
 
 use crate::route::Route;
 

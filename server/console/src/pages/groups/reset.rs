@@ -7,7 +7,7 @@ use quorate_client::{
     terminal::plural::plural,
 };
 
-use super::cells::{self, group_url};
+use super::cells::{self, Terms, group_url};
 use crate::{
     action::{Action, Done},
     command::Command,
@@ -74,11 +74,19 @@ fn selection(params: &Params) -> Markup {
 fn preview(plan: &Plan, params: &Params) -> Markup {
     let resets: Vec<_> = plan.resets.iter().collect();
     let paging = Paging::new(params.get("page"), resets.len());
-    let titles = ["Topic", "#Partition", "#Committed offset", "#New offset", "#New lag", "Note"];
+    let terms = Terms::of(plan.is_share());
+    let titles = ["Topic", "#Partition", terms.column, "#New offset", "#New lag", "Note"];
     let mut table = Table::new("Preview", &titles);
     for ((topic, index), reset) in paging.slice(&resets) {
         let [to, lag] = [reset.to, reset.lag()].map(ui::number);
-        table.row(&[&cells::topic(topic), index, &cells::committed(reset.from), &to, &lag, &reset.note]);
+        table.row(&[
+            &cells::topic(topic),
+            index,
+            &cells::offset(reset.from, terms.absent),
+            &to,
+            &lag,
+            &reset.note,
+        ]);
     }
     let sum = |offsets: fn(&Reset) -> Option<i64>| {
         let positive = plan.resets.values().filter_map(offsets).map(|offsets| offsets.max(0));
@@ -86,7 +94,7 @@ fn preview(plan: &Plan, params: &Params) -> Markup {
     };
     let hint = &match plan.resets.values().filter(|reset| reset.from.is_none()).count() {
         0 => "offsets".to_owned(),
-        count => format!("offsets, without {} never committed", plural(count, "partition")),
+        count => format!("offsets, without {} {}", plural(count, "partition"), terms.absent),
     };
     let tiles = [
         ui::stat("Read again", sum(|reset| Some(reset.from?.saturating_sub(reset.to))), hint, Tone::Neutral),
