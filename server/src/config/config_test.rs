@@ -67,9 +67,20 @@ fn the_configuration_that_kafka_ships_is_valid() {
 }
 
 #[test]
-fn invalid_transaction_configs_that_earlier_releases_ignored_do_not_stop_the_node() {
+fn invalid_configs_that_earlier_releases_ignored_do_not_stop_the_node() {
     for value in ["0", "many", "", "${vault:a:b}"] {
-        config(&format!("node.id=0\ntransaction.state.log.min.isr={value}")).unwrap();
+        for key in [
+            "transaction.state.log.min.isr",
+            "share.coordinator.state.topic.min.isr",
+            "group.share.max.size",
+            "group.streams.max.size",
+            "errors.deadletterqueue.auto.create.topics.enable",
+        ] {
+            assert!(
+                !config(&format!("node.id=0\n{key}={value}")).unwrap().file.contains_key(key),
+                "{key}={value}"
+            );
+        }
     }
 }
 

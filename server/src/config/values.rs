@@ -35,8 +35,9 @@ const DYNAMIC_IN_KAFKA: [&str; 3] = [
     keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.key.name,
 ];
 
-/// The prefix of keys that earlier releases ignored, so that their files may have any value.
-const FORMERLY_IGNORED: &str = "transaction";
+/// The prefixes of keys that earlier releases ignored, so that their files may have any value.
+const FORMERLY_IGNORED: [&str; 5] =
+    ["errors.deadletterqueue.", "group.share.", "group.streams.", "share.coordinator.", "transaction"];
 
 /// Protections that only controllers apply.
 const CONTROLLER_PROTECTIONS: [&str; 2] =
@@ -61,7 +62,11 @@ pub(super) struct Accepted {
 
 /// Returns true if a reference that no config provider resolves must not stop the node.
 pub(super) fn may_be_unresolved(key: &Key, roles: ProcessRoles) -> bool {
-    is_irrelevant(key, roles) || key.name.starts_with(FORMERLY_IGNORED)
+    is_irrelevant(key, roles) || was_ignored(key.name)
+}
+
+fn was_ignored(name: &str) -> bool {
+    FORMERLY_IGNORED.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// Returns true if no value of the key changes what a node with these roles does, or has to do.
@@ -99,7 +104,7 @@ pub(super) fn read(key: &'static Key, value: &str, roles: ProcessRoles) -> Resul
             None,
             Some("has no effect: Java classes are not loaded, so leaders serve all consumers".to_owned()),
         ),
-        name if DYNAMIC_IN_KAFKA.contains(&name) || name.starts_with(FORMERLY_IGNORED) => {
+        name if DYNAMIC_IN_KAFKA.contains(&name) || was_ignored(name) => {
             (None, Some(format!("is ignored: expected {}", key.kind.expected())))
         }
         ASSIGNORS => {

@@ -16,7 +16,7 @@ use super::{
     encoding,
     latency::{self, Latencies, LatencyWindow},
     requests::request_name,
-    summary,
+    shares, summary,
     transactions::BlockedPartitions,
 };
 use crate::{
@@ -67,10 +67,16 @@ impl Exporter {
     /// Renders `/metrics`.
     pub(crate) async fn node_page(&self, leader: LeaderStatus, format: Format) -> Result<String, fmt::Error> {
         let broker = &self.broker;
-        let (groups, transactions) = tokio::join!(broker.group_metrics(), broker.transaction_metrics());
+        let (groups, share_states, transactions) = tokio::join!(
+            broker.group_metrics(),
+            broker.share_state_metrics(shares::OFFSETS_MAX),
+            broker.transaction_metrics()
+        );
         let sample = Sample {
             node: broker.node(),
             groups,
+            shares: broker.share_metrics(),
+            share_states,
             blocked: BlockedPartitions::read(broker),
             mirrors: broker.mirror_metrics(),
             image: broker.image_arc(),

@@ -15,10 +15,13 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, groups: &GroupMetrics)
     for (group_type, name, help) in [
         ("classic", "classic_group_count", "Groups of the classic protocol by state"),
         ("consumer", "consumer_group_count", "Groups of the consumer protocol by state"),
+        ("share", "share_group_count", "Share groups by state"),
+        ("streams", "streams_group_count", "Streams groups by state"),
     ] {
         let of_type = groups.groups.iter().filter(|((found, _), _)| *found == group_type);
-        // One state is always reported, so that a dashboard shows 0 without groups.
+        // These states are always reported, so that a dashboard or an alert finds 0 without groups.
         let mut counts = BTreeMap::from([([("state", "Stable")], 0)]);
+        counts.extend((group_type == "streams").then_some(([("state", "NotReady")], 0)));
         counts.extend(of_type.map(|((_, state), count)| ([("state", *state)], *count)));
         gauges(encoder, &kafka(name), help, counts)?;
     }
@@ -69,7 +72,7 @@ mod tests {
     fn groups_are_reported_by_state_and_lag() {
         let groups = GroupMetrics {
             active_partitions: 4,
-            groups: [(("classic", "Stable"), 2), (("consumer", "Empty"), 1)].into(),
+            groups: [(("classic", "Stable"), 2), (("consumer", "Empty"), 1), (("share", "Empty"), 3)].into(),
             offset_commits: 10,
             offset_commit_time: Duration::from_millis(250),
             lags: vec![(("a \"b\"".into(), "t".into()), 7)],
@@ -80,6 +83,8 @@ mod tests {
         for line in [
             "kafka_server_group_coordinator_metrics_classic_group_count{state=\"Stable\"} 2",
             "kafka_server_group_coordinator_metrics_consumer_group_count{state=\"Empty\"} 1",
+            "kafka_server_group_coordinator_metrics_share_group_count{state=\"Empty\"} 3",
+            "kafka_server_group_coordinator_metrics_streams_group_count{state=\"NotReady\"} 0",
             "kafka_server_group_coordinator_metrics_num_partitions{state=\"active\"} 4",
             "kafka_server_group_coordinator_metrics_offset_commit_count_total 10",
             "kafka_server_group_coordinator_metrics_offset_commit_seconds_total 0.25",

@@ -14,6 +14,7 @@ mod logins;
 mod mirrors;
 mod process;
 mod requests;
+mod shares;
 mod summary;
 mod topics;
 mod transactions;
@@ -27,7 +28,10 @@ use quorate_consensus::{
     ids::{LogIndex, NodeId},
 };
 use quorate_core::{
-    broker::{CleanerStatus, GroupMetrics, MirrorMetrics, ReplicaMetrics, TransactionMetrics},
+    broker::{
+        CleanerStatus, GroupMetrics, MirrorMetrics, ReplicaMetrics, ShareMetrics, ShareStateMetrics,
+        TransactionMetrics,
+    },
     handler::HandlerMetrics,
     metadata::{Image, settings},
     metrics::HistogramSnapshot,
@@ -52,6 +56,8 @@ pub(crate) use self::{connections::ConnectionCounter, encoding::Format, exporter
 struct Sample {
     node: NodeId,
     groups: GroupMetrics,
+    shares: ShareMetrics,
+    share_states: ShareStateMetrics,
     transactions: TransactionMetrics,
     blocked: BlockedPartitions,
     mirrors: Vec<MirrorMetrics>,
@@ -154,6 +160,8 @@ impl Collector for Page {
         self.encode_log_cleaner(&mut encoder)?;
         self.encode_controller(&mut encoder)?;
         groups::encode(&mut encoder, &self.sample.groups)?;
+        shares::encode_deliveries(&mut encoder, &self.sample.shares)?;
+        shares::encode_states(&mut encoder, &self.sample.share_states)?;
         transactions::encode(&mut encoder, &self.sample.transactions, &self.sample.latencies)?;
         self.sample.blocked.encode(&mut encoder)?;
         mirrors::encode(&mut encoder, &self.sample.mirrors, &self.sample.image)?;

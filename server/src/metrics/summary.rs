@@ -4,7 +4,7 @@ use quorate_client::status::{Counts, Disk, NodeStatus, Traffic};
 use quorate_core::{
     broker::Broker,
     handler::Handlers,
-    metadata::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
+    metadata::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE},
     metrics::HistogramSnapshot,
     partition::traffic::TrafficCounts,
     protocol::apis::ApiKey,
@@ -32,7 +32,9 @@ fn counts(broker: &Broker, counter: &PartitionCounter) -> Counts {
     let image = broker.image_arc();
     let PartitionCounts { replicas, led, under_replicated, under_min_isr, partitions, offline } =
         counter.counts(&image, broker.node());
-    let internal = [CONSUMER_OFFSETS, TRANSACTION_STATE].into_iter().filter_map(|name| image.topic(name));
+    let internal = [CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE]
+        .into_iter()
+        .filter_map(|name| image.topic(name));
     let (index, topics) = (image.index.0, size(image.topics.len() - internal.count()));
     Counts { index, topics, partitions, offline, replicas, led, under_replicated, under_min_isr }
 }

@@ -69,6 +69,8 @@ offsets.topic.replication.factor={{ int $v.replicationFactor }}
 transaction.state.log.replication.factor={{ int $v.replicationFactor }}
 min.insync.replicas={{ int $v.minInSyncReplicas }}
 transaction.state.log.min.isr={{ int $v.minInSyncReplicas }}
+share.coordinator.state.topic.replication.factor={{ int $v.replicationFactor }}
+share.coordinator.state.topic.min.isr={{ int $v.minInSyncReplicas }}
 controller.quorum.auto.join.enable={{ $pool.controller }}
 consensus={{ $v.consensus }}
 {{ include "quorate.providers" $ }}

@@ -297,7 +297,9 @@ impl Plan {
         let (replication, min_isr) = (self.replication().to_string(), self.min_isr().to_string());
         lines.push((keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name, replication.clone()));
         lines.push((keys::TRANSACTION_STATE_LOG_MIN_ISR.name, min_isr.clone()));
+        lines.push((keys::SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR.name, min_isr.clone()));
         // The members of a local group start at once.
+        lines.push((keys::GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS.name, "0".to_owned()));
         lines.push((keys::GROUP_INITIAL_REBALANCE_DELAY_MS.name, "0".to_owned()));
         lines.push((keys::DEFAULT_REPLICATION_FACTOR.name, replication));
         lines.push((keys::MIN_INSYNC_REPLICAS.name, min_isr));
