@@ -1,5 +1,5 @@
 //! Creates missing topics on request (`auto.create.topics.enable`). The request that names a missing topic gets
-//! UNKNOWN_TOPIC_OR_PARTITION; the client retries.
+//! UNKNOWN_TOPIC_OR_PARTITION; the client retries. The internal topics of streams groups are created whatever that config says.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -13,13 +13,16 @@ use quorate_protocol::{
 
 use super::{forwarding, handlers::Handlers, internal_topic::InternalTopic, request::ConnectionContext};
 use crate::{
-    broker::{controller::requester::Requester, internal_topics},
+    broker::{ForwardError, controller::requester::Requester, internal_topics},
     metadata::{Image, configs::keys, internal_topics::is_internal},
     security::authorizer::Allowed,
 };
 
 /// Limits the automatic creations in progress on this broker. Further topics are created by a later request.
 const CREATIONS_MAX: usize = 1000;
+
+/// Limits the failures that are kept for the members of streams groups. Further ones are only logged.
+const CREATION_ERRORS_MAX: usize = 1000;
 
 /// The time that a request waits for the creation of an internal topic. Clients repeat it later than that.
 const CREATION_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -56,15 +59,47 @@ impl Handlers {
                 .with_num_partitions(own(keys::NUM_PARTITIONS.name).parse().unwrap_or(-1))
                 .with_replication_factor(own(keys::DEFAULT_REPLICATION_FACTOR.name).parse().unwrap_or(-1))
         };
-        self.create(context, forwarding::requester(self, context), names.iter().map(topic).collect());
+        self.create(context, forwarding::requester(self, context), names.iter().map(topic).collect(), None);
     }
 
-    /// Requests the creation of topics whose names are in `creations`.
+    /// Requests the creation of a streams group's internal topics, without waiting for it. Returns the topics that are left
+    /// out, with the reasons: a creation that has failed is repeated only after `backoff`.
+    pub(super) fn create_streams_topics(
+        self: &Arc<Self>,
+        context: &ConnectionContext,
+        topics: Vec<(Allowed<TopicName>, CreatableTopic)>,
+        backoff: Duration,
+    ) -> Vec<(String, String)> {
+        let (image, now) = (self.broker.image_arc(), self.broker.runtime.clock.now());
+        let (mut wanted, mut failures) = (Vec::new(), Vec::new());
+        for (name, topic) in topics {
+            let recent =
+                self.creation_errors.lock().get(name.as_str()).filter(|(end, _)| *end > now).cloned();
+            if image.mirrors.selects_topic(&name) {
+                failures.push((name.to_string(), "a mirror selects this topic".to_owned()));
+            } else if let Some((_, error)) = recent {
+                failures.push((name.to_string(), error));
+            } else {
+                wanted.push(topic);
+            }
+        }
+        let mut in_progress = self.creations.lock();
+        wanted
+            .retain(|topic| in_progress.len() < CREATIONS_MAX && in_progress.insert(topic.name.to_string()));
+        drop(in_progress);
+        if !wanted.is_empty() {
+            self.create(context, forwarding::requester(self, context), wanted, Some(backoff));
+        }
+        failures
+    }
+
+    /// Requests the creation of topics whose names are in `creations`. With a `backoff`, failures are kept for that time.
     fn create(
         self: &Arc<Self>,
         context: &ConnectionContext,
         requester: Requester,
         topics: Vec<CreatableTopic>,
+        backoff: Option<Duration>,
     ) {
         let names: Vec<String> = topics.iter().map(|topic| topic.name.to_string()).collect();
         let (handlers, peer) = (self.clone(), context.peer);
@@ -83,6 +118,9 @@ impl Handlers {
                 () = stopping.stopping() => return,
                 made = creation => made,
             };
+            if let Some(backoff) = backoff {
+                handlers.record_failures(&names, &made, backoff);
+            }
             match made {
                 Ok(response) => {
                     for topic in &response.topics {
@@ -102,6 +140,34 @@ impl Handlers {
             let mut in_progress = handlers.creations.lock();
             in_progress.retain(|name| !names.contains(name));
         });
+    }
+
+    fn record_failures(
+        &self,
+        names: &[String],
+        made: &Result<CreateTopicsResponse, ForwardError>,
+        backoff: Duration,
+    ) {
+        let failure = |name: &String| {
+            let response = match made {
+                Ok(response) => response,
+                Err(error) => return Some(error.to_string()),
+            };
+            let Some(topic) = response.topics.iter().find(|topic| topic.name.as_str() == name) else {
+                return Some("brokers may have its logs from before a loss of metadata".to_owned());
+            };
+            let code = ErrorCode(topic.error_code);
+            let message = topic.error_message.as_deref().or(code.name()).unwrap_or_default();
+            (!matches!(code, ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS)).then(|| message.to_owned())
+        };
+        let now = self.broker.runtime.clock.now();
+        let failures =
+            names.iter().filter_map(|name| Some((name.clone(), (now.plus(backoff), failure(name)?))));
+        let failures: Vec<_> = failures.collect();
+        let mut errors = self.creation_errors.lock();
+        errors.retain(|_, (end, _)| *end > now);
+        let free = CREATION_ERRORS_MAX.saturating_sub(errors.len());
+        errors.extend(failures.into_iter().take(free));
     }
 
     /// Returns the image after the creation of an internal topic, or the present one if that takes too long.
@@ -131,6 +197,7 @@ impl Handlers {
                 context,
                 Requester::node(),
                 vec![internal_topics::creation(&self.broker, topic.name())],
+                None,
             );
         }
     }
@@ -141,6 +208,9 @@ fn log_failure(topic: &str, reason: &str) {
         Some(InternalTopic::Offsets) => ("consumer groups", keys::OFFSETS_TOPIC_REPLICATION_FACTOR.name),
         Some(InternalTopic::Transactions) => {
             ("transactions", keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name)
+        }
+        Some(InternalTopic::ShareState) => {
+            ("share groups", keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR.name)
         }
         None => return tracing::info!(%topic, "topic is not created automatically: {reason}"),
     };
