@@ -13,17 +13,18 @@ mod call;
 pub mod group;
 mod partitioning;
 mod requests;
+pub mod share;
 mod timers;
 pub mod transaction;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use quorate_consensus::{
-    ids::{Offset, ProducerId},
+    ids::{Offset, PartitionId, ProducerId, TopicId},
     runtime::{Moment, Rng},
 };
-use quorate_metadata::Image;
+use quorate_metadata::{Image, configs::Values};
 use quorate_protocol::{
     errors::ErrorCode,
     transaction::{Marker, TransactionResult},
@@ -109,6 +110,18 @@ pub struct PendingMarkers {
     pub partitions: Vec<(Arc<str>, Vec<i32>)>,
 }
 
+/// The requests of a share group to the share coordinators.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShareStateChanges {
+    pub group: Arc<str>,
+    pub state_epoch: i32,
+    /// The share-partitions to initialize, with their start offsets.
+    pub initializations: Vec<(PartitionId, i64)>,
+    /// The topics whose states are deleted, with their numbers of partitions.
+    pub deletions: Vec<(TopicId, i32)>,
+}
+
 /// The state of one partition of a coordinator's topic.
 pub trait Shard: Send + 'static {
     type Request: Send + 'static;
@@ -126,6 +139,9 @@ pub trait Shard: Send + 'static {
 
     /// Called when the records below the high watermark are committed.
     fn commit(&mut self, high_watermark: Offset);
+
+    /// Takes the configs of the broker, before [`Shard::become_leader`] and when dynamic ones change on the leader.
+    fn configure(&mut self, _values: Values<'_>) {}
 
     /// Begins to serve requests with the replicated state.
     fn become_leader(&mut self, context: &Context<'_>) -> Output<Self::Response>;
@@ -196,6 +212,22 @@ pub trait Shard: Send + 'static {
     fn markers_written(
         &mut self,
         _markers: &PendingMarkers,
+        _context: &Context<'_>,
+    ) -> Output<Self::Response> {
+        Output::default()
+    }
+
+    /// Returns the changes of share states that have become due since the last call. The driver sends them once all applied
+    /// records are committed, and only until [`Shard::resign`].
+    fn take_share_state_changes(&mut self, _image: &Image) -> Vec<ShareStateChanges> {
+        Vec::new()
+    }
+
+    /// Called once for each result of [`Shard::take_share_state_changes`], with the errors of the partitions that have failed.
+    fn share_states_changed(
+        &mut self,
+        _changes: &ShareStateChanges,
+        _errors: &BTreeMap<PartitionId, ErrorCode>,
         _context: &Context<'_>,
     ) -> Output<Self::Response> {
         Output::default()

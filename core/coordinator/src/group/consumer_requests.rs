@@ -1,31 +1,24 @@
 //! Runs decisions about consumer groups.
 
-use std::time::Duration;
-
 use quorate_consensus::ids::TopicId;
-use quorate_metadata::{Image, diff};
+use quorate_metadata::Image;
 use quorate_protocol::errors::ErrorCode;
 
 use super::{
     classic::ClassicGroup,
-    consumer::{ConsumerGroup, GroupUpdate, MemberSessions},
+    consumer::{ConsumerGroup, ConsumerSessions, GroupUpdate},
+    groups::Group,
     record::{ConsumerRecord, GroupRecord},
     request::{
         CommitOffsets, ConsumerGroupHeartbeat, DescribedConsumerGroup, FetchOffsets, GroupId, Heartbeat,
         JoinGroup, LeaveGroup, Request, Response, SyncGroup, UpgradeRefusal,
     },
-    scope::{GroupScope, Timeout},
+    scope::GroupScope,
     shard::GroupShard,
 };
 use crate::{Context, Output, RequestId};
 
 const LOGGER: &str = "quorate_core::coordinator::group::consumer_requests";
-
-/// The time until the consumer groups handle a change of topics. Topics are often created one after the other.
-pub(super) const TOPICS_UPDATE_DELAY: Duration = Duration::from_secs(1);
-
-/// The time between the updates of two groups. Each takes up to a millisecond of the thread that serves all groups.
-const GROUP_UPDATE_INTERVAL: Duration = Duration::from_millis(50);
 
 impl GroupShard {
     /// Runs a decision about a consumer group, which may not exist yet. After an error, it has no records. If only classic
@@ -39,9 +32,9 @@ impl GroupShard {
     ) -> Result<T, ErrorCode> {
         let records = output.records.len();
         let mut scope = GroupScope { context, config: &self.config, timers: &mut self.timers, output };
-        let group = self.consumer_groups.get(id).cloned().unwrap_or_default();
+        let group = self.groups.consumer(id).cloned().unwrap_or_default();
         let assignment_epoch = group.target().epoch;
-        let sessions = self.sessions.entry(id.clone()).or_default();
+        let sessions = self.consumer_sessions.entry(id.clone()).or_default();
         let mut draft = GroupUpdate { id, group, sessions, scope: &mut scope };
         let result = decision(&mut draft);
         let group = draft.group;
@@ -58,10 +51,10 @@ impl GroupShard {
             scope.output.records.extend(tombstones);
             let metadata = group.to_classic(context.image, context.wall_ms);
             let classic = ClassicGroup::from_consumer_group(id.clone(), metadata, &mut scope);
-            self.active_classic_groups.insert(id.clone(), classic);
+            self.groups.active_classic.insert(id.clone(), classic);
         }
-        if is_downgrade || self.sessions.get(id).is_some_and(MemberSessions::is_empty) {
-            self.sessions.remove(id);
+        if is_downgrade || self.consumer_sessions.get(id).is_some_and(ConsumerSessions::is_empty) {
+            self.consumer_sessions.remove(id);
         }
         result
     }
@@ -110,7 +103,7 @@ impl GroupShard {
             | Request::LeaveGroup(LeaveGroup { group, .. }) => group,
             _ => return None,
         };
-        if self.consumer_groups.get(group).is_none_or(ConsumerGroup::is_empty) {
+        if self.groups.consumer(group).is_none_or(ConsumerGroup::is_empty) {
             return None;
         }
         let sessions = self.config.session_timeout_min..=self.config.session_timeout_max;
@@ -140,8 +133,15 @@ impl GroupShard {
         let heartbeat = |group: &mut GroupUpdate<'_, '_>| {
             group.heartbeat(request).map(Ok).map(Response::ConsumerGroupHeartbeat)
         };
-        if self.consumer_groups.contains_key(group) {
-            return self.request_consumer(id, group, context, heartbeat);
+        match self.groups.get(group) {
+            Some(Group::Consumer(_)) => return self.request_consumer(id, group, context, heartbeat),
+            Some(Group::Share(_) | Group::Streams(_)) => {
+                return Output {
+                    responses: vec![(id, Err(ErrorCode::GROUP_ID_NOT_FOUND))],
+                    ..Output::default()
+                };
+            }
+            Some(Group::Classic(_)) | None => {}
         }
         // An unknown group has no members, and so not the sender.
         if request.epoch != 0 {
@@ -159,12 +159,9 @@ impl GroupShard {
                 return Output { responses: vec![(id, Ok(response))], ..Output::default() };
             }
         };
-        let classic = self.logged_classic_groups.contains_key(group);
+        let tombstones = self.groups.tombstones(group);
         let mut output = self.request_consumer(id, group, context, |group| {
-            if classic {
-                let tombstone = GroupRecord::GroupMetadata(group.id.clone(), None);
-                group.scope.output.records.push(tombstone.encode());
-            }
+            group.scope.output.records.extend(tombstones);
             upgrade.into_iter().for_each(|record| group.write(record));
             group.restore_sessions();
             let response = heartbeat(group)?;
@@ -173,11 +170,9 @@ impl GroupShard {
             Ok(response)
         });
         if output.records.is_empty() {
-            self.sessions.remove(group);
-        } else if let Some(mut replaced) = self.active_classic_groups.remove(group) {
-            let mut scope =
-                GroupScope { context, config: &self.config, timers: &mut self.timers, output: &mut output };
-            replaced.abandon(ErrorCode::REBALANCE_IN_PROGRESS, &mut scope);
+            self.consumer_sessions.remove(group);
+        } else {
+            self.abandon_classic_group(group, context, &mut output);
         }
         output
     }
@@ -188,7 +183,7 @@ impl GroupShard {
         request: &ConsumerGroupHeartbeat,
         image: &Image,
     ) -> Result<Vec<ConsumerRecord>, UpgradeRefusal> {
-        let Some(classic) = self.active_classic_groups.get(&request.group).filter(|group| !group.is_empty())
+        let Some(classic) = self.groups.active_classic.get(&request.group).filter(|group| !group.is_empty())
         else {
             return Ok(Vec::new());
         };
@@ -201,45 +196,8 @@ impl GroupShard {
     }
 
     pub(super) fn describe_consumer(&self, id: &GroupId) -> Result<DescribedConsumerGroup, ErrorCode> {
-        let group = self.consumer_groups.get(id).ok_or(ErrorCode::GROUP_ID_NOT_FOUND)?;
+        let group = self.groups.consumer(id).ok_or(ErrorCode::GROUP_ID_NOT_FOUND)?;
         Ok(group.describe(self.config.consumer.default_assignor()))
-    }
-
-    /// Begins the sessions of all members. Topics may have changed while no node was the coordinator.
-    pub(super) fn restore_consumers(&mut self, context: &Context<'_>, output: &mut Output<Response>) {
-        for id in self.consumer_groups.keys().cloned().collect::<Vec<_>>() {
-            self.update_consumer(&id, context, output, |group| {
-                group.restore_sessions();
-                group.topics_changed();
-                group.update_target();
-            });
-        }
-    }
-
-    /// Schedules an update of the consumer groups if topics or partitions were created or deleted.
-    pub(super) fn schedule_topics_update(&mut self, before: &Image, context: &Context<'_>) {
-        let mut changes = diff::topics(before, context.image);
-        let is_relevant = changes.any(|change| match change {
-            diff::TopicChange::Created(_) | diff::TopicChange::Deleted(_) => true,
-            diff::TopicChange::Changed { before, after } => before.partitions.len() != after.partitions.len(),
-        });
-        if is_relevant && !self.is_topics_update_due {
-            self.is_topics_update_due = true;
-            self.timers.schedule(context.now.plus(TOPICS_UPDATE_DELAY), Timeout::TopicsUpdate);
-        }
-    }
-
-    /// Updates the groups one by one, so that other requests are handled in between. Groups that still wait for an earlier
-    /// update are updated once.
-    pub(super) fn begin_topics_update(&mut self, context: &Context<'_>) {
-        self.is_topics_update_due = false;
-        let mut at = context.now;
-        for (id, group) in &self.consumer_groups {
-            if group.may_be_outdated(context.image) && self.outdated_groups.insert(id.clone()) {
-                self.timers.schedule(at, Timeout::GroupTopicsUpdate(id.clone()));
-                at = at.plus(GROUP_UPDATE_INTERVAL);
-            }
-        }
     }
 }
 

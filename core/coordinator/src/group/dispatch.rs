@@ -5,23 +5,22 @@ use std::{sync::Arc, time::Duration};
 use quorate_protocol::errors::ErrorCode;
 
 use super::{
-    classic::{CONSUMER, ClassicGroup},
-    consumer::ConsumerGroup,
+    classic::ClassicGroup,
+    groups::{CLASSIC, Group},
     metrics::{GroupOffset, ShardMetrics},
     offset_requests::tombstone,
-    record::GroupRecord,
     request::{DescribedGroup, GroupId, JoinGroup, JoinedGroup, ListedGroup, Request, Response},
     scope::GroupScope,
     shard::GroupShard,
+    share::ShareGroup,
     topic_offsets::TopicOffsets,
 };
 use crate::{Context, Output, RequestId, partitioning::partition_of_group};
 
 const LOGGER: &str = "quorate_core::coordinator::group::dispatch";
 
-/// The state and type of a group that has offsets alone.
+/// The state of a group that has offsets alone.
 const EMPTY: &str = "Empty";
-const CLASSIC: &str = "classic";
 
 /// The time after a failover in which the members that waited at the former coordinator join again.
 const REJOIN_AFTER_FAILOVER_MAX: Duration = Duration::from_secs(5);
@@ -54,27 +53,39 @@ impl GroupShard {
             Request::DeleteOffsets(request) => self.delete_offsets(id, &request),
             Request::ImportOffsets(request) => self.import_offsets(id, &request, context),
             Request::DescribeGroup(request) => {
-                let mut output = Output::default();
-                output.reads.push((id, self.describe(&request.group).map(Response::DescribeGroup)));
-                output
+                read(id, self.describe(&request.group).map(Response::DescribeGroup))
             }
-            Request::ListGroups(_) => {
-                let mut output = Output::default();
-                output.reads.push((id, Ok(Response::ListGroups(self.list()))));
-                output
-            }
+            Request::ListGroups(_) => read(id, Ok(Response::ListGroups(self.list()))),
             Request::ReadMetrics(request) => {
-                let mut output = Output::default();
-                let metrics = self.metrics(request.offsets_max);
-                output.reads.push((id, Ok(Response::ReadMetrics(metrics))));
-                output
+                read(id, Ok(Response::ReadMetrics(self.metrics(request.offsets_max))))
             }
-            Request::DeleteGroup(request) => self.delete_group(id, &request.group),
+            Request::DeleteGroup(request) => self.delete_group(id, &request.group, context),
             Request::ConsumerGroupHeartbeat(request) => self.consumer_heartbeat(id, &request, context),
             Request::DescribeConsumerGroup(request) => {
-                let described = self.describe_consumer(&request.group);
-                let responses = vec![(id, described.map(Response::DescribeConsumerGroup))];
-                Output { responses, ..Output::default() }
+                respond(id, self.describe_consumer(&request.group).map(Response::DescribeConsumerGroup))
+            }
+            Request::ShareGroupHeartbeat(request) => {
+                self.request_share(id, &request.group, context, |group| group.heartbeat(id, &request))
+            }
+            Request::DescribeShareGroup(request) => {
+                let group = self.groups.share(&request.group).ok_or(ErrorCode::GROUP_ID_NOT_FOUND);
+                respond(id, group.map(|group| Response::DescribeShareGroup(group.describe())))
+            }
+            Request::ListSharePartitions(request) => {
+                let partitions = self.groups.share(&request.group).map(ShareGroup::initialized_partitions);
+                respond(id, Ok(Response::ListSharePartitions(partitions.unwrap_or_default())))
+            }
+            Request::AlterShareOffsets(request) => {
+                self.request_share(id, &request.group, context, |group| group.alter_offsets(id, &request))
+            }
+            Request::DeleteShareOffsets(request) => {
+                self.request_share(id, &request.group, context, |group| {
+                    group.delete_offsets(id, &request.topics)
+                })
+            }
+            Request::StreamsGroupHeartbeat(request) => self.streams_heartbeat(id, &request, context),
+            Request::DescribeStreamsGroup(request) => {
+                respond(id, self.describe_streams(&request, context).map(Response::DescribeStreamsGroup))
             }
         }
     }
@@ -95,9 +106,17 @@ impl GroupShard {
 
     fn join(&mut self, id: RequestId, request: &JoinGroup, context: &Context<'_>) -> Output<Response> {
         let sessions = self.config.session_timeout_min..=self.config.session_timeout_max;
-        // An empty consumer group makes way for a classic one.
-        let has_replaced = self.consumer_groups.contains_key(&request.group);
-        let replaced = if has_replaced { self.group_tombstones(&request.group) } else { Vec::new() };
+        // An empty consumer or streams group makes way for a classic one.
+        let replaced = match self.groups.get(&request.group) {
+            Some(Group::Classic(_)) | None => Vec::new(),
+            Some(group @ (Group::Consumer(_) | Group::Streams(_))) if group.is_empty() => {
+                self.groups.tombstones(&request.group)
+            }
+            Some(_) => {
+                let response = JoinedGroup::failed(Arc::from(""), ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+                return respond(id, Ok(Response::JoinGroup(response)));
+            }
+        };
         let follows_failover = self.follows_failover(&request.group, context);
         self.decide(context, |groups, scope| {
             let fail = |scope: &mut GroupScope<'_>, error| {
@@ -130,12 +149,10 @@ impl GroupShard {
     }
 
     fn describe(&self, id: &GroupId) -> Result<DescribedGroup, ErrorCode> {
-        if self.consumer_groups.contains_key(id) {
-            return Err(ErrorCode::GROUP_ID_NOT_FOUND);
-        }
-        let classic = self.active_classic_groups.get(id).filter(|group| self.exists(id, group));
-        if let Some(group) = classic {
-            return Ok(group.describe());
+        match self.groups.visible(id) {
+            Some(Group::Classic(group)) => return Ok(group.describe()),
+            Some(_) => return Err(ErrorCode::GROUP_ID_NOT_FOUND),
+            None => {}
         }
         let simple = DescribedGroup {
             state: EMPTY,
@@ -146,53 +163,31 @@ impl GroupShard {
         self.offsets.has_group(id).then_some(simple).ok_or(ErrorCode::GROUP_ID_NOT_FOUND)
     }
 
-    /// Returns whether a group has members or a state in the log. Others are forgotten by the clients.
-    fn exists(&self, id: &GroupId, group: &ClassicGroup) -> bool {
-        !group.is_unused() || self.logged_classic_groups.contains_key(id)
-    }
-
     fn list(&self) -> Vec<ListedGroup> {
-        let classic = self.active_classic_groups.iter().filter(|(id, group)| self.exists(id, group));
-        let classic = classic.map(|(id, group)| ListedGroup {
-            group: id.clone(),
-            protocol_type: group.protocol_type(),
-            state: group.state_name(),
-            group_type: CLASSIC,
-        });
-        let consumer = self.consumer_groups.iter().map(|(id, group)| ListedGroup {
-            group: id.clone(),
-            protocol_type: Arc::from(CONSUMER),
-            state: group.state_name(),
-            group_type: CONSUMER,
-        });
-        let is_classic = |id| self.active_classic_groups.get(id).is_some_and(|group| self.exists(id, group));
-        let is_simple = |id| !is_classic(id) && !self.consumer_groups.contains_key(id);
-        let simple = self.offsets.group_ids().filter(|id| is_simple(*id));
+        let groups = self.groups.ids().filter_map(|id| Some(self.groups.visible(id)?.listed(id)));
+        let simple = self.offsets.group_ids().filter(|id| self.groups.visible(id).is_none());
         let simple = simple.map(|id| ListedGroup {
             group: id.clone(),
             protocol_type: Arc::from(""),
             state: EMPTY,
             group_type: CLASSIC,
         });
-        classic.chain(consumer).chain(simple).collect()
+        groups.chain(simple).collect()
     }
 
-    fn delete_group(&mut self, request: RequestId, id: &GroupId) -> Output<Response> {
+    fn delete_group(&mut self, request: RequestId, id: &GroupId, context: &Context<'_>) -> Output<Response> {
         let mut output = Output { may_split: true, ..Output::default() };
-        let consumer = self.consumer_groups.get(id);
-        let is_known = self.logged_classic_groups.contains_key(id)
-            || self.active_classic_groups.contains_key(id)
-            || consumer.is_some();
-        let is_in_use = self.active_classic_groups.get(id).is_some_and(|group| !group.is_unused())
-            || consumer.is_some_and(|group| !group.is_empty());
-        if is_in_use {
+        let group = self.groups.get(id);
+        if let Some(Group::Share(_)) = group {
+            return self.request_share(request, id, context, |group| group.delete(request));
+        } else if group.is_some_and(|group| !group.is_unused()) {
             output.fail(request, ErrorCode::NON_EMPTY_GROUP);
-        } else if !is_known && !self.offsets.has_group(id) {
+        } else if group.is_none() && !self.offsets.has_group(id) {
             output.fail(request, ErrorCode::GROUP_ID_NOT_FOUND);
         } else {
             tracing::info!(target: LOGGER, group = &**id, "deleting the group and its offsets on request");
             output.records = self.tombstones(id);
-            self.active_classic_groups.remove(id);
+            self.groups.active_classic.remove(id);
             output.respond(request, Response::DeleteGroup(()));
         }
         output
@@ -201,16 +196,7 @@ impl GroupShard {
     /// The records that delete a group with its offsets.
     fn tombstones(&self, id: &GroupId) -> Vec<crate::Record> {
         let offsets = self.offsets.partitions(id).map(|(topic, index)| tombstone(id, topic, index).encode());
-        offsets.chain(self.group_tombstones(id)).collect()
-    }
-
-    /// The records that delete a group's state.
-    pub(super) fn group_tombstones(&self, id: &GroupId) -> Vec<crate::Record> {
-        let classic =
-            self.logged_classic_groups.contains_key(id).then(|| GroupRecord::GroupMetadata(id.clone(), None));
-        let consumer = self.consumer_groups.get(id).into_iter().flat_map(ConsumerGroup::tombstones);
-        let consumer = consumer.map(|record| GroupRecord::Consumer(id.clone(), record));
-        classic.into_iter().chain(consumer).map(|record| record.encode()).collect()
+        offsets.chain(self.groups.tombstones(id)).collect()
     }
 
     fn metrics(&mut self, offsets_max: usize) -> ShardMetrics {
@@ -240,4 +226,14 @@ impl GroupShard {
         }
         metrics
     }
+}
+
+/// Returns a response that waits for the group's records.
+fn respond(id: RequestId, response: Result<Response, ErrorCode>) -> Output<Response> {
+    Output { responses: vec![(id, response)], ..Output::default() }
+}
+
+/// Returns a response that is sent at once.
+fn read(id: RequestId, response: Result<Response, ErrorCode>) -> Output<Response> {
+    Output { reads: vec![(id, response)], ..Output::default() }
 }

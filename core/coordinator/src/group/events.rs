@@ -3,21 +3,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_consensus::{
-    ids::{Offset, ProducerId},
+    ids::{Offset, PartitionId, ProducerId},
     runtime::Moment,
 };
-use quorate_metadata::{Image, settings::is_cleanup_paused};
+use quorate_metadata::{Image, configs::Values, settings::is_cleanup_paused};
 use quorate_protocol::{errors::ErrorCode, transaction::TransactionResult};
 
 use super::{
     classic::ClassicGroup,
-    consumer_requests::TOPICS_UPDATE_DELAY,
+    group_updates::TOPICS_UPDATE_DELAY,
+    groups::Group,
     record::GroupRecord,
-    request::{Request, Response},
+    request::{GroupId, Request, Response},
     scope::{GroupScope, Timeout},
     shard::GroupShard,
+    share::ShareConfig,
+    streams::StreamsConfig,
 };
-use crate::{Context, InvalidRecord, Output, Record, RequestId, Shard, timers::Timers};
+use crate::{Context, InvalidRecord, Output, Record, RequestId, Shard, ShareStateChanges, timers::Timers};
 
 impl Shard for GroupShard {
     type Request = Request;
@@ -26,20 +29,13 @@ impl Shard for GroupShard {
     fn apply(&mut self, offset: Offset, record: &Record) -> Result<(), InvalidRecord> {
         match GroupRecord::decode(record).map_err(|error| InvalidRecord(error.to_string()))? {
             GroupRecord::OffsetCommit(key, value) => self.offsets.apply(offset, key, value),
-            GroupRecord::GroupMetadata(group, metadata) => {
-                self.uncommitted.insert(group.clone(), offset.plus(1));
-                match metadata {
-                    Some(metadata) => self.logged_classic_groups.insert(group, metadata),
-                    None => self.logged_classic_groups.remove(&group),
-                };
-            }
-            GroupRecord::Consumer(id, record) => {
-                self.uncommitted.insert(id.clone(), offset.plus(1));
-                let group = self.consumer_groups.entry(id.clone()).or_default();
-                group.apply(record);
-                if group.is_deleted() {
-                    self.consumer_groups.remove(&id);
+            decoded => {
+                let id = decoded.group().clone();
+                self.groups.apply(decoded, record.value.is_none());
+                if self.groups.streams(&id).is_none() {
+                    self.streams_sessions.remove(&id);
                 }
+                self.uncommitted.insert(id, offset.plus(1));
             }
         }
         Ok(())
@@ -68,27 +64,36 @@ impl Shard for GroupShard {
         self.uncommitted.retain(|_, end| *end > high_watermark);
     }
 
+    fn configure(&mut self, values: Values<'_>) {
+        (self.share_config, self.streams_config) = (ShareConfig::read(values), StreamsConfig::read(values));
+    }
+
     fn become_leader(&mut self, context: &Context<'_>) -> Output<Response> {
         self.leader_since = context.now;
-        let groups = &self.logged_classic_groups;
         let mut output = Output::default();
         let mut scope =
             GroupScope { context, config: &self.config, timers: &mut self.timers, output: &mut output };
-        self.active_classic_groups = groups
-            .iter()
+        self.groups.active_classic = self
+            .groups
+            .logged
+            .keys()
+            .filter_map(|id| Some((id, self.groups.logged_classic(id)?)))
             .map(|(id, logged)| (id.clone(), ClassicGroup::restore(id.clone(), logged, &mut scope)))
             .collect();
         let next = context.now.plus(self.config.offsets_retention_check_interval);
         self.timers.schedule(next, Timeout::OffsetsRetention);
         let mut output = Output { may_split: true, ..Output::default() };
-        self.restore_consumers(context, &mut output);
+        self.restore_groups(context, &mut output);
         output.records.extend(self.lower_offsets(context.image));
         output
     }
 
     fn resign(&mut self) {
-        self.active_classic_groups = BTreeMap::new();
-        self.sessions = BTreeMap::new();
+        self.groups.active_classic = BTreeMap::new();
+        self.consumer_sessions = BTreeMap::new();
+        self.share_sessions = BTreeMap::new();
+        self.streams_sessions = BTreeMap::new();
+        self.changing_share_groups = BTreeSet::new();
         self.held_fetches = BTreeMap::new();
         self.timers = Timers::default();
         self.is_topics_update_due = false;
@@ -126,6 +131,7 @@ impl Shard for GroupShard {
 
     fn cancel(&mut self, id: RequestId, context: &Context<'_>) -> Output<Response> {
         self.held_fetches.remove(&id);
+        self.share_sessions.values_mut().for_each(|sessions| sessions.cancel(id));
         self.decide(context, |groups, scope| {
             // Few groups are in a rebalance.
             let mut rebalancing = groups.values_mut().filter(|group| group.is_rebalancing());
@@ -136,38 +142,34 @@ impl Shard for GroupShard {
     /// Groups whose state was not logged continue with the state in the log, as after an election.
     fn append_failed(&mut self, records: &[Record], context: &Context<'_>) -> Output<Response> {
         self.lower_offsets_later(context);
-        let logged = &self.logged_classic_groups;
         let mut output = Output::default();
-        let mut scope =
-            GroupScope { context, config: &self.config, timers: &mut self.timers, output: &mut output };
-        let mut consumer_groups = BTreeSet::new();
-        for record in records {
-            let id = match GroupRecord::decode(record) {
-                Ok(GroupRecord::GroupMetadata(id, _)) => id,
-                Ok(GroupRecord::Consumer(id, _)) => {
-                    consumer_groups.insert(id);
+        let mut seen = BTreeSet::new();
+        for record in records.iter().filter_map(|record| GroupRecord::decode(record).ok()) {
+            let id = record.group().clone();
+            match record {
+                GroupRecord::OffsetCommit(..) => continue,
+                GroupRecord::GroupMetadata(..) => {
+                    self.restore_classic(&id, context, &mut output);
                     continue;
                 }
-                _ => continue,
-            };
-            let generation = self.active_classic_groups.remove(&id).map(|mut group| {
-                group.abandon(ErrorCode::COORDINATOR_NOT_AVAILABLE, &mut scope);
-                group.generation()
-            });
-            let mut group = match logged.get(&id) {
-                Some(logged) => ClassicGroup::restore(id.clone(), logged, &mut scope),
-                None if generation.is_some() => ClassicGroup::new(id.clone(), context.wall_ms),
-                None => continue,
-            };
-            if let Some(generation) = generation {
-                group.continue_after(generation, &mut scope);
+                _ if !seen.insert(id.clone()) => continue,
+                GroupRecord::Consumer(..) => {
+                    self.update_consumer(&id, context, &mut output, |group| group.restore_sessions());
+                }
+                GroupRecord::Share(..) => {
+                    self.changing_share_groups.remove(&id);
+                    self.update_share(&id, context, &mut output, |group| group.append_failed());
+                }
+                GroupRecord::Streams(..) => self.restore_streams_sessions(&id, context, &mut output),
             }
-            self.active_classic_groups.insert(id, group);
-        }
-        for id in consumer_groups {
-            self.update_consumer(&id, context, &mut output, |group| group.restore_sessions());
             // The records may have been a new assignment, whose timeout has passed.
             self.timers.schedule(context.now.plus(TOPICS_UPDATE_DELAY), Timeout::GroupTopicsUpdate(id));
+        }
+        // The records may have made way for a classic group.
+        for id in seen {
+            if !matches!(self.groups.get(&id), Some(Group::Classic(_))) {
+                self.abandon_classic_group(&id, context, &mut output);
+            }
         }
         output
     }
@@ -185,7 +187,9 @@ impl Shard for GroupShard {
         if is_cleanup_paused(context.image) {
             return Output::default();
         }
-        self.remove_offsets_of_deleted_topics(context.image)
+        let mut output = self.remove_offsets_of_deleted_topics(context.image);
+        self.remove_deleted_share_topics(context, &mut output);
+        output
     }
 
     fn next_deadline(&self) -> Option<Moment> {
@@ -193,55 +197,86 @@ impl Shard for GroupShard {
     }
 
     fn expire(&mut self, context: &Context<'_>) -> Output<Response> {
+        let mut output = Output::default();
         match self.timers.pop(context.now) {
-            None => Output::default(),
+            None => {}
             Some((_, Timeout::OffsetsRetention)) => {
                 let next = context.now.plus(self.config.offsets_retention_check_interval);
                 self.timers.schedule(next, Timeout::OffsetsRetention);
-                if is_cleanup_paused(context.image) {
-                    Output::default()
-                } else {
-                    self.expire_offsets(context)
+                if !is_cleanup_paused(context.image) {
+                    return self.expire_offsets(context);
                 }
             }
-            Some((_, Timeout::HeldFetch(id))) => self.repeat_held_fetch(id, context),
+            Some((_, Timeout::HeldFetch(id))) => return self.repeat_held_fetch(id, context),
             Some((_, Timeout::LowerOffsets)) => {
                 self.is_lowering_due = false;
-                Output { records: self.lower_offsets(context.image), may_split: true, ..Output::default() }
+                (output.records, output.may_split) = (self.lower_offsets(context.image), true);
             }
-            Some((_, Timeout::Rebalance(id))) => self.decide(context, |groups, scope| {
-                if let Some(group) = groups.get_mut(&id) {
-                    group.check_deadline(scope);
-                }
-            }),
-            Some((_, Timeout::Session(id, member))) => self.decide(context, |groups, scope| {
-                if let Some(group) = groups.get_mut(&id) {
-                    group.check_session(&member, scope);
-                }
-            }),
-            Some((_, Timeout::ConsumerSession(id, member))) => {
-                let mut output = Output::default();
-                self.update_consumer(&id, context, &mut output, |group| group.check_session(&member));
-                output
+            Some((_, Timeout::Rebalance(id))) => {
+                return self.decide(context, |groups, scope| {
+                    if let Some(group) = groups.get_mut(&id) {
+                        group.check_deadline(scope);
+                    }
+                });
             }
-            Some((_, Timeout::Assignment(id))) => {
-                let mut output = Output::default();
-                self.update_consumer(&id, context, &mut output, |group| group.update_target());
-                output
+            Some((_, Timeout::Session(id, member))) => {
+                return self.decide(context, |groups, scope| {
+                    if let Some(group) = groups.get_mut(&id) {
+                        group.check_session(&member, scope);
+                    }
+                });
             }
-            Some((_, Timeout::TopicsUpdate)) => {
-                self.begin_topics_update(context);
-                Output::default()
+            Some((_, Timeout::MemberSession(id, member))) => {
+                self.check_session(&id, &member, context, &mut output)
             }
+            Some((_, Timeout::Assignment(id))) => self.update_target(&id, context, &mut output),
+            Some((_, Timeout::TopicsUpdate)) => self.begin_topics_update(context),
             Some((_, Timeout::GroupTopicsUpdate(id))) => {
                 self.outdated_groups.remove(&id);
-                let mut output = Output::default();
-                self.update_consumer(&id, context, &mut output, |group| {
-                    group.topics_changed();
-                    group.update_target();
-                });
-                output
+                self.update_topics(&id, context, &mut output);
+            }
+            Some((_, Timeout::ShareRequest(id, request))) => {
+                self.update_share(&id, context, &mut output, |group| group.time_out(request));
             }
         }
+        output
+    }
+
+    fn take_share_state_changes(&mut self, image: &Image) -> Vec<ShareStateChanges> {
+        let ids = std::mem::take(&mut self.changing_share_groups);
+        ids.iter().filter_map(|id| self.begin_share_state_changes(id, image)).collect()
+    }
+
+    fn share_states_changed(
+        &mut self,
+        changes: &ShareStateChanges,
+        errors: &BTreeMap<PartitionId, ErrorCode>,
+        context: &Context<'_>,
+    ) -> Output<Response> {
+        let mut output = Output::default();
+        self.update_share(&changes.group, context, &mut output, |group| {
+            group.states_changed(changes, errors)
+        });
+        output
+    }
+}
+
+impl GroupShard {
+    /// Replaces a classic group by the one in the log.
+    fn restore_classic(&mut self, id: &GroupId, context: &Context<'_>, output: &mut Output<Response>) {
+        let mut scope = GroupScope { context, config: &self.config, timers: &mut self.timers, output };
+        let generation = self.groups.active_classic.remove(id).map(|mut group| {
+            group.abandon(ErrorCode::COORDINATOR_NOT_AVAILABLE, &mut scope);
+            group.generation()
+        });
+        let mut group = match self.groups.logged_classic(id) {
+            Some(logged) => ClassicGroup::restore(id.clone(), logged, &mut scope),
+            None if generation.is_some() => ClassicGroup::new(id.clone(), context.wall_ms),
+            None => return,
+        };
+        if let Some(generation) = generation {
+            group.continue_after(generation, &mut scope);
+        }
+        self.groups.active_classic.insert(id.clone(), group);
     }
 }

@@ -15,7 +15,7 @@ pub struct ShardMetrics {
     pub offset_count: usize,
     /// Records of `__consumer_offsets` that could not be read.
     pub skipped_records: u64,
-    /// Target assignments of consumer groups since the previous read.
+    /// Target assignments of consumer, share and streams groups since the previous read.
     pub new_assignments: u64,
     /// The committed offsets of the first groups, as many as were requested.
     pub offsets: Vec<GroupOffset>,

@@ -8,7 +8,10 @@ mod consumer_protocol;
 mod consumer_requests;
 mod dispatch;
 mod events;
+mod group_updates;
+mod groups;
 mod ids;
+mod member_sessions;
 pub mod metrics;
 mod offset_and_metadata;
 mod offset_commits;
@@ -23,10 +26,16 @@ mod regex;
 pub mod request;
 mod scope;
 mod shard;
+mod share;
+mod share_requests;
+mod streams;
+mod streams_requests;
 #[cfg(test)]
 mod tests;
 mod topic_filter;
 mod topic_offsets;
+mod topics_hash;
+mod topology;
 
 pub use assignor::{Assignor, Subscriber, Topics};
 pub use config::{ConsumerGroupConfig, GroupConfig, GroupTime, MigrationPolicy};

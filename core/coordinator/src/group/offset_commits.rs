@@ -3,6 +3,7 @@
 use quorate_protocol::errors::ErrorCode;
 
 use super::{
+    groups::Group,
     offset_imports::local_value,
     record::{GroupRecord, OffsetCommitKey},
     request::{CommitOffsets, Response},
@@ -52,11 +53,11 @@ impl GroupShard {
     }
 
     fn validate_commit(&self, request: &CommitOffsets) -> Validated {
-        if let Some(group) = self.consumer_groups.get(&request.group) {
-            return group.validate_commit(request);
-        }
-        match self.active_classic_groups.get(&request.group) {
-            Some(group) => group.validate_commit(&request.identity, request.generation)?,
+        match self.groups.get(&request.group) {
+            Some(Group::Classic(group)) => group.validate_commit(&request.identity, request.generation)?,
+            Some(Group::Consumer(group)) => return group.validate_commit(request),
+            Some(Group::Share(_)) => return Err(ErrorCode::GROUP_ID_NOT_FOUND),
+            Some(Group::Streams(group)) => return group.validate_commit(request, false),
             None if request.generation < 0 => {}
             None if request.supports_group_id_not_found => return Err(ErrorCode::GROUP_ID_NOT_FOUND),
             None => return Err(ErrorCode::ILLEGAL_GENERATION),
@@ -67,19 +68,22 @@ impl GroupShard {
     fn validate_transactional_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
         let CommitOffsets { identity, generation, .. } = request;
         // Producers before KIP-447 send only the group id.
-        if *generation < 0 && identity.member.is_empty() && identity.instance.is_none() {
-            return Ok(());
-        }
-        if let Some(group) = self.consumer_groups.get(&request.group).filter(|group| !group.is_empty()) {
-            let validate = group.commit_validator(&identity.member, *generation)?;
-            let mut errors = request.offsets.iter().map(|offset| validate(offset.topic_id, offset.partition));
-            return errors.find(|error| !error.is_none()).map_or(Ok(()), Err);
-        }
-        match self.validate_commit(request) {
-            // The member and its generation are valid, and the next owner waits for the transaction.
-            Ok(_) | Err(ErrorCode::REBALANCE_IN_PROGRESS) => Ok(()),
-            Err(error) => Err(error),
-        }
+        let is_anonymous = *generation < 0 && identity.member.is_empty() && identity.instance.is_none();
+        let errors = match self.groups.get(&request.group) {
+            Some(Group::Share(_)) => return Err(ErrorCode::GROUP_ID_NOT_FOUND),
+            _ if is_anonymous => return Ok(()),
+            Some(Group::Consumer(group)) if !group.is_empty() => {
+                let validate = group.commit_validator(&identity.member, *generation)?;
+                request.offsets.iter().map(|offset| validate(offset.topic_id, offset.partition)).collect()
+            }
+            Some(Group::Streams(group)) => group.validate_commit(request, true)?,
+            _ => match self.validate_commit(request) {
+                // The member and its generation are valid, and the next owner waits for the transaction.
+                Ok(_) | Err(ErrorCode::REBALANCE_IN_PROGRESS) => return Ok(()),
+                Err(error) => return Err(error),
+            },
+        };
+        errors.into_iter().find(|error| !error.is_none()).map_or(Ok(()), Err)
     }
 
     /// Adds the response, and a record for each partition without an error.

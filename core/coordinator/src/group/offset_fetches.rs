@@ -9,6 +9,7 @@ use quorate_consensus::runtime::Moment;
 use quorate_metadata::Image;
 
 use super::{
+    groups::Group,
     offsets::CommittedOffsets,
     request::{FetchOffsets, FetchedTopic, Response},
     scope::Timeout,
@@ -52,9 +53,12 @@ impl GroupShard {
         context: &Context<'_>,
     ) -> Output<Response> {
         let mut output = Output::default();
-        if let Some(group) = self.consumer_groups.get(&request.group)
-            && let Err(error) = group.validate_fetch(&request, context.image)
-        {
+        let validated = match self.groups.get(&request.group) {
+            Some(Group::Consumer(group)) => group.validate_fetch(&request, context.image),
+            Some(Group::Streams(group)) => group.validate_fetch(&request),
+            Some(Group::Classic(_) | Group::Share(_)) | None => Ok(()),
+        };
+        if let Err(error) = validated {
             output.fail(id, error);
             return output;
         }

@@ -13,6 +13,7 @@ use quorate_metadata::{
 };
 
 use super::{
+    groups::Group,
     offset_and_metadata::OffsetAndMetadata,
     record::{GroupRecord, OffsetCommitKey, OffsetCommitValue},
     request::{HighWatermarks, ImportOffsets, ImportedOffsets, OffsetCommit, Response, SourceOffset},
@@ -117,9 +118,16 @@ impl GroupShard {
     /// Returns whether a member may subscribe to the topic of the offset. The topics of a group may move one after another.
     fn is_consumed(&self, source: &SourceOffset, image: &Image) -> bool {
         let Some(topic) = image.topics.get(&source.partition.topic) else { return false };
-        let classic = self.active_classic_groups.get(&source.group).filter(|group| !group.is_unused());
-        classic.is_some_and(|group| group.subscribed_topics().is_none_or(|names| names.contains(&topic.name)))
-            || self.consumer_groups.get(&source.group).is_some_and(|group| group.subscribes_to(&topic.name))
+        match self.groups.get(&source.group) {
+            None => false,
+            Some(Group::Classic(group)) => {
+                !group.is_unused()
+                    && group.subscribed_topics().is_none_or(|names| names.contains(&topic.name))
+            }
+            // It has no committed offsets.
+            Some(Group::Share(_)) => true,
+            Some(group) => group.subscriptions()(&topic.name),
+        }
     }
 
     /// Returns the records that lower offsets to their [`limit`]. Otherwise their groups would skip the records that are

@@ -7,8 +7,8 @@ use quorate_metadata::Image;
 use quorate_protocol::errors::ErrorCode;
 
 use super::{
-    classic::{CONSUMER, ClassicGroup},
-    consumer::ConsumerGroup,
+    classic::CONSUMER,
+    groups::Group,
     offset_imports::retention_start_ms,
     offsets::GroupOffsets,
     record::{GroupRecord, OffsetCommitKey, OffsetCommitValue},
@@ -23,23 +23,23 @@ const LOGGER: &str = "quorate_core::coordinator::group::offset_requests";
 impl GroupShard {
     pub(super) fn delete_offsets(&self, id: RequestId, request: &DeleteOffsets) -> Output<Response> {
         let mut output = Output::default();
-        let group = self.active_classic_groups.get(&request.group);
-        let consumer = self.consumer_groups.get(&request.group);
-        if group.is_none() && consumer.is_none() && !self.offsets.has_group(&request.group) {
-            output.fail(id, ErrorCode::GROUP_ID_NOT_FOUND);
+        let group = self.groups.get(&request.group);
+        let error = match group {
+            None if !self.offsets.has_group(&request.group) => Some(ErrorCode::GROUP_ID_NOT_FOUND),
+            Some(Group::Share(_)) => Some(ErrorCode::GROUP_ID_NOT_FOUND),
+            Some(Group::Classic(group)) if !group.is_empty() && &*group.protocol_type() != CONSUMER => {
+                Some(ErrorCode::NON_EMPTY_GROUP)
+            }
+            _ => None,
+        };
+        if let Some(error) = error {
+            output.fail(id, error);
             return output;
         }
-        let group = group.filter(|group| !group.is_empty());
-        if group.is_some_and(|group| &*group.protocol_type() != CONSUMER) {
-            output.fail(id, ErrorCode::NON_EMPTY_GROUP);
-            return output;
-        }
-        let subscribed = group.map(ClassicGroup::subscribed_topics);
+        let subscriptions = group.map(Group::subscriptions);
         let mut results = Vec::with_capacity(request.partitions.len());
         for (topic, partition) in &request.partitions {
-            let is_in_use = subscribed.as_ref().is_some_and(|topics| may_contain(topics.as_ref(), topic))
-                || consumer.is_some_and(|group| group.subscribes_to(topic));
-            if is_in_use {
+            if subscriptions.as_ref().is_some_and(|contain| contain(topic)) {
                 results.push(ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC);
                 continue;
             }
@@ -56,13 +56,12 @@ impl GroupShard {
         output
     }
 
-    /// Deletes the offsets that have exceeded their retention, and empty groups without offsets.
+    /// Deletes the offsets that have exceeded their retention, and empty groups without offsets. Share groups never expire.
     pub(super) fn expire_offsets(&mut self, context: &Context<'_>) -> Output<Response> {
         let mut output = Output { may_split: true, ..Output::default() };
         let with_offsets = self.offsets.groups().map(|(id, _)| id);
-        let logged = self.logged_classic_groups.keys().chain(self.consumer_groups.keys());
-        let groups: BTreeSet<GroupId> =
-            with_offsets.chain(logged).chain(self.active_classic_groups.keys()).cloned().collect();
+        let ids = with_offsets.chain(self.groups.ids());
+        let groups: BTreeSet<GroupId> = ids.filter(|id| self.groups.share(id).is_none()).cloned().collect();
         for id in groups {
             let none = GroupOffsets::new();
             let offsets = self.offsets.group(&id).unwrap_or(&none);
@@ -75,11 +74,10 @@ impl GroupShard {
             output
                 .records
                 .extend(expired.iter().map(|(topic, partition)| tombstone(&id, topic, *partition).encode()));
-            let is_unused = self.active_classic_groups.get(&id).is_none_or(ClassicGroup::is_unused)
-                && self.consumer_groups.get(&id).is_none_or(ConsumerGroup::is_empty);
+            let is_unused = self.groups.get(&id).is_none_or(Group::is_unused);
             if expired.len() == count && is_unused && !self.offsets.pending.has_group(&id) {
-                output.records.extend(self.group_tombstones(&id));
-                self.active_classic_groups.remove(&id);
+                output.records.extend(self.groups.tombstones(&id));
+                self.groups.active_classic.remove(&id);
             }
         }
         output
@@ -88,18 +86,15 @@ impl GroupShard {
     /// Returns the partitions of a group whose offsets have expired (KIP-211).
     fn expired(&self, id: &GroupId, offsets: &GroupOffsets, context: &Context<'_>) -> Vec<(Arc<str>, i32)> {
         let now_ms = context.wall_ms;
-        let group = self.active_classic_groups.get(id);
-        let is_in_use = group.is_some_and(|group| !group.is_empty());
-        if is_in_use
-            && group.is_some_and(|group| group.is_rebalancing() || &*group.protocol_type() != CONSUMER)
+        let group = self.groups.get(id);
+        if let Some(Group::Classic(group)) = group
+            && !group.is_empty()
+            && (group.is_rebalancing() || &*group.protocol_type() != CONSUMER)
         {
             return Vec::new();
         }
         // An empty group's offsets expire after it became empty, all others after their commit.
-        let consumer = self.consumer_groups.get(id);
-        let empty_since = group.filter(|group| group.is_empty() && !group.protocol_type().is_empty());
-        let empty_since = empty_since.map(ClassicGroup::state_time_ms).filter(|time| *time >= 0);
-        let empty_since = empty_since.or_else(|| consumer?.empty_since_ms());
+        let empty_since = group.and_then(Group::empty_since_ms);
         let has_expired = |value: &OffsetCommitValue| match value.offset.expire_time_ms {
             Some(expire_time_ms) => now_ms >= expire_time_ms,
             None => retention_start_ms(context.image, value).is_some_and(|start_ms| {
@@ -108,11 +103,9 @@ impl GroupShard {
             }),
         };
         let mut expired = Vec::new();
-        let subscribed = group.filter(|_| is_in_use).map(ClassicGroup::subscribed_topics);
+        let subscriptions = group.map(Group::subscriptions);
         for (topic, offsets) in offsets {
-            if subscribed.as_ref().is_some_and(|topics| may_contain(topics.as_ref(), topic))
-                || consumer.is_some_and(|group| group.subscribes_to(topic))
-            {
+            if subscriptions.as_ref().is_some_and(|contain| contain(topic)) {
                 continue;
             }
             let partitions = offsets.iter().filter(|(index, value)| {
@@ -148,11 +141,6 @@ impl GroupShard {
         }
         output
     }
-}
-
-/// Returns whether the topic may be in use. Without readable subscriptions, each may be.
-fn may_contain(subscribed: Option<&BTreeSet<Arc<str>>>, topic: &str) -> bool {
-    subscribed.is_none_or(|topics| topics.contains(topic))
 }
 
 pub(super) fn tombstone(group: &GroupId, topic: &Arc<str>, partition: i32) -> GroupRecord {

@@ -1,4 +1,6 @@
-//! The inputs and effects of a decision, for both types of groups.
+//! The inputs and effects of a decision, for all types of groups.
+
+use quorate_metadata::configs::Configs;
 
 use super::{
     config::GroupConfig,
@@ -13,11 +15,11 @@ pub(super) enum Timeout {
     Rebalance(GroupId),
     /// The session of a member of a classic group.
     Session(GroupId, MemberId),
-    /// The session or revocation of a member of a consumer group.
-    ConsumerSession(GroupId, MemberId),
-    /// The next target assignment of a consumer group.
+    /// The session or revocation of a member of any other group.
+    MemberSession(GroupId, MemberId),
+    /// The next target assignment of a group.
     Assignment(GroupId),
-    /// The update of all consumer groups after changes of topics.
+    /// The update of all groups after changes of topics.
     TopicsUpdate,
     /// The same for one group.
     GroupTopicsUpdate(GroupId),
@@ -25,6 +27,8 @@ pub(super) enum Timeout {
     OffsetsRetention,
     /// The next attempt of a fetch that waits for a transaction.
     HeldFetch(RequestId),
+    /// The end of the time that a request to a share group waits for share coordinators.
+    ShareRequest(GroupId, RequestId),
     /// The next attempt to lower the offsets of mirrored partitions.
     LowerOffsets,
 }
@@ -35,4 +39,11 @@ pub(super) struct GroupScope<'a> {
     pub(super) config: &'a GroupConfig,
     pub(super) timers: &'a mut Timers<Timeout>,
     pub(super) output: &'a mut Output<Response>,
+}
+
+impl<'a> GroupScope<'a> {
+    /// The configs of a group; `None` if it has none.
+    pub(super) fn configs(&self, id: &GroupId) -> Option<&'a Configs> {
+        self.context.image.group_configs.get(id).map(|configs| &**configs)
+    }
 }

@@ -1,23 +1,24 @@
 //! The state of a shard.
 //!
-//! [`GroupShard::logged_classic_groups`], [`GroupShard::consumer_groups`] and the offsets are replicated: only
-//! [`crate::Shard::apply`] changes them. [`GroupShard::active_classic_groups`] and [`GroupShard::sessions`] exist only on the leader.
-//!
-//! Classic groups are in two maps, because the log has only their members, generations and assignments. New members, sessions
-//! and waiting requests are in the active group alone. If an append fails, the active group is restored from the logged one.
+//! The logged groups and the offsets are replicated: only [`crate::Shard::apply`] changes them. Sessions, waiting requests and
+//! timers exist only on the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_consensus::{ids::Offset, runtime::Moment};
+use quorate_metadata::configs::Values;
+use quorate_protocol::errors::ErrorCode;
 
 use super::{
     classic::ClassicGroup,
     config::GroupConfig,
-    consumer::{ConsumerGroup, MemberSessions},
+    consumer::ConsumerSessions,
+    groups::Groups,
     offsets::Offsets,
-    record::GroupMetadata,
     request::{FetchOffsets, GroupId, Response},
     scope::{GroupScope, Timeout},
+    share::{ShareConfig, ShareSessions},
+    streams::{StreamsConfig, StreamsSessions},
 };
 use crate::{Context, Output, RequestId, timers::Timers};
 
@@ -25,18 +26,18 @@ use crate::{Context, Output, RequestId, timers::Timers};
 #[derive(Debug)]
 pub struct GroupShard {
     pub(super) config: GroupConfig,
-    /// The classic groups in the log.
-    pub(super) logged_classic_groups: BTreeMap<GroupId, GroupMetadata>,
-    /// The consumer groups in the log (KIP-848).
-    pub(super) consumer_groups: BTreeMap<GroupId, ConsumerGroup>,
+    pub(super) share_config: ShareConfig,
+    pub(super) streams_config: StreamsConfig,
+    pub(super) groups: Groups,
     pub(super) offsets: Offsets,
-    /// The classic groups with their joining members, sessions and waiting requests. Empty on a follower.
-    pub(super) active_classic_groups: BTreeMap<GroupId, ClassicGroup>,
-    /// The sessions of the consumer groups' members. Empty on a follower.
-    pub(super) sessions: BTreeMap<GroupId, MemberSessions>,
-    /// Whether an update of the consumer groups' topics is scheduled.
+    pub(super) consumer_sessions: BTreeMap<GroupId, ConsumerSessions>,
+    pub(super) share_sessions: BTreeMap<GroupId, ShareSessions>,
+    pub(super) streams_sessions: BTreeMap<GroupId, StreamsSessions>,
+    /// The share groups that may have requests for share coordinators.
+    pub(super) changing_share_groups: BTreeSet<GroupId>,
+    /// Whether an update of the groups' topics is scheduled.
     pub(super) is_topics_update_due: bool,
-    /// The consumer groups that wait for this update.
+    /// The groups that wait for this update.
     pub(super) outdated_groups: BTreeSet<GroupId>,
     /// Whether [`Timeout::LowerOffsets`] is scheduled.
     pub(super) is_lowering_due: bool,
@@ -54,15 +55,25 @@ pub struct GroupShard {
 }
 
 impl GroupShard {
+    /// Returns a shard whose share and streams groups have the default settings.
     #[must_use]
     pub fn new(config: GroupConfig) -> Self {
+        Self { config, ..Self::read(Values::DEFAULTS) }
+    }
+
+    /// Returns a shard with the configs of a broker.
+    #[must_use]
+    pub fn read(values: Values<'_>) -> Self {
         Self {
-            config,
-            logged_classic_groups: BTreeMap::new(),
-            consumer_groups: BTreeMap::new(),
+            config: GroupConfig::read(values),
+            share_config: ShareConfig::read(values),
+            streams_config: StreamsConfig::read(values),
+            groups: Groups::default(),
             offsets: Offsets::default(),
-            active_classic_groups: BTreeMap::new(),
-            sessions: BTreeMap::new(),
+            consumer_sessions: BTreeMap::new(),
+            share_sessions: BTreeMap::new(),
+            streams_sessions: BTreeMap::new(),
+            changing_share_groups: BTreeSet::new(),
             is_topics_update_due: false,
             outdated_groups: BTreeSet::new(),
             is_lowering_due: false,
@@ -84,7 +95,20 @@ impl GroupShard {
         let mut output = Output::default();
         let mut scope =
             GroupScope { context, config: &self.config, timers: &mut self.timers, output: &mut output };
-        decision(&mut self.active_classic_groups, &mut scope);
+        decision(&mut self.groups.active_classic, &mut scope);
         output
+    }
+
+    /// Drops the classic group whose id another type has taken over. Its waiting members join again.
+    pub(super) fn abandon_classic_group(
+        &mut self,
+        id: &GroupId,
+        context: &Context<'_>,
+        output: &mut Output<Response>,
+    ) {
+        if let Some(mut replaced) = self.groups.active_classic.remove(id) {
+            let mut scope = GroupScope { context, config: &self.config, timers: &mut self.timers, output };
+            replaced.abandon(ErrorCode::REBALANCE_IN_PROGRESS, &mut scope);
+        }
     }
 }

@@ -15,6 +15,7 @@ use crate::group::{
         ConsumerGroupRegularExpression, ConsumerGroupTargetAssignmentMetadata, ConsumerRecord, MemberState,
     },
     request::{InstanceId, MemberId},
+    topics_hash::hash_of_topics,
 };
 
 /// A consumer group: the newest record of each key, and what follows from them. After log compaction, the records may come
@@ -220,15 +221,7 @@ impl ConsumerGroup {
         let used = self.regexes().filter(|(regex, _)| self.uses_regex(regex));
         let names: BTreeSet<&Arc<str>> =
             self.subscribers.keys().chain(used.flat_map(|(_, resolved)| &resolved.topics)).collect();
-        let mut digest = Vec::with_capacity(names.len() * 24);
-        for topic in names.into_iter().filter_map(|name| image.topic(name)) {
-            digest.extend_from_slice(topic.id.0.as_bytes());
-            digest.extend_from_slice(&topic.partitions.len().to_be_bytes());
-        }
-        if digest.is_empty() {
-            return 0;
-        }
-        crc_fast::checksum(crc_fast::CrcAlgorithm::Crc64Nvme, &digest).cast_signed()
+        hash_of_topics(names.into_iter().map(|name| &**name), image)
     }
 
     /// Returns whether the subscribed partitions may differ from those of the group epoch. Compiles no expression.

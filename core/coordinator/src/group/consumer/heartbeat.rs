@@ -43,7 +43,9 @@ impl GroupUpdate<'_, '_> {
         // librdkafka drops a response that takes longer than the heartbeat interval, and sends no full request afterwards.
         let is_changed_in_epoch = assigned != before && self.epoch(id) == epoch;
         let is_owned = request.owned.as_ref() == Some(&assigned);
-        let is_unacknowledged = self.sessions.track_acknowledgement(id, is_changed_in_epoch, is_owned);
+        let session = self.sessions.get_mut(id);
+        let is_unacknowledged =
+            session.is_some_and(|state| state.track_acknowledgement(is_changed_in_epoch, is_owned));
         // With an older epoch, the client has not received its last assignment.
         let sends_assignment = request.epoch == 0
             || request.epoch != epoch

@@ -10,7 +10,7 @@
 mod classic_members;
 mod group;
 mod heartbeat;
-mod member_sessions;
+mod member_state;
 mod members;
 mod reconciliation;
 mod regexes;
@@ -18,7 +18,7 @@ mod sessions;
 mod target;
 
 pub(super) use group::ConsumerGroup;
-pub(super) use member_sessions::MemberSessions;
+pub(super) use member_state::ConsumerSessions;
 use quorate_metadata::configs::Configs;
 
 use super::{
@@ -37,14 +37,14 @@ pub const LEAVE_TEMPORARILY_EPOCH: i32 = -2;
 pub(super) struct GroupUpdate<'a, 's> {
     pub(super) id: &'a GroupId,
     pub(super) group: ConsumerGroup,
-    pub(super) sessions: &'a mut MemberSessions,
+    pub(super) sessions: &'a mut ConsumerSessions,
     pub(super) scope: &'a mut GroupScope<'s>,
 }
 
 impl GroupUpdate<'_, '_> {
     /// The configs of the group; `None` if it has none.
     fn configs(&self) -> Option<&Configs> {
-        self.scope.context.image.group_configs.get(self.id).map(|configs| &**configs)
+        self.scope.configs(self.id)
     }
 
     /// Adds a record and applies it.

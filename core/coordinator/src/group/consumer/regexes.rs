@@ -35,7 +35,7 @@ impl GroupUpdate<'_, '_> {
     /// Updates the topics of a member's expression if the member is new to it, or its permissions may have changed.
     pub(super) fn apply_filter(&mut self, id: &MemberId, filter: &TopicFilter) {
         let regex = self.group.member(id).and_then(|(metadata, _)| metadata.regex.clone());
-        let Some(session) = self.sessions.members.get_mut(id) else { return };
+        let Some(session) = self.sessions.get_mut(id) else { return };
         let filtered = regex.clone().map(|regex| (regex, filter.clone()));
         let is_changed = session.filtered != filtered;
         session.filtered = filtered;
@@ -70,7 +70,7 @@ impl GroupUpdate<'_, '_> {
         let Ok(matcher) = TopicRegex::compile_valid(regex) else { return };
         let Some(before) = self.group.topics_of(regex) else { return };
         let members = self.group.members().filter(|(_, metadata, _)| metadata.regex.as_ref() == Some(regex));
-        let filter_of = |id| Some(&self.sessions.members.get(id)?.filtered.as_ref()?.1);
+        let filter_of = |id| Some(&self.sessions.get(id)?.filtered.as_ref()?.1);
         let mut filters: Vec<Option<&TopicFilter>> = members.map(|(id, ..)| filter_of(id)).collect();
         filters.dedup();
         let is_open = !self.has_acls();

@@ -1,15 +1,13 @@
 //! Computes the target assignment of a group.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_consensus::ids::{PartitionId, TopicId};
 
 use super::GroupUpdate;
 use crate::group::{
     assignor::{Assignor, Subscriber, Topics},
+    member_sessions::assignment_delay,
     record::{ConsumerGroupTargetAssignmentMember, ConsumerGroupTargetAssignmentMetadata, ConsumerRecord},
     request::MemberId,
 };
@@ -29,11 +27,9 @@ impl GroupUpdate<'_, '_> {
             return;
         }
         let interval = self.scope.config.consumer.assignment_interval.of(self.configs());
-        let age_ms = self.scope.context.wall_ms.saturating_sub(target.time_ms);
-        // A negative age means that the clock was set back.
-        let age = u64::try_from(age_ms).map_or(interval, Duration::from_millis);
-        if age < interval && self.group.members().nth(1).is_some() {
-            return self.schedule_assignment(interval.saturating_sub(age));
+        let delay = assignment_delay(interval, target.time_ms, self.scope.context.wall_ms);
+        if let Some(delay) = delay.filter(|_| self.group.size() > 1) {
+            return self.sessions.schedule_assignment(self.id, delay, self.scope);
         }
         for (id, partitions) in self.compute_target() {
             let value = ConsumerGroupTargetAssignmentMember { partitions };

@@ -1,4 +1,4 @@
-//! The epoch of a consumer group's target assignment (KIP-848).
+//! The epoch of a consumer group's target assignment (KIP-848). Share and streams groups use the same format.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use quorate_protocol::primitives::Writer as _;
@@ -17,7 +17,7 @@ pub(crate) struct ConsumerGroupTargetAssignmentMetadata {
 }
 
 impl ConsumerGroupTargetAssignmentMetadata {
-    pub(super) fn encode(&self) -> Bytes {
+    pub(in crate::group) fn encode(&self) -> Bytes {
         let mut buffer = BytesMut::new();
         buffer.put_i16(0);
         buffer.put_i32(self.epoch);
@@ -29,7 +29,7 @@ impl ConsumerGroupTargetAssignmentMetadata {
         buffer.freeze()
     }
 
-    pub(super) fn decode(value: &Bytes, key_type: i16) -> Result<Self, RecordError> {
+    pub(in crate::group) fn decode(value: &Bytes, key_type: i16) -> Result<Self, RecordError> {
         let (_, mut reader) = versioned(value, key_type, 0)?;
         let mut assignment = Self { epoch: reader.i32()?, time_ms: 0 };
         reader.tags(true, |tag, mut field| {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
 use quorate_protocol::primitives::Reader;
 
 use super::{
@@ -12,7 +12,7 @@ use super::{
     consumer_group_regular_expression::ConsumerGroupRegularExpression,
     consumer_group_target_assignment_member::ConsumerGroupTargetAssignmentMember,
     consumer_group_target_assignment_metadata::ConsumerGroupTargetAssignmentMetadata,
-    fields::{RecordError, write_text},
+    fields::{RecordError, decode_value, encode_keyed},
 };
 use crate::{
     Record,
@@ -38,7 +38,7 @@ pub(crate) enum ConsumerRecord {
 }
 
 impl ConsumerRecord {
-    pub(super) fn encode(&self, group: &GroupId) -> Record {
+    pub(in crate::group) fn encode(&self, group: &GroupId) -> Record {
         let (key_type, name, value) = match self {
             Self::Metadata(value) => (METADATA, None, value.as_ref().map(ConsumerGroupMetadata::encode)),
             Self::MemberMetadata(member, value) => {
@@ -62,13 +62,7 @@ impl ConsumerRecord {
                 (REGULAR_EXPRESSION, Some(regex), value)
             }
         };
-        let mut key = BytesMut::new();
-        key.put_i16(key_type);
-        write_text(&mut key, group);
-        if let Some(name) = name {
-            write_text(&mut key, name);
-        }
-        Record { key: key.freeze(), value }
+        encode_keyed(key_type, group, name.map(|name| &**name), value)
     }
 
     /// Decodes a record with the rest of its key. Returns `None` if the type is not one of consumer groups.
@@ -77,13 +71,6 @@ impl ConsumerRecord {
         mut key: Reader<'_>,
         value: Option<&Bytes>,
     ) -> Result<Option<(GroupId, Self)>, RecordError> {
-        fn read<T>(
-            value: Option<&Bytes>,
-            key_type: i16,
-            decode: impl FnOnce(&Bytes, i16) -> Result<T, RecordError>,
-        ) -> Result<Option<T>, RecordError> {
-            value.map(|value| decode(value, key_type)).transpose()
-        }
         let is_known =
             matches!(key_type, METADATA | MEMBER_METADATA..=CURRENT_MEMBER_ASSIGNMENT | REGULAR_EXPRESSION);
         if !is_known {
@@ -92,24 +79,25 @@ impl ConsumerRecord {
         let group = key.string(false)?.into();
         let mut name = || key.string(false).map(Arc::<str>::from);
         let record = match key_type {
-            METADATA => Self::Metadata(read(value, key_type, ConsumerGroupMetadata::decode)?),
-            MEMBER_METADATA => {
-                Self::MemberMetadata(name()?, read(value, key_type, ConsumerGroupMemberMetadata::decode)?)
-            }
+            METADATA => Self::Metadata(decode_value(value, key_type, ConsumerGroupMetadata::decode)?),
+            MEMBER_METADATA => Self::MemberMetadata(
+                name()?,
+                decode_value(value, key_type, ConsumerGroupMemberMetadata::decode)?,
+            ),
             TARGET_ASSIGNMENT_METADATA => {
-                let value = read(value, key_type, ConsumerGroupTargetAssignmentMetadata::decode)?;
+                let value = decode_value(value, key_type, ConsumerGroupTargetAssignmentMetadata::decode)?;
                 Self::TargetAssignmentMetadata(value)
             }
             TARGET_ASSIGNMENT_MEMBER => {
-                let value = read(value, key_type, ConsumerGroupTargetAssignmentMember::decode)?;
+                let value = decode_value(value, key_type, ConsumerGroupTargetAssignmentMember::decode)?;
                 Self::TargetAssignmentMember(name()?, value)
             }
             CURRENT_MEMBER_ASSIGNMENT => {
-                let value = read(value, key_type, ConsumerGroupCurrentMemberAssignment::decode)?;
+                let value = decode_value(value, key_type, ConsumerGroupCurrentMemberAssignment::decode)?;
                 Self::CurrentMemberAssignment(name()?, value)
             }
             _ => {
-                let value = read(value, key_type, ConsumerGroupRegularExpression::decode)?;
+                let value = decode_value(value, key_type, ConsumerGroupRegularExpression::decode)?;
                 Self::RegularExpression(name()?, value)
             }
         };

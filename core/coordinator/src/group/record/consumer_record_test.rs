@@ -7,11 +7,11 @@ use uuid::Uuid;
 use super::*;
 use crate::group::request::Protocol;
 
-fn partition(index: i32) -> PartitionId {
+pub(super) fn partition(index: i32) -> PartitionId {
     PartitionId { topic: TopicId(Uuid::from_bytes([7; 16])), index }
 }
 
-fn hex(text: &str) -> Bytes {
+pub(super) fn hex(text: &str) -> Bytes {
     let digits = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
     (0..text.len()).step_by(2).map(digits).collect()
 }

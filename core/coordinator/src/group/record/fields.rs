@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use quorate_protocol::primitives::{Malformed, Reader};
 use thiserror::Error;
+
+use crate::Record;
 
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub(in crate::group) enum RecordError {
@@ -18,13 +20,38 @@ pub(in crate::group) enum RecordError {
 }
 
 /// Appends a STRING. Ids and names in requests are not longer than its maximum.
-pub(super) fn write_text(buffer: &mut BytesMut, text: &str) {
+pub(in crate::group) fn write_text(buffer: &mut BytesMut, text: &str) {
     use quorate_protocol::primitives::Writer as _;
     buffer.nullable_string(false, Some(text));
 }
 
+/// Returns a record whose key has a group, and may have the name of one of its parts.
+pub(in crate::group) fn encode_keyed(
+    key_type: i16,
+    group: &str,
+    name: Option<&str>,
+    value: Option<Bytes>,
+) -> Record {
+    let mut key = BytesMut::new();
+    key.put_i16(key_type);
+    write_text(&mut key, group);
+    if let Some(name) = name {
+        write_text(&mut key, name);
+    }
+    Record { key: key.freeze(), value }
+}
+
+/// Decodes a value, unless the record is a tombstone.
+pub(in crate::group) fn decode_value<T>(
+    value: Option<&Bytes>,
+    key_type: i16,
+    decode: impl FnOnce(&Bytes, i16) -> Result<T, RecordError>,
+) -> Result<Option<T>, RecordError> {
+    value.map(|value| decode(value, key_type)).transpose()
+}
+
 /// Splits the version off a value and checks it.
-pub(super) fn versioned(
+pub(in crate::group) fn versioned(
     value: &Bytes,
     key_type: i16,
     version_max: i16,
@@ -36,10 +63,10 @@ pub(super) fn versioned(
     Ok((version, Reader::new(value.get(2..).unwrap_or_default())))
 }
 
-pub(super) fn milliseconds(duration: Duration) -> i32 {
+pub(in crate::group) fn milliseconds(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 
-pub(super) fn duration(milliseconds: i32) -> Duration {
+pub(in crate::group) fn duration(milliseconds: i32) -> Duration {
     Duration::from_millis(u64::try_from(milliseconds).unwrap_or(0))
 }

@@ -11,11 +11,16 @@ mod consumer_group_target_assignment_metadata;
 mod consumer_record;
 #[cfg(test)]
 mod consumer_record_test;
-mod fields;
+pub(super) mod fields;
 mod group_metadata;
 mod offset_commit;
 #[cfg(test)]
 mod record_test;
+mod share_group_state_partition_metadata;
+mod share_record;
+#[cfg(test)]
+mod share_record_test;
+pub(super) mod streams;
 mod topic_partitions;
 
 use bytes::{BufMut as _, BytesMut};
@@ -31,8 +36,15 @@ pub(super) use consumer_record::ConsumerRecord;
 pub(super) use group_metadata::{GroupMetadata, GroupMetadataMember};
 pub(super) use offset_commit::{OffsetCommitKey, OffsetCommitValue};
 use quorate_protocol::primitives::Reader;
+pub(super) use share_group_state_partition_metadata::{ShareGroupStatePartitionMetadata, SharedTopic};
+pub(super) use share_record::{
+    ShareGroupCurrentMemberAssignment, ShareGroupMemberMetadata, ShareGroupMetadata, ShareRecord,
+};
 
-use self::fields::{RecordError, write_text};
+use self::{
+    fields::{RecordError, write_text},
+    streams::StreamsRecord,
+};
 use crate::Record;
 
 /// The key's type of an offset commit. Kafka before 0.9 wrote 0 with the same fields.
@@ -48,9 +60,23 @@ pub(super) enum GroupRecord {
     GroupMetadata(std::sync::Arc<str>, Option<GroupMetadata>),
     /// A part of a consumer group, by the group's id.
     Consumer(std::sync::Arc<str>, ConsumerRecord),
+    /// A part of a share group.
+    Share(std::sync::Arc<str>, ShareRecord),
+    /// A part of a streams group.
+    Streams(std::sync::Arc<str>, StreamsRecord),
 }
 
 impl GroupRecord {
+    pub(crate) fn group(&self) -> &std::sync::Arc<str> {
+        match self {
+            Self::OffsetCommit(key, _) => &key.group,
+            Self::GroupMetadata(group, _)
+            | Self::Consumer(group, _)
+            | Self::Share(group, _)
+            | Self::Streams(group, _) => group,
+        }
+    }
+
     /// Encodes the record.
     #[must_use]
     pub(crate) fn encode(&self) -> Record {
@@ -67,6 +93,8 @@ impl GroupRecord {
                 value.as_ref().map(GroupMetadata::encode)
             }
             Self::Consumer(group, record) => return record.encode(group),
+            Self::Share(group, record) => return record.encode(group),
+            Self::Streams(group, record) => return record.encode(group),
         };
         Record { key: key.freeze(), value }
     }
@@ -88,6 +116,15 @@ impl GroupRecord {
                 let group = key.string(false)?.into();
                 let value = value.map(|value| GroupMetadata::decode(value, key_type));
                 Ok(Self::GroupMetadata(group, value.transpose()?))
+            }
+            share_record::MEMBER_METADATA..=share_record::STATE_PARTITION_METADATA => {
+                let group = key.string(false)?.into();
+                Ok(Self::Share(group, ShareRecord::decode(key_type, key, value)?))
+            }
+            17 | 19..=23 => {
+                let streams = StreamsRecord::decode(key_type, key, value)?;
+                let (group, record) = streams.ok_or(RecordError::KeyType(key_type))?;
+                Ok(Self::Streams(group, record))
             }
             other => {
                 let consumer = ConsumerRecord::decode(other, key, value)?;

@@ -1,4 +1,4 @@
-//! Lists of partitions by topic, as the records of consumer groups contain them.
+//! Lists of partitions by topic, as the records of consumer and share groups contain them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,11 +76,15 @@ fn by_topic(partitions: impl Iterator<Item = PartitionId>) -> BTreeMap<TopicId, 
 
 fn write_topic(buffer: &mut BytesMut, topic: TopicId, indexes: &[i32]) {
     buffer.uuid(topic.0);
-    buffer.count(true, Some(indexes.len()));
-    indexes.iter().for_each(|index| buffer.put_i32(*index));
+    write_numbers(buffer, indexes);
+}
+
+pub(in crate::group) fn write_numbers(buffer: &mut BytesMut, numbers: &[i32]) {
+    buffer.count(true, Some(numbers.len()));
+    numbers.iter().for_each(|number| buffer.put_i32(*number));
 }
 
 /// Reads an array, which may be null if it is a tagged field.
-fn read_numbers(reader: &mut Reader<'_>) -> Result<Vec<i32>, Malformed> {
+pub(in crate::group) fn read_numbers(reader: &mut Reader<'_>) -> Result<Vec<i32>, Malformed> {
     (0..reader.nullable_count(true, 4)?.unwrap_or(0)).map(|_| reader.i32()).collect()
 }

@@ -191,7 +191,7 @@ impl Coordinator {
         line
     }
 
-    fn names(&self, partitions: &BTreeSet<PartitionId>) -> String {
+    pub(super) fn names(&self, partitions: &BTreeSet<PartitionId>) -> String {
         let name = |partition: &PartitionId| {
             let topic = self.image.topics.get(&partition.topic);
             format!("{}-{}", topic.map_or("deleted", |topic| &*topic.name), partition.index)
@@ -200,7 +200,7 @@ impl Coordinator {
     }
 
     /// Parses `topic-partition`.
-    fn partition(&self, text: &str) -> PartitionId {
+    pub(super) fn partition(&self, text: &str) -> PartitionId {
         let (topic, index) = text.rsplit_once('-').unwrap();
         PartitionId { topic: self.image.names[topic], index: index.parse().unwrap() }
     }

@@ -1,6 +1,6 @@
 //! The language of the scenarios about mirrors. The partitions of `orders` begin in leader epoch 10.
 
-use quorate_metadata::mirror::{Halt, HaltReason, MirrorState, MirroredTopic, Promotion, Truncation};
+use quorate_metadata::mirror::{Halt, HaltReason, Mirror, MirrorState, MirroredTopic, Promotion, Truncation};
 
 use super::*;
 
@@ -16,6 +16,11 @@ impl Coordinator {
             ["begins"] => {
                 mirrored = MirroredTopic::default();
                 (mirrored.mirror, mirrored.since_index) = ("source".to_owned(), self.image.index.0);
+            }
+            ["selects", "the", "group"] => {
+                let mut mirror = Mirror::default();
+                mirror.spec.groups = vec![GROUP.to_owned()];
+                Arc::make_mut(&mut self.image.mirrors).mirrors.insert("source".into(), mirror.into());
             }
             ["stops"] => mirrored.set_state(MirrorState::Stopped),
             ["fails", "over"] => mirrored.set_state(MirrorState::FailingOver),

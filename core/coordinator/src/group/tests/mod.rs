@@ -7,6 +7,8 @@ mod imports;
 mod log;
 mod random;
 mod script;
+mod share;
+mod share_random;
 mod transactions;
 
 use std::{
@@ -52,6 +54,7 @@ struct Coordinator {
     /// Responses with the end of the log that they wait for.
     held: Vec<(usize, RequestId, Result<Response, ErrorCode>)>,
     lines: Vec<String>,
+    states: share::ShareCoordinators,
 }
 
 #[derive(Clone, Default)]
@@ -109,6 +112,7 @@ impl Coordinator {
             requests: BTreeMap::new(),
             held: Vec::new(),
             lines: Vec::new(),
+            states: share::ShareCoordinators::default(),
         };
         coordinator.decide(GroupShard::become_leader);
         coordinator
@@ -171,6 +175,7 @@ impl Coordinator {
             let name = self.requests.remove(&request).expect("a response for each request");
             self.show(&name, response);
         }
+        self.send_state_changes();
     }
 
     fn send(&mut self, client: &str, request: Request) {
@@ -212,6 +217,7 @@ impl Coordinator {
             self.lines.push(format!("{request}: NOT_COORDINATOR"));
         }
         self.held.clear();
+        self.states.fail_over();
         self.log.truncate(self.high_watermark);
         self.shard = self.replayed();
         self.is_replicating = true;
@@ -247,13 +253,21 @@ impl Coordinator {
         for key in ["\x7f\x7f", "\0\x01\x7f"] {
             compacted.apply(Offset(0), &Record { key: bytes(key), value: Some(bytes("?")) }).unwrap_err();
         }
-        assert_eq!(compacted.logged_classic_groups, self.shard.logged_classic_groups);
-        assert_eq!(compacted.consumer_groups, self.shard.consumer_groups);
+        assert_eq!(compacted.groups.logged, self.shard.groups.logged);
         assert!(compacted.offsets.groups().eq(self.shard.offsets.groups()));
         assert!(compacted.offsets.pending.partitions(GROUP).eq(self.shard.offsets.pending.partitions(GROUP)));
         let replayed = self.replayed();
-        assert_eq!(replayed.logged_classic_groups, self.shard.logged_classic_groups);
-        assert_eq!(replayed.consumer_groups, self.shard.consumer_groups);
+        assert_eq!(replayed.groups.logged, self.shard.groups.logged);
+        // A follower may have read the first records before the compaction.
+        let kept = log::compacted(&self.log);
+        let mut follower = GroupShard::new(self.config.clone());
+        let entries = self.log.iter().enumerate();
+        for (offset, entry) in
+            entries.filter(|(offset, _)| *offset < self.log.len() / 2 || kept.contains_key(offset))
+        {
+            entry.apply(offset, &mut follower);
+        }
+        assert_eq!(follower.groups.logged, self.shard.groups.logged);
         assert!(replayed.offsets.groups().eq(self.shard.offsets.groups()));
     }
 

@@ -36,7 +36,7 @@ impl Coordinator {
                 self.decide(GroupShard::become_leader);
             }
             ["the", "stored", "members", "are", "counted"] => {
-                let count = self.shard.logged_classic_groups[GROUP].members.len();
+                let count = self.shard.groups.logged_classic(GROUP).unwrap().members.len();
                 self.lines.push(format!("log: {count}"));
             }
             ["replication", "stops"] => self.is_replicating = false,
@@ -116,6 +116,7 @@ impl Coordinator {
                     FetchOffsets { group: GROUP.into(), member: None, topics, require_stable: true };
                 self.send("admin", Request::FetchOffsets(request));
             }
+            ["share", rest @ ..] => self.run_share(rest),
             ["mirror", rest @ ..] => self.run_mirror(rest),
             ["transaction", number, rest @ ..] => self.run_transaction(number, rest),
             [client, rest @ ..] => self.run_client(client, rest),
@@ -302,6 +303,7 @@ impl Coordinator {
                     groups.iter().map(|group| format!("{} {}", group.group, group.state)).collect();
                 format!("[{}]", groups.join(", "))
             }
+            Ok(other) => self.format_share(name, other),
         };
         self.lines.push(format!("{name}: {line}"));
     }

@@ -1,5 +1,8 @@
 //! Requests to a group coordinator, and their responses, independent of protocol versions.
 
+mod share;
+pub mod streams;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -13,6 +16,13 @@ use quorate_consensus::{
 };
 use quorate_protocol::{errors::ErrorCode, primitives::STRING_BYTES_MAX};
 
+pub use self::share::{
+    AlterShareOffsets, DeleteShareOffsets, DescribeShareGroup, DescribedShareGroup, DescribedShareMember,
+    ListSharePartitions, SHARE_PARTITIONS_MAX, SHARE_TOPICS_MAX, ShareGroupHeartbeat,
+};
+use self::streams::{
+    DescribeStreamsGroup, DescribedStreamsGroup, StreamsGroupHeartbeat, StreamsHeartbeatResult,
+};
 pub use super::ids::{GroupId, InstanceId, MemberId};
 use super::{metrics::ShardMetrics, offset_and_metadata::OffsetAndMetadata, topic_filter::TopicFilter};
 use crate::requests::requests;
@@ -33,6 +43,13 @@ impl Request {
             Self::DeleteGroup(request) => Some(&request.group),
             Self::ConsumerGroupHeartbeat(request) => Some(&request.group),
             Self::DescribeConsumerGroup(request) => Some(&request.group),
+            Self::ShareGroupHeartbeat(request) => Some(&request.group),
+            Self::DescribeShareGroup(request) => Some(&request.group),
+            Self::ListSharePartitions(request) => Some(&request.group),
+            Self::AlterShareOffsets(request) => Some(&request.group),
+            Self::DeleteShareOffsets(request) => Some(&request.group),
+            Self::StreamsGroupHeartbeat(request) => Some(&request.group),
+            Self::DescribeStreamsGroup(request) => Some(&request.group),
             Self::ListGroups(_) | Self::ReadMetrics(_) | Self::ImportOffsets(_) => None,
         }
     }
@@ -53,6 +70,13 @@ requests! {
     DescribeConsumerGroup -> DescribedConsumerGroup,
     ReadMetrics -> ShardMetrics,
     ImportOffsets -> ImportedOffsets,
+    ShareGroupHeartbeat -> HeartbeatAssignment,
+    DescribeShareGroup -> DescribedShareGroup,
+    ListSharePartitions -> Vec<PartitionId>,
+    AlterShareOffsets -> Vec<ErrorCode>,
+    DeleteShareOffsets -> Vec<ErrorCode>,
+    StreamsGroupHeartbeat -> StreamsHeartbeatResult,
+    DescribeStreamsGroup -> DescribedStreamsGroup,
 }
 
 /// A member of a classic group joins or joins again.
@@ -267,7 +291,7 @@ pub struct ListedGroup {
     pub protocol_type: Arc<str>,
     /// Kafka's name of the state.
     pub state: &'static str,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub group_type: &'static str,
 }
 
