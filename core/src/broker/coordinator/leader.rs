@@ -2,9 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::StreamExt as _;
 use quorate_protocol::errors::ErrorCode;
 
 use super::{
+    groups::change_share_states,
     incoming_markers::{IncomingMarkers, WriteMarkers},
     outgoing_markers::{OutgoingMarkers, send},
     replay::Replay,
@@ -17,7 +19,7 @@ use crate::{
     coordinator::{Context, Output, RequestId, Shard},
     ids::{LeaderEpoch, LogIndex, Offset},
     metadata::{Image, diff, settings::is_cleanup_paused},
-    partition::replica::Interest,
+    partition::replica::{Interest, Progress},
     runtime::Moment,
 };
 
@@ -53,6 +55,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         let mut seen = self.replica.progress();
         let mut image_changes = self.thread.image_changes.subscribe();
         self.image = self.node.image_arc();
+        self.node.settings(|values| self.shard.configure(values));
         self.decide(epoch, S::become_leader);
         // An image that lacks topics of which the shard may have state.
         let mut deletion = Some(self.image.index);
@@ -74,6 +77,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
                 self.next_deadline()
             };
             self.send_markers(epoch);
+            self.send_state_changes(epoch);
             let timeout = async {
                 match deadline {
                     Some(left) => self.node.runtime.clock.sleep(left).await,
@@ -92,6 +96,9 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
                 }
                 Some(markers) = self.outgoing_markers.written() => {
                     self.decide(epoch, |shard, context| shard.markers_written(&markers, context));
+                }
+                Some((changes, errors)) = self.state_changes.next() => {
+                    self.decide(epoch, |shard, context| shard.share_states_changed(&changes, &errors, context));
                 }
                 message = self.messages.recv() => match message {
                     Some(message) => {
@@ -138,6 +145,11 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         }
         let image = self.node.image_arc();
         let before = std::mem::replace(&mut self.image, image);
+        if !Arc::ptr_eq(&before.cluster_configs, &self.image.cluster_configs)
+            || !before.broker_configs.ptr_eq(&self.image.broker_configs)
+        {
+            self.node.settings(|values| self.shard.configure(values));
+        }
         self.decide(epoch, |shard, context| shard.image_changed(&before, context));
         let is_deleted = |change| matches!(change, diff::TopicChange::Deleted(_));
         let is_resumed = is_cleanup_paused(&before) && !is_cleanup_paused(&self.image);
@@ -246,6 +258,20 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         {
             self.outgoing_markers
                 .send_committed(high_watermark, |markers| send(&self.transaction_client, markers));
+        }
+    }
+
+    /// Sends changes of share states, once the records that decide them are committed in this leader epoch.
+    fn send_state_changes(&mut self, epoch: LeaderEpoch) {
+        for changes in self.shard.take_share_state_changes(&self.image) {
+            let (client, end) = (self.share_state.clone(), self.applied_end());
+            let is_committed =
+                move |now: &Progress| now.leads && now.leader_epoch == epoch && now.high_watermark >= end;
+            let committed = self.replica.wait_for(Interest::Committed, is_committed);
+            self.state_changes.push(Box::pin(async move {
+                committed.await;
+                change_share_states(client, changes).await
+            }));
         }
     }
 
@@ -379,6 +405,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
         self.uncommitted.clear();
         self.incoming_markers = IncomingMarkers::default();
         self.outgoing_markers = OutgoingMarkers::default();
+        self.state_changes.clear();
         self.pending_append = PendingAppend::default();
         for (_, respond) in std::mem::take(&mut self.waiting) {
             let _ = respond.send(Err(ErrorCode::NOT_COORDINATOR));

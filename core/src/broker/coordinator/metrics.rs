@@ -29,10 +29,13 @@ use crate::{
 };
 
 /// A group and a topic.
-type GroupTopic = (Arc<str>, Arc<str>);
+pub(super) type GroupTopic = (Arc<str>, Arc<str>);
 
 /// The time for all coordinators together, and then for the other brokers. Metrics that take longer are missing.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time for the leaders when a client has requested the lag.
+const LATEST_OFFSETS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The number of committed offsets of a shard whose lag is computed: some hundred groups, and a few ms of the coordinator's
 /// thread.
@@ -76,7 +79,7 @@ pub struct GroupMetrics {
     pub offset_commits: u64,
     /// The sum of the times that these offsets have waited until they were committed.
     pub offset_commit_time: Duration,
-    /// Completed rebalances of classic groups, and target assignments of consumer groups, since the start of the node.
+    /// Completed rebalances of classic groups, and target assignments of other groups, since the start of the node.
     pub completed_rebalances: u64,
     /// The number of groups by type and state.
     pub groups: BTreeMap<(&'static str, &'static str), u64>,
@@ -117,24 +120,40 @@ impl Coordinators {
             metrics.completed_rebalances += shard.new_assignments;
             offsets.extend(shard.offsets);
         }
-        let image = self.node.image_arc();
-        let ends = self.log_ends(&image, &offsets, clock.now().plus(READ_TIMEOUT)).await;
-        metrics.lags = lags(&image, &offsets, &ends);
+        metrics.lags = self.largest_lags(&offsets).await;
         metrics
     }
 
-    /// The high watermarks of the partitions with committed offsets: from the replicas on this node, or else from the leaders.
-    async fn log_ends(
+    /// Returns the largest lags by group and topic.
+    pub(super) async fn largest_lags(&self, offsets: &[GroupOffset]) -> Vec<(GroupTopic, i64)> {
+        let (image, deadline) = (self.node.image_arc(), self.node.runtime.clock.now().plus(READ_TIMEOUT));
+        let partitions = offsets.iter().filter_map(|offset| partition_id(&image, offset)).collect();
+        lags(&image, offsets, &self.high_watermarks(&image, partitions, true, deadline).await)
+    }
+
+    /// The high watermarks of partitions, from their leaders. Those without a response are missing.
+    pub(crate) async fn latest_offsets(
+        &self,
+        partitions: BTreeSet<PartitionId>,
+    ) -> BTreeMap<PartitionId, Offset> {
+        let deadline = self.node.runtime.clock.now().plus(LATEST_OFFSETS_TIMEOUT);
+        self.high_watermarks(&self.node.image_arc(), partitions, false, deadline).await
+    }
+
+    /// Sends one request to each leader, for the partitions that this node does not lead or, if `may_follow`, follow.
+    async fn high_watermarks(
         &self,
         image: &Image,
-        offsets: &[GroupOffset],
+        partitions: BTreeSet<PartitionId>,
+        may_follow: bool,
         deadline: Moment,
     ) -> BTreeMap<PartitionId, Offset> {
         let mut ends = BTreeMap::new();
         let mut others: BTreeMap<NodeId, BTreeSet<PartitionId>> = BTreeMap::new();
-        for id in offsets.iter().filter_map(|offset| partition_id(image, offset)) {
-            if let Some(replica) = self.partitions.get(id) {
-                ends.entry(id).or_insert_with(|| replica.progress().high_watermark);
+        for id in partitions {
+            let local = self.partitions.get(id).map(|replica| replica.progress());
+            if let Some(progress) = local.filter(|progress| progress.leads || may_follow) {
+                ends.insert(id, progress.high_watermark);
             } else if let Some(partition) = image.partition(id).filter(|partition| partition.has_leader()) {
                 others.entry(partition.leader).or_default().insert(id);
             }
@@ -142,7 +161,7 @@ impl Coordinators {
         let clock = &self.node.runtime.clock;
         let requests = others.iter().map(|(leader, partitions)| async move {
             let left = deadline.since(clock.now());
-            clock.timeout(left, self.list_log_ends(image, *leader, partitions)).await
+            clock.timeout(left, self.list_log_ends(image, *leader, partitions, left)).await
         });
         for listed in join_all(requests).await {
             match listed {
@@ -159,6 +178,7 @@ impl Coordinators {
         image: &Image,
         leader: NodeId,
         partitions: &BTreeSet<PartitionId>,
+        timeout: Duration,
     ) -> Result<BTreeMap<PartitionId, Offset>, ClientError> {
         let Some(endpoint) = self.node.inter_broker_endpoint(leader) else { return Ok(BTreeMap::new()) };
         let client = Client::connect_node(
@@ -166,10 +186,10 @@ impl Coordinators {
             NodeListener::InterBroker,
             &endpoint,
             "group-lag",
-            READ_TIMEOUT,
+            timeout,
         )
         .await?;
-        let response = client.call(&latest_offsets(image, partitions), READ_TIMEOUT).await?;
+        let response = client.call(&latest_offsets(image, partitions), timeout).await?;
         Ok(read_latest_offsets(image, response))
     }
 }

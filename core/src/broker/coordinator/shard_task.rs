@@ -6,11 +6,13 @@ use std::{
     time::Duration,
 };
 
+use futures_util::{future::BoxFuture, stream::FuturesUnordered};
 use quorate_protocol::errors::ErrorCode;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
     Coordinators,
+    groups::ChangedStates,
     incoming_markers::{IncomingMarkers, WriteMarkers},
     outgoing_markers::OutgoingMarkers,
     replay::{Position, Replay},
@@ -20,10 +22,13 @@ use super::{
     writes::{PendingAppend, VerifiedTransaction},
 };
 use crate::{
-    broker::{controller_client::lifecycle::Lifecycle, node::NodeContext, transactions::TransactionClient},
+    broker::{
+        controller_client::lifecycle::Lifecycle, node::NodeContext, share_state::ShareStateClient,
+        transactions::TransactionClient,
+    },
     coordinator::{RequestId, Shard},
     ids::{LeaderEpoch, Offset},
-    metadata::{Image, configs::keys},
+    metadata::Image,
     partition::replica::{Interest, LocalRead, Progress, Replica},
     runtime::{Moment, watch},
 };
@@ -60,6 +65,7 @@ pub(super) struct ShardTask<S: Shard, F> {
     pub(super) node: Arc<NodeContext>,
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) transaction_client: Arc<TransactionClient>,
+    pub(super) share_state: Arc<ShareStateClient>,
     pub(super) replica: Arc<Replica>,
     pub(super) thread: Arc<ShardThread>,
     pub(super) clock: Arc<SteadyClock>,
@@ -80,6 +86,8 @@ pub(super) struct ShardTask<S: Shard, F> {
     pub(super) uncommitted: VecDeque<Uncommitted<S::Response>>,
     pub(super) incoming_markers: IncomingMarkers,
     pub(super) outgoing_markers: OutgoingMarkers,
+    /// The changes of share states from their decision until their responses: at most one entry for each group.
+    pub(super) state_changes: FuturesUnordered<BoxFuture<'static, ChangedStates>>,
 }
 
 /// Responses that are sent when the high watermark reaches `end`.
@@ -101,10 +109,11 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             node: coordinators.node.clone(),
             lifecycle: coordinators.lifecycle.clone(),
             transaction_client: coordinators.transaction_client.clone(),
+            share_state: coordinators.share_state.clone(),
             replica,
             clock: thread.clock.clone(),
+            commit_timeout: thread.commit_timeout,
             thread,
-            commit_timeout: coordinators.node.value(keys::OFFSETS_COMMIT_TIMEOUT_MS),
             shard: new_shard(),
             new_shard,
             position: None,
@@ -116,6 +125,7 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             uncommitted: VecDeque::new(),
             incoming_markers: IncomingMarkers::default(),
             outgoing_markers: OutgoingMarkers::default(),
+            state_changes: FuturesUnordered::new(),
         }
     }
 

@@ -10,17 +10,15 @@ use quorate_protocol::{
         text, topic_name,
     },
     errors::ErrorCode,
-    topics::TopicRef,
 };
 
-use super::coordinator::Group;
+use super::{coordinator::Group, member::named_topics};
 use crate::{
     controller::distinct,
     coordinator::group::request::{DescribeConsumerGroup, DescribedConsumerMember},
     handler::{
         authorized_operations,
         handlers::{Handler, Handlers},
-        partitions::find_topic,
         request::{CloseReason, ConnectionContext, PendingResponse, Request},
     },
     ids::PartitionId,
@@ -120,25 +118,13 @@ fn member(
     Ok(described)
 }
 
-/// Deleted topics have no name, and are left out.
 fn assignment(
     image: &Image,
     caller: &Caller,
     partitions: &BTreeSet<PartitionId>,
 ) -> Result<Assignment, ErrorCode> {
-    let mut topics: Vec<TopicPartitions> = Vec::new();
-    for partition in partitions {
-        let topic = match find_topic(image, caller, Operation::Describe, &TopicRef::Id(partition.topic)) {
-            Err(ErrorCode::UNKNOWN_TOPIC_ID) => continue,
-            found => found?,
-        };
-        if topics.last().is_none_or(|last| last.topic_id != topic.id.0) {
-            let named = TopicPartitions::default().with_topic_id(topic.id.0);
-            topics.push(named.with_topic_name(topic_name(&*topic.name)));
-        }
-        if let Some(last) = topics.last_mut() {
-            last.partitions.push(partition.index);
-        }
-    }
-    Ok(Assignment::default().with_topic_partitions(topics))
+    let topics = named_topics(image, caller, partitions)?.into_iter().map(|(id, name, indexes)| {
+        TopicPartitions::default().with_topic_id(id.0).with_topic_name(name).with_partitions(indexes)
+    });
+    Ok(Assignment::default().with_topic_partitions(topics.collect()))
 }

@@ -211,6 +211,7 @@ fn message(error: ErrorCode, requested: &ConsumerGroupHeartbeat) -> Option<Strin
             "SubscribedTopicRegex `{}` is not a valid regular expression in RE2's syntax, or is too large.",
             value(&requested.regex)
         )),
+        ErrorCode::GROUP_ID_NOT_FOUND => Some(format!("Group {} is not a consumer group.", requested.group)),
         ErrorCode::GROUP_MAX_SIZE_REACHED => {
             Some("The group has group.consumer.max.size members.".to_owned())
         }
@@ -222,16 +223,8 @@ fn message(error: ErrorCode, requested: &ConsumerGroupHeartbeat) -> Option<Strin
 }
 
 fn by_topic(partitions: &BTreeSet<PartitionId>) -> Vec<TopicPartitions> {
-    let mut topics: Vec<TopicPartitions> = Vec::new();
-    for partition in partitions {
-        match topics.last_mut().filter(|topic| topic.topic_id == partition.topic.0) {
-            Some(topic) => topic.partitions.push(partition.index),
-            None => topics.push(
-                TopicPartitions::default()
-                    .with_topic_id(partition.topic.0)
-                    .with_partitions(vec![partition.index]),
-            ),
-        }
-    }
+    let topics = member::by_topic(partitions).into_iter();
     topics
+        .map(|(id, indexes)| TopicPartitions::default().with_topic_id(id.0).with_partitions(indexes))
+        .collect()
 }

@@ -1,26 +1,34 @@
 //! Sends requests to the coordinator of a group. Handlers reach a group only through this module, and so only through a check
 //! of their caller.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use quorate_protocol::errors::ErrorCode;
+use futures_util::future::join_all;
+use quorate_protocol::{
+    errors::ErrorCode,
+    share::{SharePartitionId, StateSummary},
+};
 
 use crate::{
     broker::{ReservedCall, TransactionalOffsets},
     coordinator::{Call, group::GroupShard},
     handler::handlers::Handlers,
+    ids::PartitionId,
     security::authorizer::{Allowed, Resource, ResourceType},
 };
 
+/// The share-partitions of a request whose states are read together.
+const CONCURRENT_SUMMARIES_MAX: usize = 1000;
+
 /// A group id that does not hold the frame of its request.
-pub(super) struct Group(Arc<str>);
+pub(in crate::handler) struct Group(Arc<str>);
 
 impl Group {
-    pub(super) fn new(id: &str) -> Self {
+    pub(in crate::handler) fn new(id: &str) -> Self {
         Self(id.into())
     }
 
-    pub(super) fn id(&self) -> Arc<str> {
+    pub(in crate::handler) fn id(&self) -> Arc<str> {
         self.0.clone()
     }
 }
@@ -36,7 +44,7 @@ impl Resource for Group {
 }
 
 impl Handlers {
-    pub(super) async fn call_group<C: Call<GroupShard>>(
+    pub(in crate::handler) async fn call_group<C: Call<GroupShard>>(
         &self,
         group: &Allowed<Group>,
         request: C,
@@ -45,7 +53,7 @@ impl Handlers {
     }
 
     /// Calls the coordinator of a group whose id must not be empty.
-    pub(super) async fn call_named_group<C: Call<GroupShard>>(
+    pub(in crate::handler) async fn call_named_group<C: Call<GroupShard>>(
         &self,
         group: &Allowed<Group>,
         request: C,
@@ -65,6 +73,24 @@ impl Handlers {
             return Err(ErrorCode::INVALID_GROUP_ID);
         }
         self.broker.commit_transactional_offsets(offsets).await
+    }
+
+    /// Reads the states of a share group from the share coordinators. Those without a response are missing.
+    pub(super) async fn summarize_share_partitions(
+        &self,
+        group: &Allowed<Group>,
+        partitions: Vec<PartitionId>,
+    ) -> BTreeMap<PartitionId, StateSummary> {
+        let mut summaries = BTreeMap::new();
+        let Some(client) = self.broker.share_state() else { return summaries };
+        let summarize = |partition: PartitionId| async move {
+            Some((partition, client.summarize(&SharePartitionId::new(group.id(), partition)).await.ok()?))
+        };
+        for chunk in partitions.chunks(CONCURRENT_SUMMARIES_MAX) {
+            let reads: Vec<_> = chunk.iter().copied().map(summarize).collect();
+            summaries.extend(join_all(reads).await.into_iter().flatten());
+        }
+        summaries
     }
 
     pub(super) fn reserve_group_call(&self, group: &Allowed<Group>) -> Option<ReservedCall<GroupShard>> {

@@ -63,7 +63,10 @@ async fn list(
         filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(value))
     };
     let groups = groups.into_iter().filter(|group| {
-        matches(&requested.states_filter, group.state) && matches(&requested.types_filter, group.group_type)
+        // Kafka's filter spells this state of streams groups differently.
+        let has_state = matches(&requested.states_filter, group.state)
+            || (group.state == "NotReady" && matches(&requested.states_filter, "not_ready"));
+        has_state && matches(&requested.types_filter, group.group_type)
     });
     let listed = groups.map(|group| {
         let mut listed = ListedGroup::default()

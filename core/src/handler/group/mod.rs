@@ -1,17 +1,23 @@
 //! Requests to group coordinators: one file for each API. The coordinator's decisions are in `coordinator::group`.
 
+pub(super) mod alter_share_group_offsets;
 pub(super) mod consumer_group_describe;
 pub(super) mod consumer_group_heartbeat;
-mod coordinator;
+pub(super) mod coordinator;
 pub(super) mod delete_groups;
+pub(super) mod delete_share_group_offsets;
 pub(super) mod describe_groups;
+pub(super) mod describe_share_group_offsets;
 pub(super) mod heartbeat;
 pub(super) mod join_group;
 pub(super) mod leave_group;
 pub(super) mod list_groups;
-mod member;
+pub(super) mod member;
 pub(super) mod offset_commit;
 pub(super) mod offset_delete;
 pub(super) mod offset_fetch;
+mod share_group;
+pub(super) mod share_group_describe;
+pub(super) mod share_group_heartbeat;
 pub(super) mod sync_group;
 pub(super) mod txn_offset_commit;
