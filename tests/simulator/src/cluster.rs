@@ -19,7 +19,9 @@ use super::{
     invariants::{self, CheckerState},
     logs::MetadataLogs,
     node::{CONTROLLER_PORT, Machine, Shared, WALL_MS, name},
+    share_groups::ShareGroup,
     topics,
+    witness::Witness,
 };
 
 pub(super) struct SimulatedCluster {
@@ -48,7 +50,19 @@ impl Shared {
         let voters: BTreeMap<_, _> =
             nodes.map(|node| (node, format!("{}:{CONTROLLER_PORT}", name(node)))).collect();
         let logs = Arc::new(MetadataLogs::new(clock.clone(), tasks.clone(), options, voters.clone()));
-        Self { clock, network, logs, seed, has_transactions, voters, tasks, site: None }
+        let (share_groups, witness) = (ShareGroup::of_run(options), Witness::default());
+        Self {
+            clock,
+            network,
+            logs,
+            seed,
+            has_transactions,
+            share_groups,
+            witness,
+            voters,
+            tasks,
+            site: None,
+        }
     }
 }
 

@@ -14,7 +14,10 @@ use quorate_core::{
     },
 };
 
-use crate::node::{BACKEND, METADATA, PORTS, Shared, TRANSACTION_AGE_MAX};
+use crate::{
+    node::{BACKEND, METADATA, PORTS, Shared, TRANSACTION_AGE_MAX},
+    share_groups,
+};
 
 pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
     let listener = |(name, purpose, _): &(&str, ListenerPurpose, u16)| ListenerConfig {
@@ -71,6 +74,7 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
     let mut file = Vec::from(file);
     file.extend(shared.logs.voter_disks.as_ref().map(|_| ("controller.quorum.auto.join.enable", "true")));
     shared.site.iter().for_each(|site| file.extend(site.configs()));
+    let file = file.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
     BrokerConfig {
         node,
         roles: ProcessRoles { broker: true, controller: true },
@@ -83,7 +87,7 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         metadata_dir: PathBuf::from(METADATA),
         backend: BACKEND.to_owned(),
         bootstrap: ClusterDefaults { durability: DurabilityLevel::Synced, defaults: Configs::new() },
-        file: file.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        file: file.chain(share_groups::broker_configs()).collect(),
         timings: Timings::default(),
     }
 }

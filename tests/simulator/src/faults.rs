@@ -8,6 +8,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 
 use super::{
     Options, Scenario, Violation,
+    client::{share, streams},
     cluster::SimulatedCluster,
     invariants, machine_faults,
     node::{name, reset_sync_delay},
@@ -30,6 +31,9 @@ pub(super) async fn run(cluster: &mut SimulatedCluster, options: Options) -> Res
     if let Some(scenario @ Scenario::TiredOperator(_)) = options.scenario {
         return scenario.play(cluster).await;
     }
+    if options.has_share_groups {
+        start_groups(cluster, options).await?;
+    }
     let end = cluster.shared.clock.now().plus(Duration::from_millis(options.faulty_ms));
     while cluster.shared.clock.now() < end {
         let pause = cluster.random_duration(20, 800);
@@ -51,6 +55,7 @@ pub(super) async fn run(cluster: &mut SimulatedCluster, options: Options) -> Res
         let not_converged = invariants::convergence::not_converged(cluster);
         let Some(Violation { invariant, what }) = not_converged else {
             invariants::transactions::check_history(cluster)?;
+            invariants::share_groups::check_history(cluster)?;
             return invariants::convergence::check_history(cluster);
         };
         if cluster.shared.clock.now() >= deadline && !invariants::asserts(invariant) {
@@ -64,6 +69,21 @@ pub(super) async fn run(cluster: &mut SimulatedCluster, options: Options) -> Res
             ));
         }
     }
+}
+
+/// Starts the members when all nodes have the configs of their groups. A node without them would apply the defaults.
+async fn start_groups(cluster: &mut SimulatedCluster, options: Options) -> Result<(), Violation> {
+    share::configure(&cluster.shared);
+    let is_configured = |cluster: &SimulatedCluster| {
+        let mut processes = cluster.machines.values().filter_map(|machine| machine.process.as_ref());
+        processes.all(|process| share::is_configured(&process.broker.image(), &cluster.shared.share_groups))
+    };
+    if !advance_until(cluster, Duration::from_millis(CONVERGENCE_TIMEOUT_MS), is_configured).await? {
+        return Err(Violation::new(40, "the share groups cannot be configured"));
+    }
+    share::start(&cluster.shared, &cluster.history, options.scenario != Some(Scenario::Recovery));
+    streams::start(&cluster.shared, &cluster.history);
+    Ok(())
 }
 
 /// Starts a node, with free disk space.

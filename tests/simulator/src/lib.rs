@@ -18,7 +18,9 @@ mod machine_faults;
 mod mirrors;
 mod node;
 mod scenarios;
+mod share_groups;
 mod topics;
+mod witness;
 
 use std::{collections::BTreeSet, fmt};
 
@@ -36,9 +38,11 @@ pub struct Options {
     pub faulty_ms: u64,
     /// Adds transactional producers, and consumers with `read_committed`.
     pub has_transactions: bool,
+    /// Adds share groups and a streams group; with a mirror, one share group.
+    pub has_share_groups: bool,
     /// Sequence of faults that alternates with the random ones.
     pub scenario: Option<Scenario>,
-    /// Runs two clusters with a mirror, which ignore the three options above.
+    /// Runs two clusters with a mirror, which ignore `faulty_ms`, `has_transactions` and `scenario`.
     pub migration: Option<Migration>,
     /// Bug to activate, which the run must find.
     pub planted: Option<Bug>,
@@ -56,6 +60,7 @@ impl Options {
             seed,
             faulty_ms: 10_000,
             has_transactions,
+            has_share_groups: false,
             scenario,
             migration: None,
             planted: None,
@@ -69,13 +74,26 @@ impl Options {
         Self { migration: Some(Migration::of_seed(seed)), ..Self::of(seed) }
     }
 
-    /// Options of a default run with a planted bug. It has transactions if the bug violates one of their invariants.
+    /// Options of a run with share groups and a streams group.
+    #[must_use]
+    pub fn of_share_groups(seed: u64) -> Self {
+        // The clients of a tired operator only produce.
+        let scenario = match Scenario::of_seed(seed) {
+            Some(Scenario::TiredOperator(_) | Scenario::EmptiedVoters) => Some(Scenario::DeposedLeader),
+            other => other,
+        };
+        Self { has_share_groups: true, scenario, ..Self::of(seed) }
+    }
+
+    /// Options of a default run with a planted bug. It has transactions or share groups if the bug violates one of their
+    /// invariants.
     #[must_use]
     pub fn with(seed: u64, bug: Bug) -> Self {
-        let has_transactions =
-            invariants::OF_TRANSACTIONS.into_iter().any(|number| BUGS.contains(&(bug, number)));
+        let violates = |number: u32| BUGS.contains(&(bug, number));
+        let has_transactions = invariants::OF_TRANSACTIONS.into_iter().any(violates);
+        let has_share_groups = invariants::OF_SHARE_GROUPS.into_iter().any(violates);
         let (scenario, migration) = (Scenario::revealing(bug), Migration::revealing(bug));
-        Self { planted: Some(bug), has_transactions, scenario, migration, ..Self::of(seed) }
+        Self { planted: Some(bug), has_transactions, has_share_groups, scenario, migration, ..Self::of(seed) }
     }
 }
 
@@ -132,6 +150,18 @@ pub struct Counts {
     pub failed_commands: u64,
     /// Nodes that a later generation has rejected.
     pub rejections: u64,
+    /// Confirmed ACCEPTs of share groups.
+    pub accepted: u64,
+    /// Records in the dead-letter topic, without duplicates.
+    pub dead_letters: u64,
+    /// Start offsets of share groups that the operator has altered.
+    pub share_resets: u64,
+    /// Deletions of a share group, or of its offsets in a topic.
+    pub share_deletions: u64,
+    /// The highest log start offset of a share coordinator.
+    pub pruned_states: u64,
+    /// Active tasks that members of the streams group have got.
+    pub assigned_tasks: u64,
 }
 
 impl fmt::Display for Report {
@@ -179,7 +209,7 @@ pub fn run(options: Options) -> Report {
     quorate_core::planted::plant(options.planted);
     let report = runtime.block_on(async {
         if let Some(migration) = options.migration {
-            return Box::pin(mirrors::run(options.seed, migration)).await;
+            return Box::pin(mirrors::run(options, migration)).await;
         }
         let mut cluster = cluster::SimulatedCluster::new(options);
         let violation = faults::run(&mut cluster, options).await.err();

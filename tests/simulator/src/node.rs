@@ -38,6 +38,8 @@ use crate::{
     config::config,
     logs::{Location, MetadataLogs, NodeBackends},
     mirrors::{Site, network},
+    share_groups::ShareGroup,
+    witness::Witness,
 };
 
 /// Port of the inter-broker listener on every machine.
@@ -122,6 +124,9 @@ pub(super) struct Shared {
     pub(super) logs: Arc<MetadataLogs>,
     pub(super) seed: u64,
     pub(super) has_transactions: bool,
+    /// A run with share groups has a streams group too.
+    pub(super) share_groups: Vec<ShareGroup>,
+    pub(super) witness: Witness,
     pub(super) voters: BTreeMap<NodeId, String>,
     /// Tasks of the network and the clients.
     pub(super) tasks: TaskScope,
@@ -294,6 +299,7 @@ impl Machine {
             tasks.spawn(accept(bound, listener.clone(), has_login, handlers.clone(), tasks.clone()));
         }
         shared.site.iter().for_each(|site| site.process_started(&broker));
+        shared.witness.process_started(&broker);
         let started = constructed.bound(listeners(&name)).start(self.storage_state(&dirs)).await;
         match started {
             Ok(started) => {

@@ -47,6 +47,17 @@ pub(super) const OFFSETS: Topic =
 /// The topic of the transaction coordinators, which create it.
 pub(super) const TRANSACTIONS: Topic = Topic { name: "__transaction_state", ..OFFSETS };
 
+/// The topic of the share coordinators, which create it.
+pub(super) const SHARE_STATE: Topic = Topic { name: "__share_group_state", partitions: 2, configs: &[] };
+
+/// The dead-letter topic of the share groups.
+pub(super) const DEAD_LETTERS: Topic =
+    Topic { name: "dlq.jobs", partitions: 2, configs: &[("errors.deadletterqueue.group.enable", "true")] };
+
+/// Exists in runs with share groups, and grows to [`JOBS_PARTITIONS_MAX`] partitions.
+pub(super) const JOBS: Topic = Topic { name: "jobs", partitions: 1, configs: &[] };
+pub(super) const JOBS_PARTITIONS_MAX: i32 = 3;
+
 /// Exists in runs with transactions, which span its short segments.
 pub(super) const LEDGER: Topic = Topic { name: "ledger", partitions: 2, configs: &[("segment.ms", "700")] };
 
@@ -83,7 +94,9 @@ pub(super) fn record<'a>(topic: &Topic, value: &'a str) -> (Option<String>, Opti
     (Some(key), (!number.is_multiple_of(4)).then_some(value))
 }
 
-pub(super) fn of_run(Options { seed, has_transactions, scenario, .. }: Options) -> Vec<Topic> {
+pub(super) fn of_run(
+    Options { seed, has_transactions, has_share_groups, scenario, .. }: Options,
+) -> Vec<Topic> {
     let rng = Rng::seeded(seed ^ 0x70_91C5);
     let others = [FAST, LOOSE, BRIEF, AGAIN, LATEST, SPARSE];
     let mut topics = vec![ORDERS];
@@ -100,11 +113,13 @@ pub(super) fn of_run(Options { seed, has_transactions, scenario, .. }: Options) 
     // A recovery may undo a deletion.
     topics.retain(|topic| *topic != AGAIN || scenario != Some(Scenario::Recovery));
     topics.extend(has_transactions.then_some(LEDGER));
+    topics.extend(has_share_groups.then_some(JOBS));
     topics
 }
 
+/// Returns whether only brokers write to a topic.
 pub(super) fn is_internal(name: &str) -> bool {
-    [OFFSETS.name, TRANSACTIONS.name].contains(&name)
+    [OFFSETS.name, TRANSACTIONS.name, SHARE_STATE.name, DEAD_LETTERS.name].contains(&name)
 }
 
 /// Returns the suffix of all values in a topic, which identifies records of another topic.

@@ -5,7 +5,7 @@ mod parallel;
 
 use std::collections::BTreeSet;
 
-use quorate_simulator::{Aim, Counts, Migration, Options, Scenario, run};
+use quorate_simulator::{Aim, Counts, Migration, Options, Report, Scenario, run};
 
 /// Returns the seeds in a variable such as `SIMULATION_SEEDS=FIRST+COUNT`; `17+1` is seed 17 alone. With `SIMULATION_LOG`, the log lines
 /// of all nodes are printed.
@@ -21,6 +21,17 @@ fn seeds(variable: &str, default: &str) -> std::ops::Range<u64> {
     first..first + count.parse::<u64>().expect("a number")
 }
 
+/// Returns the seeds in `variable`, or else a quarter of `SIMULATION_SEEDS`, which has this default.
+fn quarter_of_seeds(variable: &str, default: &str) -> std::ops::Range<u64> {
+    let all = seeds("SIMULATION_SEEDS", default);
+    seeds(variable, &format!("{}+{}", all.start, (all.end - all.start).div_ceil(4)))
+}
+
+fn assert_no_violation(reports: &[Report], variable: &str) {
+    let broken: Vec<u64> = reports.iter().filter(|one| one.violation.is_some()).map(|one| one.seed).collect();
+    assert_eq!(broken, [0; 0], "REPRODUCE: {variable}=<seed>+1");
+}
+
 #[test]
 fn no_invariant_is_violated_in_a_hundred_seeds() {
     let reports = parallel::map(seeds("SIMULATION_SEEDS", "0+100"), |seed| {
@@ -28,28 +39,62 @@ fn no_invariant_is_violated_in_a_hundred_seeds() {
         println!("{report}");
         report
     });
-    let broken: Vec<u64> = reports.iter().filter(|one| one.violation.is_some()).map(|one| one.seed).collect();
-    assert_eq!(broken, [0; 0], "REPRODUCE: SIMULATION_SEEDS=<seed>+1");
+    assert_no_violation(&reports, "SIMULATION_SEEDS");
+}
+
+/// These runs have more clients, and take a quarter of `SIMULATION_SEEDS`. `SHARE_SEEDS=FIRST+COUNT` names them exactly.
+#[test]
+fn no_invariant_of_share_groups_is_violated() {
+    let reports = parallel::map(quarter_of_seeds("SHARE_SEEDS", "0+48"), |seed| {
+        let report = run(Options::of_share_groups(seed));
+        println!("{:?} of {report}", share_counts(&report.counts));
+        report
+    });
+    assert_no_violation(&reports, "SHARE_SEEDS");
+    let counts: Vec<_> = reports.iter().map(|report| share_counts(&report.counts)).collect();
+    let has_all = (0..6).all(|kind| counts.iter().any(|of_run| of_run[kind] > 0));
+    assert!(has_all || counts.len() < 10, "{counts:?}");
+}
+
+fn share_counts(counts: &Counts) -> [u64; 6] {
+    let Counts {
+        accepted, dead_letters, share_resets, share_deletions, pruned_states, assigned_tasks, ..
+    } = *counts;
+    [accepted, dead_letters, share_resets, share_deletions, pruned_states, assigned_tasks]
+}
+
+#[test]
+fn a_run_with_share_groups_is_repeatable_by_its_seed() {
+    let reports = parallel::map([1001; 2].into_iter(), |seed| run(Options::of_share_groups(seed)));
+    assert!(reports[0] == reports[1], "{}\n{}", reports[0], reports[1]);
 }
 
 /// A run with a mirror is long, so these take a quarter of `SIMULATION_SEEDS`. `MIRROR_SEEDS=FIRST+COUNT` names them exactly.
 #[test]
 fn no_invariant_of_mirrors_is_violated() {
-    let all = seeds("SIMULATION_SEEDS", "0+32");
-    let seeds = seeds("MIRROR_SEEDS", &format!("{}+{}", all.start, (all.end - all.start).div_ceil(4)));
-    let reports = parallel::map(seeds, |seed| {
+    let reports = parallel::map(quarter_of_seeds("MIRROR_SEEDS", "0+32"), |seed| {
         let report = run(Options::of_mirror(seed));
         println!("{:?} with {report}", Options::of_mirror(seed).migration);
         report
     });
-    let broken: Vec<u64> = reports.iter().filter(|one| one.violation.is_some()).map(|one| one.seed).collect();
-    assert_eq!(broken, [0; 0], "REPRODUCE: MIRROR_SEEDS=<seed>+1");
+    assert_no_violation(&reports, "MIRROR_SEEDS");
     if reports.len() >= Migration::ALL.len() {
         let events: BTreeSet<&str> =
             reports.iter().flat_map(|one| &one.mirror_events).map(String::as_str).collect();
         let missing: Vec<_> = MIRROR_EVENTS.iter().filter(|event| !events.contains(*event)).collect();
         assert!(missing.is_empty(), "no run has {missing:?}");
     }
+}
+
+/// The default seeds have a promotion, a failback and a return. `MOVE_SEEDS=FIRST+COUNT` runs others.
+#[test]
+fn a_share_group_that_moves_skips_no_record() {
+    let reports = parallel::map(seeds("MOVE_SEEDS", "0+3"), |seed| {
+        let report = run(Options { has_share_groups: true, ..Options::of_mirror(seed) });
+        println!("{report}");
+        report
+    });
+    assert_no_violation(&reports, "MOVE_SEEDS");
 }
 
 /// The states, halts and other events that a run of each migration has in all.
@@ -163,8 +208,7 @@ fn each_command_of_a_tired_operator_succeeds_sometimes() {
         println!("{report}");
         report
     });
-    let broken: Vec<u64> = reports.iter().filter(|one| one.violation.is_some()).map(|one| one.seed).collect();
-    assert_eq!(broken, [0; 0], "REPRODUCE: OPERATOR_SEEDS=<seed>+1");
+    assert_no_violation(&reports, "OPERATOR_SEEDS");
     let counts = reports.iter().map(|report| {
         let Counts { recoveries, restores, acceptances, rejoins, rejections, failed_commands, .. } =
             report.counts;

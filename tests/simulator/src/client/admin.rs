@@ -76,15 +76,31 @@ impl Admin {
     }
 
     pub(super) async fn configure(&mut self, topic: &str, name: &str, value: &str) {
-        let Some(client) = self.client.any_broker().await else { return };
-        let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(text(topic))
-            .with_configs(vec![config]);
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         // The metadata shows whether the change was applied.
-        let _ = client.call(&request, super::REQUEST_TIMEOUT).await;
+        self.alter_configs((TOPIC, topic), &[(name, value)]).await;
+    }
+
+    /// Sets configs of the resource with this type and name. Returns `None` unless that is acknowledged.
+    pub(super) async fn alter_configs(
+        &mut self,
+        (kind, name): (i8, &str),
+        configs: &[(&str, &str)],
+    ) -> Option<()> {
+        let client = self.client.any_broker().await?;
+        let config = |(name, value): &(&str, &str)| {
+            AlterableConfig::default().with_name(text(*name)).with_value(Some(text(*value)))
+        };
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(kind)
+            .with_resource_name(text(name))
+            .with_configs(configs.iter().map(config).collect());
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let response = client.call(&request, super::REQUEST_TIMEOUT).await.ok()?;
+        (response.responses.first()?.error_code == 0).then_some(())
+    }
+
+    pub(super) async fn pause(&self) {
+        self.client.pause().await;
     }
 
     pub(super) async fn delete(&mut self, topic: &str) {

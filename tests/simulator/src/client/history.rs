@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_checker::{Outcome, ProduceResult, Transaction};
 use quorate_consensus::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ProducerId, TopicId};
 
+use super::{share::ShareHistory, streams::Holding};
 use crate::{
     Violation,
     invariants::asserts,
@@ -51,6 +52,9 @@ pub(crate) struct History {
     /// Groups whose configs were acknowledged since the last check.
     pub(crate) configured_groups: Vec<String>,
     pub(crate) switches: SwitchHistory,
+    pub(crate) shares: ShareHistory,
+    /// Changes of the members of the streams group since the last check.
+    pub(crate) holdings: Vec<Holding>,
 }
 
 /// History of the operator who switches the consensus backend.

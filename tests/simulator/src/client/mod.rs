@@ -12,6 +12,8 @@ mod operator;
 mod producer;
 mod read_committed;
 mod reassigner;
+pub(super) mod share;
+pub(super) mod streams;
 mod transactional;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -24,7 +26,7 @@ use quorate_consensus::{
 };
 use quorate_core::protocol::{
     bodies::{
-        CreateTopicsRequest, MetadataRequest, MetadataResponse,
+        CreateTopicsRequest, FindCoordinatorRequest, MetadataRequest, MetadataResponse,
         create_topics_request::{CreatableTopic, CreatableTopicConfig},
         metadata_request::MetadataRequestTopic,
         text, topic_name,
@@ -38,10 +40,16 @@ use self::{consumer::Mode, operator::Operator, transactional::TransactionalProdu
 use super::{
     Scenario,
     node::{Shared, name},
-    topics::{OFFSETS, SPARSE, SPARSE_INTERVAL, TRANSACTIONS, Topic},
+    topics::{JOBS, JOBS_PARTITIONS_MAX, OFFSETS, SHARE_STATE, SPARSE, SPARSE_INTERVAL, TRANSACTIONS, Topic},
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The timeout of a request that must not take effect after its client has continued.
+const WHOLE_RUN: Duration = Duration::from_secs(120);
+
+/// The member epoch with which a member leaves its group.
+const LEAVE_EPOCH: i32 = -1;
 
 /// One of so many seeds creates and deletes topics continuously.
 const SEEDS_PER_CREATOR: u64 = 4;
@@ -75,7 +83,7 @@ pub(super) fn start(shared: &Shared, scenario: Option<Scenario>, topics: &[Topic
     }
     let mut number = 100;
     for topic in topics {
-        for index in 0..topic.partitions {
+        for index in 0..if *topic == JOBS { JOBS_PARTITIONS_MAX } else { topic.partitions } {
             let rereading = (*topic != SPARSE).then_some(Mode::Rereading);
             let committed = shared.has_transactions.then_some(Mode::Committed);
             for mode in [Some(Mode::Once), rereading, committed].into_iter().flatten() {
@@ -87,6 +95,7 @@ pub(super) fn start(shared: &Shared, scenario: Option<Scenario>, topics: &[Topic
         }
     }
     let mut administered = topics.to_vec();
+    administered.extend(topics.contains(&JOBS).then_some(SHARE_STATE));
     if shared.has_transactions {
         administered.extend([TRANSACTIONS, OFFSETS]);
         for (number, version) in (0..).zip(TRANSACTIONAL_PRODUCERS) {
@@ -202,7 +211,10 @@ impl ClusterClient {
                 self.clock.now().since(Moment::default()).as_millis() / SPARSE_INTERVAL.as_millis();
             return i32::try_from(intervals).unwrap_or(0) % topic.partitions;
         }
-        i32::try_from(self.rng.below(topic.partitions.unsigned_abs().into())).unwrap_or(0)
+        let grown = self.topics.get(topic.name).filter(|_| *topic == JOBS);
+        let count =
+            grown.and_then(|grown| grown.leaders.keys().last()).map_or(topic.partitions, |last| last + 1);
+        i32::try_from(self.rng.below(count.unsigned_abs().into())).unwrap_or(0)
     }
 
     /// Returns a connection to an address; `None` if it cannot be opened.
@@ -219,6 +231,13 @@ impl ClusterClient {
         let chosen = usize::try_from(self.rng.below(self.bootstrap.len() as u64)).ok()?;
         let endpoint = self.bootstrap.get(chosen)?.clone();
         self.connection(&endpoint).await
+    }
+
+    async fn group_coordinator(&mut self, group: &str) -> Option<Client> {
+        let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(group)]);
+        let response = self.any_broker().await?.call(&request, REQUEST_TIMEOUT).await.ok()?;
+        let found = response.coordinators.first().filter(|found| found.error_code == 0)?;
+        self.connection(&format!("{}:{}", &*found.host, found.port)).await
     }
 
     /// Drops the connection to an address.

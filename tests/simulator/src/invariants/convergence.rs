@@ -15,6 +15,7 @@ use quorate_core::{
 use super::{
     Violation, ensure, generations,
     records::{leader_of, running},
+    share_groups, streams_groups,
 };
 use crate::{
     client::History,
@@ -32,6 +33,8 @@ pub(crate) fn not_converged(cluster: &SimulatedCluster) -> Option<Violation> {
         .or_else(|| clients_not_converged(cluster))
         .map(|reason| Violation::new(40, reason))
         .or_else(|| transactions_not_converged(cluster).map(|reason| Violation::new(30, reason)))
+        .or_else(|| share_groups::not_converged(cluster))
+        .or_else(|| streams_groups::not_converged(cluster))
 }
 
 fn nodes_not_converged(cluster: &SimulatedCluster) -> Option<String> {

@@ -9,6 +9,8 @@
 //! Only runs with a [`Migration`](crate::Migration) assert 53 to 60. They do not assert 25 and 32, because their logs have the
 //! batches of another cluster. A partition that a mirror has truncated or restarted counts as one with an unclean election.
 //!
+//! Only runs with share groups assert 62 to 68, and not after an unclean election in the log of one of their coordinators.
+//!
 //! | nr | invariant | asserted in | planted bugs that it finds |
 //! |---|---|---|---|
 //! | 1 | the leader has every acknowledged record | `records`, consumers | `ElectsAnybody` |
@@ -69,10 +71,17 @@
 //! | 55 | both clusters return the same with `read_committed`, and the same last value of each key | `mirrors::content` | `AbortsCopiedTransactions`, `MissesTombstones`, `ExpiresCopies` |
 //! | 56 | after a promotion, every acknowledged record and commit of the source is in the target | `mirrors::promotion` | `ReadsEndsEarly`, `PromotesUncommitted`, `MissesPartitions` |
 //! | 57 | every record acknowledged after a promotion is stored once, and no copied transaction stays open | `mirrors::producers` | `KeepsCopiedProducers`, `FollowersKeepProducers`, `RestoresProducers`, `AppendsLateResponse` |
-//! | 58 | no group skips a record, and no import replaces a local commit | `mirrors::offsets` | `ImportsUnclamped`, `ImportsAfterPromotion`, `ReplacesLocalCommits` |
+//! | 58 | no group skips a record, and no import replaces a local commit | `mirrors::offsets`, `mirrors::share_groups` | `ImportsUnclamped`, `ImportsAfterPromotion`, `ReplacesLocalCommits` |
 //! | 59 | the target grants no more than the source; a name of a source is never a path | `mirrors::access` | `DeletesUnlistedDeny`, `OpensAnyName` |
 //! | 60 | a mirror halts only with a cause, and every procedure succeeds after faults end | `mirrors`, `migration` | |
 //! | 61 | a voter is removed automatically only while its node runs with another disk | `voter_disks` | `ReplacesIntactVoters` |
+//! | 62 | a record has at most one live lock in a leader epoch | `share_groups::deliveries` | `ForgetsRenewals` |
+//! | 63 | only a reset, or an unclean election that lost it, delivers a record after a confirmed ACCEPT or REJECT | `share_groups::deliveries` | `RespondsBeforeWrite`, `SkipsLeaderEpochCheck` |
+//! | 64 | a share group delivers every retained record from its start on, until a member or the limit ends it; the lag ends at 0 | `share_groups::completion` | `SkipsGapAfterReload` |
+//! | 65 | a share group with `read_committed` gets no aborted record | `share_groups::completion` | `DeliversAborted` |
+//! | 66 | a record that is rejected or reaches the delivery limit is in the dead-letter topic | `share_groups::completion` | `DropsDeadLetters` |
+//! | 67 | a share coordinator keeps a snapshot of each state, no state after its deletion, and no older records | `share_groups::states` | `PrunesNeededSnapshot` |
+//! | 68 | an active task has one owner, no process holds a task twice, and a streams group converges | `streams_groups` | `AssignsUnrevoked` |
 
 mod compaction;
 pub(super) mod convergence;
@@ -84,6 +93,8 @@ pub(super) mod records;
 pub(super) mod repairs;
 mod restarts;
 mod scan;
+pub(super) mod share_groups;
+mod streams_groups;
 pub(super) mod succession;
 pub(super) mod surviving_records;
 mod transaction_scan;
@@ -94,7 +105,10 @@ use std::{cell::Cell, fmt, ops::RangeInclusive};
 use super::{client::SuspectedViolation, cluster::SimulatedCluster};
 
 /// The invariants that only runs with transactions can violate.
-pub(super) const OF_TRANSACTIONS: RangeInclusive<u32> = 29..=32;
+pub(super) const OF_TRANSACTIONS: [u32; 5] = [29, 30, 31, 32, 65];
+
+/// The invariants that only runs with share groups can violate.
+pub(super) const OF_SHARE_GROUPS: RangeInclusive<u32> = 62..=68;
 
 /// The invariants that only runs with a mirror can violate.
 pub(super) const OF_MIRRORS: RangeInclusive<u32> = 53..=60;
@@ -159,6 +173,8 @@ pub(super) struct CheckerState {
     pub(super) repairs: repairs::Observed,
     pub(super) restarts: restarts::Observed,
     reassignment: reassignment::Observed,
+    shares: share_groups::Observed,
+    streams: streams_groups::Observed,
     checks: u64,
 }
 
@@ -182,12 +198,15 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
         return Err(suspected.violation);
     }
     records::check_progress(cluster)?;
+    share_groups::check(cluster)?;
+    streams_groups::check(cluster)?;
     repairs::forget_removed(cluster);
     cluster.checker.checks += 1;
     let checks_per_scan = if HAS_MIRRORS.get() { MIRROR_CHECKS_PER_SCAN } else { CHECKS_PER_SCAN };
     if cluster.checker.checks.is_multiple_of(checks_per_scan) {
         records::scan(cluster)?;
         repairs::check(cluster)?;
+        share_groups::check_snapshots(cluster)?;
     }
     let history = cluster.history.lock().violation.clone();
     history.map_or(Ok(()), Err)

@@ -18,7 +18,7 @@ use crate::{
     cluster::SimulatedCluster,
     expected::topic_of,
     machine_faults::RECORDS,
-    topics::{BRIEF, LOOSE},
+    topics::{BRIEF, LOOSE, SHARE_STATE},
 };
 
 /// State of the check.
@@ -42,7 +42,10 @@ pub(crate) fn acknowledged(
 ) -> Result<Vec<BatchHeader>, Violation> {
     let Some(leader) = leader_of(cluster, id) else { return Ok(Vec::new()) };
     let (settings, topic) = (leader.replica.settings(), &*leader.replica.topic);
-    if !settings.is_synced() || settings.compacted || [BRIEF.name, LOOSE.name].contains(&topic) {
+    if !settings.is_synced()
+        || settings.compacted
+        || [BRIEF.name, LOOSE.name, SHARE_STATE.name].contains(&topic)
+    {
         return Ok(Vec::new());
     }
     let mut batches = LogScan::of(&leader.replica)?.map(|scan| scan.batches).unwrap_or_default();

@@ -9,7 +9,7 @@ use quorate_core::{
     partition::replica::{Progress, Replica},
     protocol::{
         batch::{Batch, BatchHeader, Batches, NO_SEQUENCE},
-        records::Records,
+        records::{Record, Records},
     },
 };
 
@@ -269,6 +269,19 @@ pub(super) fn read_from(log: &mut Log, mut from: Offset) -> Option<Vec<u8>> {
         bytes.extend_from_slice(&part);
     }
     Some(bytes)
+}
+
+/// Visits the records of a log, with the header of their batch.
+pub(super) fn for_each_record(replica: &Replica, mut visit: impl FnMut(&BatchHeader, Record<'_>)) {
+    let bytes = replica.with_log(|log, _| read_from(log, log.start_offset())).unwrap_or_default();
+    let start = replica.progress().log_start.0;
+    for batch in Batches::of(&bytes).map_while(Result::ok) {
+        let header = batch.header();
+        Records::of(batch.payload(), header.count)
+            .map_while(Result::ok)
+            .filter(|record| header.base_offset.0 + i64::from(record.offset_delta) >= start)
+            .for_each(|record| visit(header, record));
+    }
 }
 
 /// Reads producer id and epoch, which follow the version in a value of `__transaction_state`.

@@ -117,7 +117,7 @@ pub(crate) fn check_history(cluster: &SimulatedCluster) -> Result<(), Violation>
 }
 
 /// Returns partition 0 of a topic, unless an unclean election may have lost records of it.
-fn intact_partition(cluster: &SimulatedCluster, topic: &Topic) -> Option<PartitionId> {
+pub(super) fn intact_partition(cluster: &SimulatedCluster, topic: &Topic) -> Option<PartitionId> {
     let id = PartitionId { topic: cluster.expected.newest().topic(topic.name)?.id, index: 0 };
     (!cluster.expected.is_unclean(id)).then_some(id)
 }

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     Violation,
-    invariants::mirrors::{self, content, halts},
+    invariants::mirrors::{self, content, halts, share_groups},
     topics::{AGAIN, ORDERS, is_internal},
 };
 
@@ -45,6 +45,9 @@ pub(super) async fn play(mut operator: Operator, migration: Migration) -> Result
         // The next leader has the producer states that it has built as a follower.
         operator.inject(side, AimedFault::NewLeader(ORDERS)).await;
         operator.linger(1500, 2500).await;
+    }
+    if operator.sites.has_share_group {
+        await_deliveries(operator, side).await?;
     }
     operator.clients.remove(&(side, User::Application));
     operator.until("all transactions have ended", &|state| Ok(is_stable(state, side))).await?;
@@ -296,6 +299,16 @@ async fn run_application(operator: &mut Operator, side: Side) -> Result<(), Viol
     let has_succeeded =
         |state: &mut State| Ok(successes(state).iter().zip(before).all(|(now, before)| *now > before));
     operator.until(&format!("the application runs in the {side}"), &has_succeeded).await
+}
+
+async fn await_deliveries(operator: &Operator, side: Side) -> Result<(), Violation> {
+    let ends = share_groups::ends(&operator.sites.observe(), side);
+    let is_complete = |state: &mut State| Ok(share_groups::undelivered(state, side, &ends)?.is_none());
+    let result = operator.until("the share group has got all records", &is_complete).await;
+    match share_groups::undelivered(&operator.sites.observe(), side, &ends)? {
+        Some(what) if result.is_err() => Err(Violation::new(58, what)),
+        _ => result,
+    }
 }
 
 async fn await_halt(operator: &Operator, reason: HaltReason) -> Result<(), Violation> {

@@ -73,14 +73,14 @@ impl Migration {
     }
 }
 
-pub(crate) async fn run(seed: u64, migration: Migration) -> Report {
+pub(crate) async fn run(Options { seed, has_share_groups, .. }: Options, migration: Migration) -> Report {
     // The choices of a cluster that depend on its seed are independent of the migration.
     let rng = Rng::seeded(seed ^ 0x0031_7707);
     let shared = Side::BOTH.map(|side| {
         let options = Options { has_transactions: true, scenario: None, ..Options::of(rng.next_u64() >> 40) };
         Shared::new(options, side.first_node())
     });
-    let sites = Sites::new(migration, rng.below(2) == 0, &shared);
+    let sites = Sites::new(migration, rng.below(2) == 0, has_share_groups, &shared);
     let [east, west] = shared;
     let [mut east, mut west] = [(Side::East, east), (Side::West, west)].map(|(side, shared)| {
         SimulatedCluster::of(Shared { site: Some(sites.site(side)), ..shared }, sites.history(side))

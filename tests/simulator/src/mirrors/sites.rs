@@ -76,6 +76,8 @@ pub(crate) struct Sites {
     pub(crate) migration: Migration,
     /// The clusters deny what no ACL allows, and mirrors copy the ACLs. Otherwise resources without an ACL are open.
     pub(crate) copies_access: bool,
+    /// The application includes a share group.
+    pub(crate) has_share_group: bool,
     pub(crate) clock: Clock,
     pub(super) tasks: TaskScope,
     networks: [SimulatedNetwork; 2],
@@ -124,10 +126,23 @@ pub(crate) struct Site {
 }
 
 impl Sites {
-    pub(super) fn new(migration: Migration, copies_access: bool, [east, west]: &[Shared; 2]) -> Arc<Self> {
+    pub(super) fn new(
+        migration: Migration,
+        copies_access: bool,
+        has_share_group: bool,
+        [east, west]: &[Shared; 2],
+    ) -> Arc<Self> {
         let (clock, tasks) = (east.clock.clone(), east.tasks.clone());
         let networks = [east.network.clone(), west.network.clone()];
-        Arc::new(Self { migration, copies_access, clock, tasks, networks, state: Mutex::default() })
+        Arc::new(Self {
+            migration,
+            copies_access,
+            has_share_group,
+            clock,
+            tasks,
+            networks,
+            state: Mutex::default(),
+        })
     }
 
     pub(super) fn site(self: &Arc<Self>, side: Side) -> Site {

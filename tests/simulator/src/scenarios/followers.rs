@@ -25,9 +25,13 @@ pub(super) async fn miss_tombstones(cluster: &mut SimulatedCluster, node: NodeId
 /// The node is fenced while it keeps fetching, so that no new fetch of an idle partition follows its unfencing.
 pub(super) async fn lose_heartbeats(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
     restore_replication(cluster).await?;
+    cut_controllers(cluster, node);
+    advance(cluster, cluster.random_duration(2000, 3000)).await
+}
+
+pub(super) fn cut_controllers(cluster: &mut SimulatedCluster, node: NodeId) {
     for other in cluster.nodes().into_iter().filter(|other| *other != node) {
         cluster.shared.network.cut_port(&name(node), &name(other), CONTROLLER_PORT);
     }
     cluster.note(format!("node {node} cannot connect to other controllers"));
-    advance(cluster, cluster.random_duration(2000, 3000)).await
 }

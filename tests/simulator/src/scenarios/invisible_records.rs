@@ -3,7 +3,7 @@
 
 use quorate_consensus::{NodeId, runtime::simulated::Crash};
 
-use super::replication_cut::cut_followers;
+use super::{followers::cut_controllers, replication_cut::cut_followers};
 use crate::{
     Violation,
     cluster::SimulatedCluster,
@@ -23,6 +23,21 @@ pub(super) async fn isolate_leader(cluster: &mut SimulatedCluster) -> Result<(),
     advance(cluster, cluster.random_duration(700, 1500)).await?;
     cut_power(cluster, leader).await;
     Ok(())
+}
+
+pub(super) async fn depose_leader(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+    restore_replication(cluster).await?;
+    let leader = first_leader(cluster, ORDERS);
+    if cluster.consensus().leader().is_some_and(|(controller, _)| controller == leader) {
+        let other = cluster.nodes().into_iter().find(|node| *node != leader);
+        let elected = other.map(|other| cluster.consensus().elect(other));
+        cluster.note(format!("node {other:?} is elected: {elected:?}"));
+        advance(cluster, cluster.random_duration(100, 300)).await?;
+    }
+    cluster.consensus().hold(leader);
+    cut_controllers(cluster, leader);
+    advance(cluster, cluster.random_duration(3000, 4500)).await?;
+    heal(cluster).await
 }
 
 pub(super) async fn stall_replication(cluster: &mut SimulatedCluster) -> Result<(), Violation> {

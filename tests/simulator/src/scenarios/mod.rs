@@ -29,6 +29,8 @@ pub enum Scenario {
     AbsentFollower,
     /// A broker reaches its leaders, but not the controller.
     LostHeartbeats,
+    /// A leader is replaced, but gets no metadata, and still reaches its clients and the other brokers.
+    DeposedLeader,
     /// A sync fails, and the machine loses power soon after.
     FailedSync,
     /// A node restarts at once with an empty disk.
@@ -101,6 +103,7 @@ impl Scenario {
             Bug::TakesLateMarkers => Some(Self::SlowReassignments),
             Bug::BringsDeletedBack => Some(Self::AbsentFollower),
             Bug::UnfencedStaysOut => Some(Self::LostHeartbeats),
+            Bug::SkipsLeaderEpochCheck => Some(Self::DeposedLeader),
             Bug::SilentRejoins => Some(Self::ReplicationCut),
             Bug::DeletesKeptSegments => Some(Self::DamagedLogs),
             Bug::IgnoresFailedSyncs => Some(Self::FailedSync),
@@ -124,6 +127,7 @@ impl Scenario {
             }
             Self::AbsentFollower => followers::miss_tombstones(cluster, node).await,
             Self::LostHeartbeats => followers::lose_heartbeats(cluster, node).await,
+            Self::DeposedLeader => invisible_records::depose_leader(cluster).await,
             Self::Recovery => recovery::play(cluster, node).await,
             Self::TiredOperator(first) => tired_operator::play(cluster, first).await,
             Self::Switch(aim) => switch::play(cluster, aim).await,

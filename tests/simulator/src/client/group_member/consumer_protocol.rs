@@ -10,16 +10,15 @@ use quorate_core::protocol::{
 };
 
 use super::{GROUP, GroupMember, REQUEST_TIMEOUT, SESSION_TIMEOUT_MS};
-use crate::topics::ORDERS;
+use crate::{client::LEAVE_EPOCH, topics::ORDERS};
 
-const LEAVE_EPOCH: i32 = -1;
 /// The mean number of heartbeats until a member leaves or crashes.
 const HEARTBEATS_PER_MEMBER: u64 = 20;
 
 impl GroupMember {
     pub(in crate::client) async fn run_consumer_protocol(mut self) {
         loop {
-            if let Some(coordinator) = self.find_coordinator().await {
+            if let Some(coordinator) = self.client.group_coordinator(GROUP).await {
                 while self.heartbeat_and_commit(&coordinator).await.is_some() {
                     self.client.pause().await;
                 }

@@ -8,9 +8,9 @@ use std::time::Duration;
 use quorate_consensus::ids::{LeaderEpoch, PartitionId};
 use quorate_core::protocol::{
     bodies::{
-        FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
-        StrBytes, SyncGroupRequest, join_group_request::JoinGroupRequestProtocol,
-        leave_group_request::MemberIdentity, sync_group_request::SyncGroupRequestAssignment, text,
+        HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, StrBytes, SyncGroupRequest,
+        join_group_request::JoinGroupRequestProtocol, leave_group_request::MemberIdentity,
+        sync_group_request::SyncGroupRequestAssignment, text,
     },
     client::Client,
     errors::ErrorCode,
@@ -50,20 +50,12 @@ impl GroupMember {
     /// Uses the classic protocol.
     pub(super) async fn run_classic(mut self) {
         loop {
-            if let Some(coordinator) = self.find_coordinator().await {
+            if let Some(coordinator) = self.client.group_coordinator(GROUP).await {
                 // Any error ends the membership in this generation.
                 let _ = self.take_part(&coordinator).await;
             }
             self.client.pause().await;
         }
-    }
-
-    async fn find_coordinator(&mut self) -> Option<Client> {
-        let client = self.client.any_broker().await?;
-        let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(GROUP)]);
-        let response = client.call(&request, REQUEST_TIMEOUT).await.ok()?;
-        let found = response.coordinators.first().filter(|found| found.error_code == 0)?;
-        self.client.connection(&format!("{}:{}", &*found.host, found.port)).await
     }
 
     /// Joins the group and commits offsets until a rebalance begins, or the member leaves or fails.

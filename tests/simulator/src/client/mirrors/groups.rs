@@ -1,7 +1,7 @@
 //! Consumers that commit positions in `orders` with their leader epochs, and a client that reads these commits in both clusters.
 
 use quorate_core::protocol::{
-    bodies::{FindCoordinatorRequest, text},
+    bodies::text,
     client::Client,
     offset_commit::{OffsetCommitPartition, OffsetCommitRequest},
     offset_fetch::{OffsetFetchGroup, OffsetFetchRequest},
@@ -41,7 +41,7 @@ impl Committer {
 
     /// Commits a position near the high watermark, which may be lower than the previous one.
     async fn commit(&mut self) -> Option<()> {
-        let (coordinator, side) = (coordinator(&mut self.client).await?, self.site.side);
+        let (coordinator, side) = (self.client.group_coordinator(MOVING).await?, self.site.side);
         let (index, lag) = (self.client.any_partition(&ORDERS), self.client.rng.below(3).cast_signed());
         let (number, offset, leader_epoch) = {
             let mut state = self.site.sites.observe();
@@ -72,7 +72,8 @@ pub(super) async fn inspect(mut client: ClusterClient, site: Site) {
 
 async fn fetch(client: &mut ClusterClient, site: &Site) -> Option<()> {
     let floors = site.sites.lock().observed.offsets.floors();
-    let coordinator = coordinator(client).await?;
+    // All groups have the same coordinator.
+    let coordinator = client.group_coordinator(MOVING).await?;
     // A replaced coordinator would return old commits. A write excludes it.
     let probe = OffsetCommitPartition { index: 0, offset: 0, leader_epoch: -1, metadata: None };
     commit(&coordinator, "inspector", probe).await?;
@@ -96,14 +97,6 @@ async fn fetch(client: &mut ClusterClient, site: &Site) -> Option<()> {
         state.observed.offsets.inspections.insert(site.side);
     }
     Some(())
-}
-
-/// All groups have the same coordinator.
-async fn coordinator(client: &mut ClusterClient) -> Option<Client> {
-    let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(MOVING)]);
-    let response = client.any_broker().await?.call(&request, REQUEST_TIMEOUT).await.ok()?;
-    let found = response.coordinators.first().filter(|found| found.error_code == 0)?;
-    client.connection(&format!("{}:{}", &*found.host, found.port)).await
 }
 
 async fn commit(coordinator: &Client, group: &str, partition: OffsetCommitPartition) -> Option<()> {

@@ -17,15 +17,18 @@ use super::{
     ClusterClient, REQUEST_TIMEOUT, SharedHistory,
     admin::{Admin, UNCLEAN},
     producer::Producer,
+    share::Member,
     transactional::TransactionalProducer,
 };
 use crate::{
+    invariants::mirrors::offsets,
     mirrors::{
         Migration, Side, Site,
         network::User,
         topics::{self, ADDED},
     },
     node::Shared,
+    share_groups::ShareGroup,
     topics::{BRIEF, ORDERS},
 };
 
@@ -76,6 +79,30 @@ impl Clients {
         tasks.spawn(self.writer().reuse_producer_ids());
         tasks.spawn(Admin::new(vec![ORDERS, BRIEF], self.client(), self.history.clone()).run());
         self.commit(groups::MOVING, usize::MAX);
+        if self.site.sites.has_share_group {
+            self.start_share_group();
+        }
+    }
+
+    /// The members are super users, and leave their group while the cluster is fenced.
+    fn start_share_group(&mut self) {
+        let (group, history) = (ShareGroup::moving(), self.history.clone());
+        let site = Site { user: User::Administrator, ..self.site.clone() };
+        let shared = Shared { site: Some(site.clone()), ..self.shared.clone() };
+        for _ in 0..group.members {
+            self.number += 1;
+            let client = ClusterClient::new(&shared, &format!("share{}", self.number), self.number);
+            shared
+                .tasks
+                .spawn(Member::new(group.clone(), client, history.clone(), shared.witness.clone()).run());
+        }
+        shared.tasks.spawn(async move {
+            loop {
+                let is_fenced = offsets::is_fenced(&site.sites.lock(), site.side);
+                history.lock().shares.paused = is_fenced.then_some(group.name);
+                site.sites.clock.sleep(Duration::from_millis(100)).await;
+            }
+        });
     }
 
     /// Starts the consumers that have no successor in the other cluster, or one that begins before the promotion.

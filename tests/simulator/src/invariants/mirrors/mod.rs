@@ -8,6 +8,7 @@ mod history;
 pub(crate) mod offsets;
 pub(crate) mod producers;
 mod promotion;
+pub(crate) mod share_groups;
 
 use std::collections::BTreeSet;
 
