@@ -1,11 +1,11 @@
-//! Maps group ids and transactional ids to the partitions of their internal topics.
+//! Maps group ids, transactional ids and share-partitions to the partitions of their internal topics.
 
 use quorate_consensus::ids::PartitionId;
 use quorate_metadata::{
     Image,
-    internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
+    internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE},
 };
-use quorate_protocol::java_hash;
+use quorate_protocol::{java_hash, share::SharePartitionId};
 
 /// The partition of `__consumer_offsets` that a group belongs to; `None` before the creation of the topic.
 #[must_use]
@@ -17,6 +17,13 @@ pub fn partition_of_group(image: &Image, group: &str) -> Option<PartitionId> {
 #[must_use]
 pub fn partition_of_transaction(image: &Image, transactional_id: &str) -> Option<PartitionId> {
     partition_of_key(image, TRANSACTION_STATE, transactional_id)
+}
+
+/// The partition of `__share_group_state` that a share-partition belongs to; `None` before the creation of the topic.
+#[must_use]
+pub fn partition_of_share(image: &Image, id: &SharePartitionId) -> Option<PartitionId> {
+    let key = format!("{}:{}:{}", id.group, id.partition.topic, id.partition.index);
+    partition_of_key(image, SHARE_GROUP_STATE, &key)
 }
 
 fn partition_of_key(image: &Image, topic: &str, key: &str) -> Option<PartitionId> {

@@ -7,9 +7,10 @@ use super::{
     is_test, tracked,
 };
 
-const FOLDERS: [&str; 15] = [
+const FOLDERS: [&str; 16] = [
     "consensus-openraft/src/",
     "core/coordinator/src/group/",
+    "core/coordinator/src/share/",
     "core/coordinator/src/transaction/",
     "core/metadata/src/apply/",
     "core/src/broker/",

@@ -1,0 +1,25 @@
+//! The share coordinator's state machine: the delivery states in one partition of `__share_group_state` (KIP-932).
+//!
+//! The topic is not compacted. The state of a share-partition is its last snapshot, merged with the updates after it. The
+//! driver deletes the log below the oldest snapshot in use, and `snapshots` keeps that one recent.
+
+mod config;
+mod ranges;
+#[cfg(test)]
+mod ranges_test;
+mod record;
+#[cfg(test)]
+mod record_test;
+pub mod request;
+mod rules;
+mod shard;
+#[cfg(test)]
+mod shard_test;
+mod snapshots;
+mod state;
+mod table;
+
+pub use config::ShareStateConfig;
+pub use shard::ShareShard;
+
+pub use crate::partitioning::partition_of_share;
