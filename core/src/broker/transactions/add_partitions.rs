@@ -13,14 +13,20 @@ use quorate_protocol::{
 };
 
 use super::{
-    batcher::{BatchedApi, Batchers, Entries, Results, by_topic},
-    connections::Connections,
     errors::is_retriable,
-    leaders::Leader,
     local::{AddPartitions, LocalCoordinators},
 };
 use crate::{
-    broker::{node::NodeContext, replication::Replication, storage::layout::checkpoints::PartitionName},
+    broker::{
+        inter_broker::{
+            batcher::{BatchedApi, Batchers, Entries, Results, by_topic},
+            connections::Connections,
+            leaders::Leader,
+        },
+        node::NodeContext,
+        replication::Replication,
+        storage::layout::checkpoints::PartitionName,
+    },
     coordinator::transaction::partition_of_transaction,
     ids::NodeId,
     metadata::internal_topics::TRANSACTION_STATE,
@@ -41,7 +47,7 @@ pub(super) struct PartitionAdder {
 impl PartitionAdder {
     pub(super) fn new(replication: &Arc<Replication>, local: Arc<dyn LocalCoordinators>) -> Self {
         let node = replication.node.clone();
-        let api = || AddPartitionsToTxn { connections: Connections::new(replication) };
+        let api = || AddPartitionsToTxn { connections: Connections::new(replication, "transactions") };
         Self { requests: Batchers::new(&node, api), node, local }
     }
 
@@ -82,7 +88,7 @@ impl PartitionAdder {
             .with_producer_id(request.producer_id.0.into())
             .with_producer_epoch(request.producer_epoch)
             .with_verify_only(request.verify_only);
-        self.requests.of(request.producer_id).send(broker, header, &request.partitions, is_retry).await
+        self.requests.of(request.producer_id.0).send(broker, header, &request.partitions, is_retry).await
     }
 }
 
@@ -93,7 +99,14 @@ struct AddPartitionsToTxn {
 impl BatchedApi for AddPartitionsToTxn {
     type Header = AddPartitionsToTxnTransaction;
     type Key = TransactionalId;
+    type Lane = ();
+    type Partition = PartitionName;
+    type Outcome = ErrorCode;
     type Stamp = ();
+
+    const LOST: ErrorCode = ErrorCode::NETWORK_EXCEPTION;
+
+    fn lane(_: &Self::Header) {}
 
     fn key(header: &Self::Header) -> Self::Key {
         header.transactional_id.clone()
@@ -106,7 +119,7 @@ impl BatchedApi for AddPartitionsToTxn {
         broker: NodeId,
         (): &(),
         entries: Entries<Self::Header>,
-    ) -> Result<Results<Self::Key>, ClientError> {
+    ) -> Result<Results<Self>, ClientError> {
         let transactions = entries.into_iter().map(|(header, partitions)| {
             let topics = by_topic(partitions).into_iter().map(|(topic, indexes)| {
                 AddPartitionsToTxnTopic::default().with_name(topic_name(&*topic)).with_partitions(indexes)
@@ -123,7 +136,7 @@ impl BatchedApi for AddPartitionsToTxn {
                 }
             }
         });
-        let mut results = Results::new();
+        let mut results = Results::<Self>::new();
         for transaction in sent.await? {
             for topic in transaction.topic_results {
                 let name: Arc<str> = topic.name.as_str().into();

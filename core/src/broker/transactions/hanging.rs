@@ -16,9 +16,9 @@ use quorate_protocol::{
     unfinished_transactions::UnfinishedQuery,
 };
 
-use super::{connections::Connections, local::LocalCoordinators};
+use super::local::LocalCoordinators;
 use crate::{
-    broker::{node::NodeContext, replication::Replication},
+    broker::{inter_broker::connections::Connections, node::NodeContext, replication::Replication},
     ids::ProducerId,
     log::producer_states::OpenTransaction,
     metadata::{
@@ -90,7 +90,8 @@ impl HangingTransactions {
 
     /// Removes the transactions that a coordinator will end. An error has the partition of the coordinator.
     async fn without_coordinator(&self, mut overdue: Vec<Overdue>) -> Result<Vec<Overdue>, (i32, ErrorCode)> {
-        let (image, connections) = (self.replication.node.image_arc(), Connections::new(&self.replication));
+        let (image, connections) =
+            (self.replication.node.image_arc(), Connections::new(&self.replication, "transactions"));
         // After a loss of metadata the topic may still be adopted, with the decision to commit.
         if is_cleanup_paused(&image) && image.topic(TRANSACTION_STATE).is_none() {
             return Ok(Vec::new());

@@ -18,9 +18,8 @@ use quorate_protocol::{
     write_txn_markers::MarkerFence,
 };
 
-use super::batcher::Entries;
 use crate::{
-    broker::node::NodeContext,
+    broker::{inter_broker::batcher::Entries, node::NodeContext},
     ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionId},
     metadata::Image,
 };

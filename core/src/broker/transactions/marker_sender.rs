@@ -13,15 +13,20 @@ use quorate_protocol::{
 };
 
 use super::{
-    batcher::{BatchedApi, Batchers, Entries, REQUEST_PARTITIONS_MAX, Results, by_topic},
-    connections::Connections,
     late_markers::{AbandonedAttempts, SenderState},
-    leaders::Leader,
     marker_writer::{MarkerWriter, REPLICATION_TIMEOUT},
 };
 use crate::{
     broker::{
-        lost_topics, node::NodeContext, replication::Replication, storage::layout::checkpoints::PartitionName,
+        inter_broker::{
+            batcher::{BatchedApi, Batchers, Entries, REQUEST_PARTITIONS_MAX, Results, by_topic},
+            connections::Connections,
+            leaders::Leader,
+        },
+        lost_topics,
+        node::NodeContext,
+        replication::Replication,
+        storage::layout::checkpoints::PartitionName,
     },
     ids::{NodeId, ProducerId},
     metadata::{Image, settings::is_cleanup_paused},
@@ -63,7 +68,7 @@ impl MarkerSender {
             node: node.clone(),
             abandoned: abandoned.clone(),
             local: local.clone(),
-            connections: Connections::new(replication),
+            connections: Connections::new(replication, "transactions"),
         };
         Self {
             requests: Batchers::new(&node, api),
@@ -159,7 +164,7 @@ impl MarkerSender {
     ) -> Remaining {
         let attempt = self.abandoned.begin();
         let request =
-            self.requests.of(marker.producer).send(leader.broker, marker, &partitions, failures > 0);
+            self.requests.of(marker.producer.0).send(leader.broker, marker, &partitions, failures > 0);
         let Some(errors) = leader.attempt(&self.node, &partitions, failures, request).await else {
             return Remaining { partitions, failures: 0 };
         };
@@ -192,7 +197,14 @@ struct WriteTxnMarkers {
 impl BatchedApi for WriteTxnMarkers {
     type Header = Marker;
     type Key = ProducerId;
+    type Lane = ();
+    type Partition = PartitionName;
+    type Outcome = ErrorCode;
     type Stamp = SenderState;
+
+    const LOST: ErrorCode = ErrorCode::NETWORK_EXCEPTION;
+
+    fn lane(_: &Self::Header) {}
 
     fn key(marker: &Marker) -> ProducerId {
         marker.producer
@@ -207,7 +219,7 @@ impl BatchedApi for WriteTxnMarkers {
         broker: NodeId,
         sender: &SenderState,
         entries: Entries<Marker>,
-    ) -> Result<Results<ProducerId>, ClientError> {
+    ) -> Result<Results<Self>, ClientError> {
         let fence = sender.fence(&entries);
         let markers = entries.into_iter().map(|(marker, partitions)| {
             let topics = by_topic(partitions).into_iter();
@@ -222,7 +234,7 @@ impl BatchedApi for WriteTxnMarkers {
             });
             sent.await?
         };
-        let mut results = Results::new();
+        let mut results = Results::<Self>::new();
         for (producer, topics) in response.markers {
             for (topic, errors) in topics {
                 let topic: Arc<str> = topic.as_str().into();

@@ -10,12 +10,12 @@ use quorate_protocol::{
     write_txn_markers::{MarkerFence, WriteTxnMarkersRequest, WriteTxnMarkersResponse},
 };
 
-use super::{batcher::join_without_stragglers, late_markers::SenderGenerations, local::LocalCoordinators};
+use super::{late_markers::SenderGenerations, local::LocalCoordinators};
 use crate::{
-    broker::replication::Replication,
+    broker::{inter_broker::batcher::join_without_stragglers, replication::Replication},
     ids::{NodeId, PartitionId},
     metadata::{
-        internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
+        internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE},
         version::has_transactions,
     },
     partition::replica::{AckError, Acks},
@@ -97,8 +97,8 @@ impl MarkerWriter {
         let epoch = fence.map(admit).transpose()?;
         match topic {
             CONSUMER_OFFSETS => Ok(self.coordinators.write_group_markers(index, markers, None).await),
-            // It has no transactional records, and its coordinator is its only writer.
-            TRANSACTION_STATE => Ok(vec![ErrorCode::NONE; markers.len()]),
+            // These have no transactional records, and their coordinators are their only writers.
+            SHARE_GROUP_STATE | TRANSACTION_STATE => Ok(vec![ErrorCode::NONE; markers.len()]),
             _ => {
                 // A dormant replica is activated, because its marker fences delayed batches.
                 let replica = self.replication.replica(partition).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;

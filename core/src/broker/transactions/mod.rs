@@ -7,12 +7,9 @@
 //! A request to this broker needs no connection. Without transactions, there is no task and no connection.
 
 mod add_partitions;
-mod batcher;
-mod connections;
 pub(crate) mod errors;
 mod hanging;
 mod late_markers;
-mod leaders;
 mod local;
 mod marker_sender;
 mod marker_writer;
@@ -31,7 +28,6 @@ use self::{
     marker_writer::MarkerWriter,
 };
 pub(crate) use self::{
-    batcher::join_without_stragglers,
     local::{AddPartitions, LocalCoordinators},
     marker_writer::response as marker_response,
 };

@@ -22,7 +22,7 @@ use quorate_protocol::{
 
 use super::coordinator::{error_code, producer};
 use crate::{
-    broker::transactions::join_without_stragglers,
+    broker::inter_broker::batcher::join_without_stragglers,
     coordinator::transaction::request::{AddPartitions, VerifyPartitions},
     handler::{
         handlers::{Handler, Handlers},

@@ -1,3 +1,5 @@
+use quorate_protocol::errors::ErrorCode;
+
 use super::*;
 use crate::broker::cluster_test::SimulatedCluster;
 
@@ -10,7 +12,14 @@ impl BatchedApi for Recorder {
     /// A producer and its epoch, such as `a5`.
     type Header = &'static str;
     type Key = &'static str;
+    type Lane = ();
+    type Partition = PartitionName;
+    type Outcome = ErrorCode;
     type Stamp = ();
+
+    const LOST: ErrorCode = ErrorCode::NETWORK_EXCEPTION;
+
+    fn lane(_: &Self::Header) {}
 
     fn key(header: &Self::Header) -> Self::Key {
         &header[..1]
@@ -25,8 +34,8 @@ impl BatchedApi for Recorder {
         broker: NodeId,
         (): &(),
         entries: Entries<Self::Header>,
-    ) -> Result<Results<Self::Key>, ClientError> {
-        let (mut request, mut results) = (vec![format!("{broker}:")], Results::new());
+    ) -> Result<Results<Self>, ClientError> {
+        let (mut request, mut results) = (vec![format!("{broker}:")], BTreeMap::new());
         for (header, partitions) in entries {
             request.push(format!("{header}x{}", partitions.len()));
             for (topic, index) in partitions {
@@ -105,7 +114,7 @@ async fn each_thread_of_a_coordinator_adds_a_batcher_and_a_producer_keeps_its_ow
     })
     .await;
     let (batchers, partitions) = (Batchers::new(cluster.broker(1), Recorder::default), [("t".into(), 0)]);
-    let send = |(id, header)| batchers.of(ProducerId(id)).send(NodeId(2), header, &partitions, false);
+    let send = |(id, header)| batchers.of(id).send(NodeId(2), header, &partitions, false);
     join_all([(0, "a0"), (1, "b0"), (2, "c0"), (3, "d0"), (0, "a1")].map(send)).await;
     let sent: Vec<_> = batchers.0.iter().map(|batcher| batcher.api.0.lock().join(", ")).collect();
     assert_eq!(sent, ["2: a0x1 c0x1, 2: a1x1", "2: b0x1 d0x1"]);

@@ -18,8 +18,9 @@ use crate::{
 };
 
 /// At most one connection to each broker, opened by the first request.
-pub(super) struct Connections {
+pub(crate) struct Connections {
     replication: Arc<Replication>,
+    client_id: &'static str,
     by_broker: Mutex<BTreeMap<NodeId, Arc<Slot>>>,
 }
 
@@ -30,13 +31,13 @@ struct Slot {
 }
 
 impl Connections {
-    pub(super) fn new(replication: &Arc<Replication>) -> Self {
-        Self { replication: replication.clone(), by_broker: Mutex::default() }
+    pub(crate) fn new(replication: &Arc<Replication>, client_id: &'static str) -> Self {
+        Self { replication: replication.clone(), client_id, by_broker: Mutex::default() }
     }
 
     /// Runs `exchange` on the connection to a broker. `timeout` includes connecting. After an error, the next request gets a new
     /// connection.
-    pub(super) async fn request<T, F: Future<Output = Result<T, ClientError>>>(
+    pub(crate) async fn request<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         broker: NodeId,
         timeout: Duration,
@@ -44,7 +45,8 @@ impl Connections {
     ) -> Result<T, ClientError> {
         let slot = self.slot(broker);
         let response = self.replication.node.runtime.clock.timeout(timeout, async {
-            let client = slot.client.get_or_try_init(|| connect(&self.replication, broker)).await?;
+            let client =
+                slot.client.get_or_try_init(|| connect(&self.replication, self.client_id, broker)).await?;
             exchange(client.clone()).await
         });
         let response = response.await.unwrap_or_else(|_| Err(ClientError::Timeout(format!("node {broker}"))));
@@ -70,7 +72,7 @@ impl Connections {
 }
 
 /// Opens a connection whose tasks run on the calling thread.
-async fn connect(replication: &Replication, broker: NodeId) -> Result<Client, ClientError> {
+async fn connect(replication: &Replication, client_id: &str, broker: NodeId) -> Result<Client, ClientError> {
     let node = &replication.node;
     let unreachable = |reason: String| ClientError::Connect {
         endpoint: format!("node {broker}"),
@@ -83,7 +85,7 @@ async fn connect(replication: &Replication, broker: NodeId) -> Result<Client, Cl
     // Each poll of the connection's tasks locks the stop token of their scope.
     let runtime = Runtime { tasks: node.runtime.tasks.child().here(), ..node.runtime.clone() };
     let client =
-        Client::connect_node(&runtime, NodeListener::InterBroker, &endpoint, "transactions", timeout).await?;
+        Client::connect_node(&runtime, NodeListener::InterBroker, &endpoint, client_id, timeout).await?;
     let hello = client.hello(&replication.controller.hello(ConnectionPurpose::Transactions), timeout).await?;
     if hello.node != broker {
         return Err(unreachable(format!("{endpoint} is node {}", hello.node)));

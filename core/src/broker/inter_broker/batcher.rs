@@ -1,4 +1,4 @@
-//! Combines the entries of several transactions for one broker into one request, without a linger time.
+//! Combines the entries of several callers for one broker into one request, without a linger time.
 //!
 //! The first entry spawns a task, which sends all that are queued when it runs. The receiver does not let one entry delay the
 //! others, see [`join_without_stragglers`].
@@ -11,17 +11,17 @@ use std::{
 
 use futures_util::{FutureExt as _, StreamExt as _, future::join_all, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use quorate_protocol::{client::ClientError, errors::ErrorCode};
+use quorate_protocol::client::ClientError;
 use tokio::sync::oneshot;
 
 use crate::{
     broker::{node::NodeContext, storage::layout::checkpoints::PartitionName},
-    ids::{NodeId, ProducerId},
+    ids::NodeId,
     runtime::{Clock, TaskScope},
 };
 
 /// Keeps a shared request far below the limit of array elements, above which the receiver closes the connection.
-pub(super) const REQUEST_PARTITIONS_MAX: usize = 10_000;
+pub(crate) const REQUEST_PARTITIONS_MAX: usize = 10_000;
 
 /// The time for which the completed entries of a request wait for the others: several rounds of replication.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(50);
@@ -29,22 +29,45 @@ const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(50);
 /// Limits the connections of one API to a broker.
 const BATCHERS_MAX: usize = 16;
 
-/// The entries of a request: a header and the partitions that it applies to.
-pub(super) type Entries<H> = Vec<(H, BTreeSet<PartitionName>)>;
+/// A header and the partitions that it applies to.
+type Entry<H, P> = (H, BTreeSet<P>);
 
-/// The error of each partition, by the key of its entry.
-pub(super) type Results<K> = BTreeMap<(K, PartitionName), ErrorCode>;
+/// The entries of a request.
+pub(crate) type Entries<H, P = PartitionName> = Vec<Entry<H, P>>;
 
-/// An API whose requests have entries of several transactions.
-pub(super) trait BatchedApi: Send + Sync + 'static {
-    /// An entry without its partitions. Entries with equal headers are merged.
+/// The outcome of each partition, by the key of its entry.
+pub(crate) type Results<A> =
+    BTreeMap<(<A as BatchedApi>::Key, <A as BatchedApi>::Partition), <A as BatchedApi>::Outcome>;
+
+/// An API whose requests have entries of several callers.
+pub(crate) trait BatchedApi: Send + Sync + 'static {
+    /// An entry without its partitions.
     type Header: Clone + PartialEq + Send + Sync;
     /// Identifies an entry in the response, so it is unique in a request.
     type Key: Clone + Ord + Send + Sync;
+    /// Only the entries of one lane share a request.
+    type Lane: Ord + Send;
+    type Partition: Clone + Ord + Send + Sync;
+    type Outcome: Clone + Send;
     /// The state of the sender that a request carries.
     type Stamp: Send + Sync;
 
+    /// The outcome of a partition without a response.
+    const LOST: Self::Outcome;
+
     fn key(header: &Self::Header) -> Self::Key;
+
+    fn lane(header: &Self::Header) -> Self::Lane;
+
+    /// Adds an entry to one with the same key. Returns false, without a change, if it needs another request.
+    fn merge(header: &mut Self::Header, added: &Self::Header) -> bool {
+        header == added
+    }
+
+    /// The number of array elements in a header.
+    fn elements(_: &Self::Header) -> usize {
+        0
+    }
 
     /// Reads the state for the next requests. It is older than the cancellation of any of their entries.
     fn stamp(&self) -> Self::Stamp;
@@ -54,29 +77,29 @@ pub(super) trait BatchedApi: Send + Sync + 'static {
         &self,
         broker: NodeId,
         stamp: &Self::Stamp,
-        entries: Entries<Self::Header>,
-    ) -> impl Future<Output = Result<Results<Self::Key>, ClientError>> + Send;
+        entries: Entries<Self::Header, Self::Partition>,
+    ) -> impl Future<Output = Result<Results<Self>, ClientError>> + Send;
 }
 
 /// The batchers of one API, as many as a coordinator has threads. Each has locks and connections of its own, so that several
 /// threads of the receiver serve a broker.
-pub(super) struct Batchers<A: BatchedApi>(Vec<Arc<Batcher<A>>>);
+pub(crate) struct Batchers<A: BatchedApi>(Vec<Arc<Batcher<A>>>);
 
 impl<A: BatchedApi> Batchers<A> {
-    pub(super) fn new(node: &NodeContext, api: impl Fn() -> A) -> Self {
+    pub(crate) fn new(node: &NodeContext, api: impl Fn() -> A) -> Self {
         let count = node.coordinator_threads().min(BATCHERS_MAX);
         Self((0..count).map(|_| Batcher::new(api(), node.runtime.tasks.child())).collect())
     }
 
-    /// The entries of a producer share a connection.
+    /// The entries with the same number, such as a producer id, share a connection.
     #[expect(clippy::indexing_slicing, reason = "there is at least one")]
-    pub(super) fn of(&self, producer: ProducerId) -> &Arc<Batcher<A>> {
-        &self.0[producer.0 as usize % self.0.len()]
+    pub(crate) fn of(&self, number: i64) -> &Arc<Batcher<A>> {
+        &self.0[number as usize % self.0.len()]
     }
 }
 
 /// A queue for each broker. A caller waits for its entry, which limits their size.
-pub(super) struct Batcher<A: BatchedApi> {
+pub(crate) struct Batcher<A: BatchedApi> {
     api: A,
     tasks: TaskScope,
     queues: Mutex<BTreeMap<NodeId, Vec<Queued<A>>>>,
@@ -84,9 +107,15 @@ pub(super) struct Batcher<A: BatchedApi> {
 
 struct Queued<A: BatchedApi> {
     header: A::Header,
-    partitions: Vec<PartitionName>,
+    partitions: Vec<A::Partition>,
     is_retry: bool,
-    respond: oneshot::Sender<Vec<ErrorCode>>,
+    respond: oneshot::Sender<Vec<A::Outcome>>,
+}
+
+impl<A: BatchedApi> Queued<A> {
+    fn elements(&self) -> usize {
+        self.partitions.len() + A::elements(&self.header)
+    }
 }
 
 impl<A: BatchedApi> Batcher<A> {
@@ -94,15 +123,15 @@ impl<A: BatchedApi> Batcher<A> {
         Arc::new(Self { api, tasks, queues: Mutex::default() })
     }
 
-    /// Returns the error of each partition; NETWORK_EXCEPTION without a response. A retry gets a request of its own, so that a
+    /// Returns the outcome of each partition. A retry gets a request of its own, so that a
     /// straggler delays others at most once, and has all the time that it needs.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         self: &Arc<Self>,
         broker: NodeId,
         header: A::Header,
-        partitions: &[PartitionName],
+        partitions: &[A::Partition],
         is_retry: bool,
-    ) -> Vec<ErrorCode> {
+    ) -> Vec<A::Outcome> {
         let (respond, response) = oneshot::channel();
         let is_first = {
             let mut queues = self.queues.lock();
@@ -113,7 +142,7 @@ impl<A: BatchedApi> Batcher<A> {
         if is_first {
             self.tasks.here().spawn(self.clone().flush(broker));
         }
-        response.await.unwrap_or_else(|_| vec![ErrorCode::NETWORK_EXCEPTION; partitions.len()])
+        response.await.unwrap_or_else(|_| vec![A::LOST; partitions.len()])
     }
 
     async fn flush(self: Arc<Self>, broker: NodeId) {
@@ -121,18 +150,18 @@ impl<A: BatchedApi> Batcher<A> {
         // Before the cancelled entries are dropped: a caller on another thread may cancel its entry at any later time.
         let stamp = self.api.stamp();
         let mut requests = Vec::new();
-        let mut shared = Batch::new();
+        let mut lanes: BTreeMap<A::Lane, Batch<A>> = BTreeMap::new();
         for queued in queue.into_iter().filter(|queued| !queued.respond.is_closed()) {
             if queued.is_retry {
-                requests.push(Batch::new().with(queued));
-            } else if shared.accepts(&queued) {
-                shared = shared.with(queued);
+                requests.push(Batch::of(queued));
+            } else if let Some(shared) = lanes.get_mut(&A::lane(&queued.header)) {
+                requests
+                    .extend(shared.add(queued).map(|refused| std::mem::replace(shared, Batch::of(refused))));
             } else {
-                requests.push(std::mem::replace(&mut shared, Batch::new().with(queued)));
+                lanes.insert(A::lane(&queued.header), Batch::of(queued));
             }
         }
-        requests.push(shared);
-        requests.retain(|batch| !batch.callers.is_empty());
+        requests.extend(lanes.into_values());
         tokio::select! { biased;
             () = self.tasks.stopping() => {}
             _ = join_all(requests.into_iter().map(|batch| batch.exchange(&self.api, broker, &stamp))) => {}
@@ -142,48 +171,56 @@ impl<A: BatchedApi> Batcher<A> {
 
 /// One request, and the callers that wait for its response.
 struct Batch<A: BatchedApi> {
-    entries: BTreeMap<A::Key, (A::Header, BTreeSet<PartitionName>)>,
-    partitions: usize,
+    entries: BTreeMap<A::Key, Entry<A::Header, A::Partition>>,
+    elements: usize,
     callers: Vec<Queued<A>>,
 }
 
 impl<A: BatchedApi> Batch<A> {
-    fn new() -> Self {
-        Self { entries: BTreeMap::new(), partitions: 0, callers: Vec::new() }
+    fn of(first: Queued<A>) -> Self {
+        let entry = (first.header.clone(), first.partitions.iter().cloned().collect());
+        Self {
+            entries: [(A::key(&first.header), entry)].into(),
+            elements: first.elements(),
+            callers: vec![first],
+        }
     }
 
-    fn accepts(&self, queued: &Queued<A>) -> bool {
-        self.partitions + queued.partitions.len() <= REQUEST_PARTITIONS_MAX
-            && self.entries.get(&A::key(&queued.header)).is_none_or(|(header, _)| *header == queued.header)
-    }
-
-    fn with(mut self, queued: Queued<A>) -> Self {
-        let entry = self.entries.entry(A::key(&queued.header));
-        let (_, partitions) = entry.or_insert_with(|| (queued.header.clone(), BTreeSet::new()));
-        partitions.extend(queued.partitions.iter().cloned());
-        self.partitions += queued.partitions.len();
+    /// Returns the entry if it needs another request.
+    fn add(&mut self, queued: Queued<A>) -> Option<Queued<A>> {
+        if self.elements + queued.elements() > REQUEST_PARTITIONS_MAX {
+            return Some(queued);
+        }
+        let (key, added) = (A::key(&queued.header), queued.partitions.iter().cloned());
+        if let Some((header, partitions)) = self.entries.get_mut(&key) {
+            if !A::merge(header, &queued.header) {
+                return Some(queued);
+            }
+            partitions.extend(added);
+        } else {
+            self.entries.insert(key, (queued.header.clone(), added.collect()));
+        }
+        self.elements += queued.elements();
         self.callers.push(queued);
-        self
+        None
     }
 
     async fn exchange(self, api: &A, broker: NodeId, stamp: &A::Stamp) {
         let entries = self.entries.into_values().collect();
         let results = api.exchange(broker, stamp, entries).await.unwrap_or_else(|error| {
-            tracing::info!(%broker, %error, "a request for transactions failed");
-            Results::new()
+            tracing::info!(%broker, %error, "a request to another broker failed");
+            BTreeMap::new()
         });
         for Queued { header, partitions, respond, .. } in self.callers {
-            let errors = partitions.into_iter().map(|partition| {
-                results.get(&(A::key(&header), partition)).copied().unwrap_or(ErrorCode::NETWORK_EXCEPTION)
-            });
+            let outcome = |partition| results.get(&(A::key(&header), partition)).cloned().unwrap_or(A::LOST);
             // The caller may have been cancelled.
-            let _ = respond.send(errors.collect());
+            let _ = respond.send(partitions.into_iter().map(outcome).collect());
         }
     }
 }
 
 /// Groups partitions by topic, as requests list them.
-pub(super) fn by_topic(partitions: BTreeSet<PartitionName>) -> Vec<(Arc<str>, Vec<i32>)> {
+pub(crate) fn by_topic(partitions: BTreeSet<PartitionName>) -> Vec<(Arc<str>, Vec<i32>)> {
     let mut topics: Vec<(Arc<str>, Vec<i32>)> = Vec::new();
     for (topic, index) in partitions {
         match topics.last_mut() {

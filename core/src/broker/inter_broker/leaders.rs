@@ -18,22 +18,22 @@ const WATCH_DELAY: Duration = Duration::from_millis(20);
 
 /// The process that leads a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Leader {
+pub(crate) struct Leader {
     /// [`NodeId::NONE`] while the partition is offline.
-    pub(super) broker: NodeId,
+    pub(crate) broker: NodeId,
     broker_epoch: BrokerEpoch,
 }
 
 impl Leader {
     /// `None` if the partition does not exist.
-    pub(super) fn of(image: &Image, (topic, index): &PartitionName) -> Option<Self> {
+    pub(crate) fn of(image: &Image, (topic, index): &PartitionName) -> Option<Self> {
         let broker = image.topic(topic)?.partition(*index)?.leader;
         Some(Self { broker, broker_epoch: image.broker_epoch(broker) })
     }
 
     /// Runs `request` after the pause for the earlier `failures`. Returns `None` when one of the partitions has another
     /// leader or is deleted. For offline partitions it only waits for that.
-    pub(super) async fn attempt<T>(
+    pub(crate) async fn attempt<T>(
         self,
         node: &NodeContext,
         partitions: &[PartitionName],
