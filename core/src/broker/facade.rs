@@ -1,5 +1,7 @@
 //! The interface of a node for request handlers and for the process around it. No part depends on it.
 
+mod shares;
+
 use std::{
     ops::Deref,
     path::{Path, PathBuf},
@@ -48,6 +50,7 @@ use super::{
     node::{BoundListeners, HasPart, NodeContext},
     replication::{Replication, partitions::Partitions, quota::ReplicationQuota},
     security::Security,
+    share::SharePartitions,
     storage::{
         Storage,
         cold_reads::{self, ColdRead},
@@ -103,6 +106,7 @@ pub(super) struct Parts {
     pub(super) controller_client: Arc<ControllerClient>,
     pub(super) replication: Arc<Replication>,
     pub(super) coordinators: Arc<Coordinators>,
+    pub(super) share_partitions: Arc<SharePartitions>,
     pub(super) mirrors: Arc<Mirrors>,
 }
 

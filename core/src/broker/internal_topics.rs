@@ -6,7 +6,10 @@ use quorate_protocol::bodies::{
 };
 
 use super::{node::NodeContext, settings::InternalTopicSettings};
-use crate::metadata::{configs::keys, internal_topics::CONSUMER_OFFSETS};
+use crate::metadata::{
+    configs::keys,
+    internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE},
+};
 
 /// Returns the request for an internal topic, with the configs that Kafka gives it.
 pub(crate) fn creation(node: &NodeContext, name: &str) -> CreatableTopic {
@@ -14,6 +17,10 @@ pub(crate) fn creation(node: &NodeContext, name: &str) -> CreatableTopic {
         CONSUMER_OFFSETS => (
             node.settings(InternalTopicSettings::of_offsets),
             &[(keys::topic::COMPRESSION_TYPE.name, "producer")],
+        ),
+        SHARE_GROUP_STATE => (
+            node.settings(|values| InternalTopicSettings::of_share_state(values, &node.config.file)),
+            &[(keys::topic::COMPRESSION_TYPE.name, "producer"), (keys::topic::RETENTION_MS.name, "-1")],
         ),
         _ => (
             node.settings(|values| InternalTopicSettings::of_transactions(values, &node.config.file)),
@@ -27,7 +34,10 @@ pub(crate) fn creation(node: &NodeContext, name: &str) -> CreatableTopic {
         CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
     };
     let mut configs = vec![
-        config(keys::topic::CLEANUP_POLICY.name, "compact"),
+        config(
+            keys::topic::CLEANUP_POLICY.name,
+            if name == SHARE_GROUP_STATE { "delete" } else { "compact" },
+        ),
         config(keys::topic::SEGMENT_BYTES.name, &settings.segment_bytes.to_string()),
     ];
     configs.extend(own_configs.iter().map(|&(name, value)| config(name, value)));

@@ -1,7 +1,8 @@
 //! A node of the cluster. [`start`] constructs its parts in this order, over a shared [`NodeContext`]:
 //!
 //! ```text
-//!   Storage ◄─ MetadataLog ◄─ ControllerServer ◄─ ControllerClient ◄─ Replication ◄─ TransactionClient ◄─ Coordinators ◄─ Mirrors
+//!   Storage ◄─ MetadataLog ◄─ ControllerServer ◄─ ControllerClient ◄─ Replication ◄─ TransactionClient, ShareStateClient
+//!           ◄─ Coordinators ◄─ SharePartitions ◄─ Mirrors
 //! ```
 //! A part uses only earlier ones, and a task gets only its part. Request handlers use the facade [`Broker`], which exists before
 //! the parts, so that the listeners respond before anything else runs.
@@ -11,8 +12,10 @@ mod context_methods;
 pub mod controller;
 mod controller_client;
 mod coordinator;
+mod dead_letters;
 mod disk_policy;
 mod facade;
+pub(crate) mod inter_broker;
 pub(crate) mod internal_topics;
 mod lost_topics;
 pub mod metadata_log;
@@ -24,8 +27,11 @@ mod node;
 mod replication;
 pub mod security;
 pub(crate) mod settings;
+pub(crate) mod share;
+pub(crate) mod share_state;
 pub mod start;
 pub mod storage;
+mod topic_creation;
 pub(crate) mod transactions;
 
 #[cfg(test)]
@@ -34,7 +40,11 @@ pub(crate) mod cluster_test;
 pub use config::BrokerConfig;
 pub use controller::describe_quorum::{TAG_CHANGE, TAG_PROBLEM, TAG_WARNING, describe_quorum, store_warning};
 pub use controller_client::{channel::ForwardError, forwarding::ClientIdentity, lifecycle::BrokerState};
-pub use coordinator::{metrics::GroupMetrics, transactions::TransactionMetrics};
+pub use coordinator::{
+    metrics::GroupMetrics,
+    shares::{SharePartitionOffset, ShareStateMetrics},
+    transactions::TransactionMetrics,
+};
 pub(crate) use coordinator::{
     shards::ReservedCall, transactional_offsets::TransactionalOffsets, transactions::next_connection_number,
 };
@@ -46,6 +56,7 @@ pub use metadata_log::{
 pub use mirror::metrics::MirrorMetrics;
 pub use node::{BoundListeners, ControllerLocation, HasPart, NodeContext};
 pub use replication::partitions::{Partitions, ReplicaMetrics};
+pub use share::metrics::ShareMetrics;
 pub(crate) use storage::cold_reads::ColdRead;
 pub use storage::maintenance::log_cleaner::CleanerStatus;
 pub use storage::previous_run::StorageState;

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use crate::metadata::configs::{Configs, Values, keys};
+use crate::metadata::configs::{Configs, TypedKey, Values, keys};
+
+/// The minimum of `segment.bytes`.
+const SEGMENT_BYTES_MIN: i64 = 1 << 20;
 
 /// Settings of the log directories.
 #[derive(Clone, Copy, Debug)]
@@ -116,12 +119,8 @@ impl InternalTopicSettings {
     }
 
     pub(crate) fn of_transactions(values: Values<'_>, file: &Configs) -> Self {
-        const SEGMENT_BYTES_MIN: i64 = 1 << 20;
-        let mut replication_factor = values.get(keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR);
-        // A small cluster that is configured for consumer groups has transactions too.
-        if !file.contains_key(keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name) {
-            replication_factor = replication_factor.min(values.get(keys::OFFSETS_TOPIC_REPLICATION_FACTOR));
-        }
+        let replication_factor =
+            replication_factor(values, file, keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR);
         let segment_bytes = values.get(keys::TRANSACTION_STATE_LOG_SEGMENT_BYTES).max(SEGMENT_BYTES_MIN);
         Self {
             partitions: values.get(keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS),
@@ -129,6 +128,29 @@ impl InternalTopicSettings {
             segment_bytes: segment_bytes.try_into().unwrap_or(-1),
             min_isr: Some(values.get(keys::TRANSACTION_STATE_LOG_MIN_ISR).min(replication_factor.into())),
         }
+    }
+
+    pub(crate) fn of_share_state(values: Values<'_>, file: &Configs) -> Self {
+        let replication_factor =
+            replication_factor(values, file, keys::SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR);
+        let segment_bytes =
+            values.get(keys::SHARE_COORDINATOR_STATE_TOPIC_SEGMENT_BYTES).max(SEGMENT_BYTES_MIN);
+        Self {
+            partitions: values.get(keys::SHARE_COORDINATOR_STATE_TOPIC_NUM_PARTITIONS),
+            replication_factor,
+            segment_bytes: segment_bytes.try_into().unwrap_or(-1),
+            min_isr: Some(
+                values.get(keys::SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR).min(replication_factor.into()),
+            ),
+        }
+    }
+}
+
+/// A small cluster that is configured for consumer groups has the other coordinators too.
+fn replication_factor(values: Values<'_>, file: &Configs, key: &'static TypedKey<i16>) -> i16 {
+    match file.contains_key(key.name) {
+        true => values.get(key),
+        false => values.get(key).min(values.get(keys::OFFSETS_TOPIC_REPLICATION_FACTOR)),
     }
 }
 

@@ -27,6 +27,7 @@ use crate::{
             producer_id_blocks,
         },
         coordinator::Coordinators,
+        dead_letters::DeadLetterProducer,
         disk_policy,
         facade::{Broker, Parts},
         lost_topics,
@@ -39,6 +40,7 @@ use crate::{
         node::{BoundListeners, ControllerLocation, NodeContext},
         replication::Replication,
         security::Security,
+        share::SharePartitions,
         storage::{
             Storage,
             identity::generation_file,
@@ -191,7 +193,10 @@ impl Bound {
             ControllerClient::new(&storage, &controller_server, listeners.endpoints, &broker.lifecycle);
         let replication = Replication::new(&storage, &controller_client, &broker.partitions);
         let coordinators = Coordinators::new(&replication, &broker.groups, &broker.transaction_shards);
-        let mirrors = Mirrors::new(&replication, &broker.groups);
+        let (share_state, dead_letters) =
+            (coordinators.share_state.clone(), DeadLetterProducer::new(&replication));
+        let share_partitions = SharePartitions::new(&replication, share_state, dead_letters);
+        let mirrors = Mirrors::new(&replication, &broker.groups, &coordinators.share_state);
 
         let parts = Parts {
             storage,
@@ -200,6 +205,7 @@ impl Bound {
             controller_client,
             replication,
             coordinators,
+            share_partitions,
             mirrors,
         };
         let parts = broker.parts.get_or_init(|| parts);
@@ -252,6 +258,7 @@ fn spawn(broker: &Broker, parts: &Parts, opened: OpenedDirectories) {
         tasks.spawn(lost_topics::adopt_internal_topics(parts.replication.clone()));
         tasks.spawn(producer_id_blocks::run(parts.controller_client.clone(), broker.producer_ids.clone()));
         parts.coordinators.spawn(broker.producer_ids.clone());
+        parts.share_partitions.spawn();
         parts.mirrors.spawn();
     }
 }

@@ -1,4 +1,5 @@
-//! FindCoordinator: the broker that coordinates a group or a transactional id, which leads a partition of an internal topic.
+//! FindCoordinator: the broker that coordinates a group, a transactional id or a share-partition. It leads a partition of an
+//! internal topic.
 
 use std::sync::Arc;
 
@@ -6,6 +7,7 @@ use quorate_protocol::{
     apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     bodies::{FindCoordinatorRequest, FindCoordinatorResponse, find_coordinator_response::Coordinator, text},
     errors::ErrorCode,
+    share::SharePartitionId,
 };
 
 use super::{
@@ -14,7 +16,10 @@ use super::{
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
-    coordinator::{group::partition_of_group, transaction::partition_of_transaction},
+    coordinator::{
+        group::partition_of_group, share::partition_of_share, transaction::partition_of_transaction,
+    },
+    ids::{PartitionId, TopicId, parse_base64_id},
     metadata::{
         Image,
         version::{self, MetadataVersion},
@@ -26,7 +31,9 @@ pub(super) const API: Declaration<Handler> = Declaration {
     key: ApiKey::FIND_COORDINATOR,
     versions: 0..=6,
     listeners: ListenerPurposes::BROKER,
-    permission: Permission::Resources("Describe on the group or transactional id"),
+    permission: Permission::Resources(
+        "Describe on the group or transactional id; ClusterAction on the cluster for a share-partition",
+    ),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),
@@ -35,7 +42,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
 /// The first version with several keys (KIP-699).
 const SEVERAL_KEYS: i16 = 4;
 
-/// The types of keys. There are no coordinators for share groups yet.
+/// The types of keys.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
@@ -61,6 +68,11 @@ fn begin(
         };
         let is_any_allowed = |kind| keys.iter().any(|key| caller.may(Operation::Describe, (kind, &**key)));
         let allowed = coordinated.filter(|(_, kind)| is_any_allowed(*kind)).map(|(topic, _)| topic);
+        let is_share = requested.key_type == SHARE && request.version >= SHARE_KEYS;
+        let is_share_allowed = is_share
+            && caller.may(Operation::ClusterAction, Cluster)
+            && keys.iter().any(|key| parse_share_key(key).is_some());
+        let allowed = allowed.or(is_share_allowed.then_some(InternalTopic::ShareState));
         let image = match allowed {
             Some(topic) => handlers.image_with(topic, &context).await,
             None => handlers.broker.image_arc(),
@@ -76,9 +88,9 @@ fn begin(
                 Some((topic, kind)) => caller
                     .check(Operation::Describe, (kind, &*key))
                     .and_then(|_| find(&image, topic, &key, &context.listener)),
-                None if requested.key_type == SHARE && request.version >= SHARE_KEYS => caller
+                None if is_share => caller
                     .check(Operation::ClusterAction, Cluster)
-                    .and(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)),
+                    .and_then(|_| find(&image, InternalTopic::ShareState, &key, &context.listener)),
                 None => Err(ErrorCode::INVALID_REQUEST),
             };
             found.unwrap_or_else(|error| unavailable(error, upgrade.as_deref())).with_key(key)
@@ -92,6 +104,9 @@ fn find(image: &Image, topic: InternalTopic, key: &str, listener: &str) -> Resul
     let partition = match topic {
         InternalTopic::Offsets => partition_of_group(image, key),
         InternalTopic::Transactions => partition_of_transaction(image, key),
+        InternalTopic::ShareState => {
+            partition_of_share(image, &parse_share_key(key).ok_or(ErrorCode::INVALID_REQUEST)?)
+        }
     };
     let partition =
         partition.filter(|_| topic.is_enabled(image)).and_then(|partition| image.partition(partition));
@@ -103,6 +118,15 @@ fn find(image: &Image, topic: InternalTopic, key: &str, listener: &str) -> Resul
         .with_node_id(broker.node.0.into())
         .with_host(text(endpoint.host.clone()))
         .with_port(endpoint.port.into()))
+}
+
+/// Parses `group:topicId:partition`. The group may contain colons.
+fn parse_share_key(key: &str) -> Option<SharePartitionId> {
+    let mut parts = key.rsplitn(3, ':');
+    let (index, topic) = (parts.next()?.parse().ok()?, parts.next()?);
+    let topic = TopicId(parse_base64_id(topic.strip_suffix("==").unwrap_or(topic))?);
+    let group = parts.next().filter(|group| !group.trim().is_empty())?;
+    Some(SharePartitionId::new(group.into(), PartitionId { topic, index }))
 }
 
 /// Logs and returns the reason why a cluster with nodes of an earlier release has no transaction coordinator. Producers retry

@@ -7,7 +7,7 @@ use crate::{
     metadata::{
         Image,
         image::Topic,
-        internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
+        internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE},
         version,
     },
 };
@@ -16,17 +16,19 @@ use crate::{
 pub(super) enum InternalTopic {
     Offsets,
     Transactions,
+    ShareState,
 }
 
 impl InternalTopic {
     pub(super) fn named(name: &str) -> Option<Self> {
-        [Self::Offsets, Self::Transactions].into_iter().find(|topic| topic.name() == name)
+        [Self::Offsets, Self::Transactions, Self::ShareState].into_iter().find(|topic| topic.name() == name)
     }
 
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Offsets => CONSUMER_OFFSETS,
             Self::Transactions => TRANSACTION_STATE,
+            Self::ShareState => SHARE_GROUP_STATE,
         }
     }
 
@@ -34,12 +36,17 @@ impl InternalTopic {
         Some(match self {
             Self::Offsets => image.topic(CONSUMER_OFFSETS)?,
             Self::Transactions => image.topic(TRANSACTION_STATE)?,
+            Self::ShareState => image.topic(SHARE_GROUP_STATE)?,
         })
     }
 
     /// False during an upgrade from a release without the topic's coordinator.
     pub(super) fn is_enabled(self, image: &Image) -> bool {
-        self == Self::Offsets || version::has_transactions(image)
+        match self {
+            Self::Offsets => true,
+            Self::Transactions => version::has_transactions(image),
+            Self::ShareState => version::has_share_groups(image),
+        }
     }
 
     /// Concatenates the lists of all partitions that this broker leads.

@@ -167,8 +167,8 @@ fn handlers_reach_topics_and_groups_only_through_a_check() {
         let Some(file) = path.strip_prefix("core/src/handler/") else { continue };
         let code: String = production(&text).split_whitespace().collect();
         let code = code.replace("image_arc()", "image").replace("image()", "image");
-        let code =
-            code.replace("image.topic(CONSUMER_OFFSETS)", "").replace("image.topic(TRANSACTION_STATE)", "");
+        let internal = ["CONSUMER_OFFSETS", "TRANSACTION_STATE", "SHARE_GROUP_STATE"];
+        let code = internal.iter().fold(code, |code, name| code.replace(&format!("image.topic({name})"), ""));
         let unchecked = UNCHECKED.iter().find(|call| code.contains(**call));
         assert!(
             unchecked.is_none() || is_test(file) || CHECKING.contains(&file),

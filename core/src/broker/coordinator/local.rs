@@ -5,16 +5,21 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use quorate_protocol::{
     errors::ErrorCode,
+    share::SharePartitionId,
     transaction::{Marker, TransactionVersion},
 };
 
-use super::{groups::GroupShards, transactions::TransactionShards};
+use super::{groups::GroupShards, shares::ShareShards, transactions::TransactionShards};
 use crate::{
     broker::{
         node::NodeContext,
+        share_state::{LocalShareCoordinators, Outcome},
         transactions::{AddPartitions, LocalCoordinators},
     },
-    coordinator::transaction::request::{self, Producer, VerifyPartitions},
+    coordinator::{
+        share::request::{Operation, Request},
+        transaction::request::{self, Producer, VerifyPartitions},
+    },
     partition::transactions::IdleSince,
 };
 
@@ -22,6 +27,7 @@ pub(super) struct LocalShards {
     pub(super) node: Arc<NodeContext>,
     pub(super) groups: Arc<GroupShards>,
     pub(super) transactions: Arc<TransactionShards>,
+    pub(super) shares: Arc<ShareShards>,
 }
 
 impl LocalCoordinators for LocalShards {
@@ -37,6 +43,12 @@ impl LocalCoordinators for LocalShards {
     fn add_partitions(&self, request: AddPartitions) -> BoxFuture<'_, Vec<ErrorCode>> {
         let count = request.partitions.len();
         Box::pin(async move { self.add(request).await.unwrap_or_else(|error| vec![error; count]) })
+    }
+}
+
+impl LocalShareCoordinators for LocalShards {
+    fn call(&self, index: i32, id: SharePartitionId, operation: Operation) -> BoxFuture<'_, Outcome> {
+        Box::pin(self.shares.call(&self.node, index, Request::Partition(id, operation), None))
     }
 }
 

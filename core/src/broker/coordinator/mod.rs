@@ -13,6 +13,7 @@ mod outgoing_markers;
 mod replay;
 mod shard_task;
 pub(crate) mod shards;
+pub(crate) mod shares;
 mod steady_clock;
 mod threads;
 #[cfg(test)]
@@ -30,6 +31,7 @@ use parking_lot::Mutex;
 use self::{
     groups::GroupShards,
     local::LocalShards,
+    shares::ShareShards,
     threads::{Coordinator, Threads},
     transactions::{TransactionShards, next_connection_number},
 };
@@ -38,10 +40,11 @@ use crate::{
         controller_client::{lifecycle::Lifecycle, producer_ids::ProducerIds},
         node::NodeContext,
         replication::{Replication, partitions::Partitions},
+        share_state::ShareStateClient,
         transactions::TransactionClient,
     },
     coordinator::{
-        group::{GroupConfig, GroupShard},
+        group::GroupShard,
         transaction::{Resignation, TransactionConfig, TransactionShard},
     },
     metadata::internal_topics::TRANSACTION_STATE,
@@ -54,7 +57,9 @@ pub(crate) struct Coordinators {
     lifecycle: Arc<Lifecycle>,
     groups: Arc<GroupShards>,
     transactions: Arc<TransactionShards>,
+    shares: Arc<ShareShards>,
     pub(super) transaction_client: Arc<TransactionClient>,
+    pub(super) share_state: Arc<ShareStateClient>,
 }
 
 impl Coordinators {
@@ -63,18 +68,22 @@ impl Coordinators {
         groups: &Arc<GroupShards>,
         transactions: &Arc<TransactionShards>,
     ) -> Arc<Self> {
-        let local = LocalShards {
+        let shares = Arc::new(ShareShards::shares());
+        let local = Arc::new(LocalShards {
             node: replication.node.clone(),
             groups: groups.clone(),
             transactions: transactions.clone(),
-        };
+            shares: shares.clone(),
+        });
         Arc::new(Self {
             node: replication.node.clone(),
             partitions: replication.partitions.clone(),
             lifecycle: replication.controller.lifecycle.clone(),
             groups: groups.clone(),
             transactions: transactions.clone(),
-            transaction_client: TransactionClient::new(replication, Arc::new(local)),
+            shares,
+            transaction_client: TransactionClient::new(replication, local.clone()),
+            share_state: ShareStateClient::new(replication, local),
         })
     }
 
@@ -82,22 +91,27 @@ impl Coordinators {
     pub(super) fn spawn(self: &Arc<Self>, producer_ids: Arc<ProducerIds>) {
         let coordinators = self.clone();
         self.node.runtime.tasks.spawn(async move {
-            let new_shard = |node: &NodeContext, _| GroupShard::new(node.settings(GroupConfig::read));
+            let new_shard = |node: &NodeContext, _| node.settings(GroupShard::read);
             let threads = Threads::new(&coordinators.node, Coordinator::Groups);
             coordinators.groups.run_shards(&coordinators, threads, new_shard).await;
         });
         self.node.runtime.tasks.spawn(self.clone().run_transactions(producer_ids));
+        self.node.runtime.tasks.spawn(self.clone().run_shares());
     }
 
-    /// Runs the transaction coordinator once its topic exists. Many clusters never have it.
-    async fn run_transactions(self: Arc<Self>, producer_ids: Arc<ProducerIds>) {
-        let tasks = &self.node.runtime.tasks;
+    /// Waits for a topic that many clusters never have. Returns false if the node stops before.
+    async fn wait_for_topic(&self, name: &str) -> bool {
         let mut applied = self.node.applied();
-        while self.node.image().topic(TRANSACTION_STATE).is_none() {
-            tokio::select! { biased;
-                () = tasks.stopping() => return,
-                changed = applied.changed() => if changed.is_err() { return },
-            }
+        tokio::select! { biased;
+            () = self.node.runtime.tasks.stopping() => false,
+            created = applied.wait_for(|_| self.node.image().topic(name).is_some()) => created.is_ok(),
+        }
+    }
+
+    /// Runs the transaction coordinator once its topic exists.
+    async fn run_transactions(self: Arc<Self>, producer_ids: Arc<ProducerIds>) {
+        if !self.wait_for_topic(TRANSACTION_STATE).await {
+            return;
         }
         let counters = self.transactions.counters.clone();
         let resignations = Arc::new(Mutex::new(BTreeMap::new()));

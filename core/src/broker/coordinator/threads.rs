@@ -1,6 +1,6 @@
 //! The threads of a coordinator, and the choice of a thread for each shard.
 
-use std::{pin::pin, sync::Arc};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use tokio::sync::oneshot;
 
@@ -8,6 +8,7 @@ use super::steady_clock::SteadyClock;
 use crate::{
     broker::node::NodeContext,
     ids::NodeId,
+    metadata::configs::keys,
     runtime::{TaskScope, watch},
 };
 
@@ -15,6 +16,7 @@ use crate::{
 pub(super) enum Coordinator {
     Groups,
     Transactions,
+    Shares,
 }
 
 /// The threads of one coordinator. Each starts with its first shard.
@@ -34,6 +36,8 @@ pub(super) struct ShardThread {
     pub(super) clock: Arc<SteadyClock>,
     /// Changes after the node's image.
     pub(super) image_changes: watch::Sender<()>,
+    /// The time by which the records of a request must be committed.
+    pub(super) commit_timeout: Duration,
 }
 
 impl Threads {
@@ -75,10 +79,11 @@ impl Threads {
 
     fn start(&self, number: usize) -> oneshot::Receiver<Arc<ShardThread>> {
         let (started, thread) = oneshot::channel();
-        let run = run(self.node.clone(), started);
+        let run = run(self.node.clone(), self.coordinator, started);
         match self.coordinator {
             // These open no connections, so they need no descriptors.
             Coordinator::Groups => self.node.spawn_disk_thread(&format!("group-coord-{number}"), run),
+            Coordinator::Shares => self.node.spawn_disk_thread(&format!("share-coord-{number}"), run),
             Coordinator::Transactions => {
                 self.node.runtime.tasks.spawn_thread(&format!("txn-coord-{number}"), run);
             }
@@ -88,11 +93,15 @@ impl Threads {
 }
 
 /// Runs a thread until the node stops.
-async fn run(node: Arc<NodeContext>, started: oneshot::Sender<Arc<ShardThread>>) {
+async fn run(node: Arc<NodeContext>, coordinator: Coordinator, started: oneshot::Sender<Arc<ShardThread>>) {
     let thread = Arc::new(ShardThread {
         tasks: node.runtime.tasks.child().here(),
         clock: Arc::new(SteadyClock::new(node.runtime.clock.clone())),
         image_changes: watch::Sender::default(),
+        commit_timeout: node.value(match coordinator {
+            Coordinator::Groups | Coordinator::Transactions => keys::OFFSETS_COMMIT_TIMEOUT_MS,
+            Coordinator::Shares => keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS,
+        }),
     });
     let (mut applied, mut ticks) = (node.applied(), pin!(thread.clock.run()));
     // The node may be stopping.

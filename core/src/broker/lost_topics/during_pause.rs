@@ -16,7 +16,7 @@ use crate::{
     },
     metadata::{
         Image, generation,
-        internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE, is_internal},
+        internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE, is_internal},
         settings::is_cleanup_paused,
         version::{self, MetadataVersion},
     },
@@ -64,7 +64,7 @@ pub(crate) async fn adopt_internal_topics(replication: Arc<Replication>) {
 /// Makes one attempt to adopt each, and returns whether there was one.
 async fn has_lost_internal_topic(replication: &Replication) -> bool {
     let mut is_any_lost = false;
-    for name in [CONSUMER_OFFSETS, TRANSACTION_STATE] {
+    for name in [CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE] {
         let (image, names) = (replication.node.image_arc(), vec![name.to_owned()]);
         if is_protecting(&image)
             && image.topic(name).is_none()
