@@ -163,6 +163,10 @@ applications: ## exactly-once applications under kills (APPLICATIONS="streams fl
 	tests/install.sh applications $(APPLICATIONS)
 	$(ECOSYSTEM) $(addprefix applications::,$(APPLICATIONS))
 
+.PHONY: queues
+queues: deps ## the share consumers of Java and franz-go under kills (BROKER=kafka runs Apache Kafka), and a poison record
+	$(ECOSYSTEM) share_groups::
+
 .PHONY: migration
 migration: ## mirrors from Kafka 2.8, 3.9, 4.4 and Quorate, and back (NAME=streams selects tests, CLIENTS=all adds clients)
 	tests/install.sh migration

@@ -18,6 +18,7 @@ mod ports;
 pub mod process;
 pub mod scenarios;
 pub mod security;
+pub mod share;
 pub mod test_clusters;
 pub mod token_server;
 pub mod verdicts;

@@ -40,7 +40,6 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("broker socket.listen.backlog.size", "default", "many clients connect at once after a failure"),
     ("group streams.assignor.name", "values", "Kafka compares it with group.streams.assignors later"),
     ("topic compression.lz4.level", "values", NOT_IMPLEMENTED),
-    ("topic errors.deadletterqueue.group.enable", "values", NOT_IMPLEMENTED),
     ("topic flush.messages", "default", "quorate.durability determines it"),
     ("topic internal.segment.bytes", "values", NOT_IMPLEMENTED),
     ("topic max.decompressed.message.bytes", "values", UNPROTECTED),

@@ -10,8 +10,10 @@ use std::{
 
 use quorate_tests::{
     backend::copied_library,
+    clients::Client,
     cluster::{binary, free_ports, run, wait_for},
     etcd::Release,
+    share::{Feed, ShareGroup},
 };
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -123,6 +125,23 @@ fn dev_starts_a_private_etcd_reports_its_failure_and_stops_it_last() {
     wait_for("the nodes and etcd to exit", TIMEOUT, || {
         (!pids.iter().any(|pid| is_running(*pid))).then_some(())
     });
+}
+
+#[test]
+fn dev_serves_a_share_group_without_any_setting() {
+    let (directory, port) = (tempfile::tempdir().unwrap(), free_ports(20));
+    let mut dev = Dev::start_with(directory.path(), port, &[]);
+    shell(&dev.wait_line("echo hello | "));
+    let bootstrap = &format!("127.0.0.1:{port}");
+    let group = ShareGroup { bootstrap, topic: "demo", name: "workers", directory: directory.path() };
+    let mut members = [group.join(Client::Go.command(), "explicit")];
+    let mut feed = Feed::start(&group, &["accept"; 5]);
+    feed.until_finished(&mut members, 1);
+    drop(feed.finish());
+    group.wait_until_drained();
+    let [member] = members;
+    assert!(!member.finish().contains("hello"), "a new group starts at the latest offset");
+    assert_eq!(dev.stop(Signal::INT), Some(0), "{}", dev.text());
 }
 
 /// Switches to each backend in turn, and restarts the cluster on it with the same arguments.

@@ -43,6 +43,8 @@ mod request_costs;
 mod roles;
 mod rolling_update;
 mod security;
+mod share_commands;
+mod share_groups;
 mod silence;
 mod slow_lookups;
 mod startup;

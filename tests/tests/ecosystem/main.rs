@@ -1,5 +1,5 @@
 //! Programs of other projects on clusters of three nodes: `make applications`, `make certificates`, `make librdkafka`,
-//! `make migration` and `make tools`.
+//! `make migration`, `make queues` and `make tools`.
 #![expect(clippy::disallowed_methods, reason = "environment variables select the broker and the cases")]
 #![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
@@ -8,6 +8,7 @@ mod brokers;
 mod certificates;
 mod migration;
 mod served_tools;
+mod share_groups;
 
 use std::{env, fs, path::Path, process::Command};
 

@@ -8,6 +8,7 @@ use quorate_tests::{
     cluster::{Cluster, api_versions, http_get, wait_for},
     command::run,
     security::{ADMIN, Login},
+    share::{Kind, ShareGroup, events, values},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -45,6 +46,41 @@ fn a_throttled_user_produces_and_consumes_all_records() {
         assert!(output.ok && output.stdout == expected, "{}", output.stderr);
         assert!(has_throttled(&mut cluster, quota), "{quota}");
     }
+}
+
+#[test]
+fn a_share_consumer_needs_its_acls_and_keeps_its_fetch_quota() {
+    let mut cluster = Cluster::start_secured(
+        1,
+        &Backend::Raftrs,
+        "quota.window.num=2\noffsets.topic.replication.factor=1\n",
+    );
+    cluster.wait_ready();
+    let (bootstrap, directory) = (&cluster.bootstrap(), &cluster.directory().to_owned());
+    let group = ShareGroup { bootstrap, topic: "orders", name: "billing", directory };
+    let succeed = |line: &str, input: &str| {
+        let output = cluster.quorate(&Vec::from_iter(line.split(' ')), input);
+        assert!(output.ok, "{output:?}");
+    };
+    succeed("tool kafka-configs --alter --group billing --add-config share.auto.offset.reset=earliest", "");
+    cluster.create_topic("orders", 1, 1);
+    set_quota(&cluster, "--user bob consumer_byte_rate=20000");
+    for letter in ["a", "b"] {
+        succeed("produce orders", &letter.repeat(41_000));
+    }
+    let join = || group.join(cluster.client_as(&Login::plain("bob"), Client::Go), "explicit");
+    succeed("acl add bob --operation describe --topic orders", "");
+    for (error, resource) in [("GROUP", "--group billing"), ("TOPIC", "--topic orders")] {
+        let (member, error) = (join(), format!("{error}_AUTHORIZATION_FAILED"));
+        wait_for(&error, TIMEOUT, || member.stderr().find(&error));
+        assert_eq!(member.finish(), "");
+        succeed(&format!("acl add bob --operation read {resource}"), "");
+    }
+    let member = join();
+    wait_for("both records", TIMEOUT, || {
+        (values(&events(&member.stdout()), Kind::Finished).len() == 2).then_some(())
+    });
+    assert!(has_throttled(&mut cluster, "consumer_byte_rate"));
 }
 
 #[test]
