@@ -22,7 +22,7 @@ use crate::{
 
 pub(crate) fn produce(options: &Produce) -> Result<Report> {
     let batch = Records::prepare(options.batch_records, options.record_bytes)?.batch;
-    run("produce", &options.common, options.threads, &|_| {
+    run("produce", &options.common, connect(&options.common)?, options.threads, &|_| {
         Ok(Box::new(Producer {
             batch: batch.clone(),
             records: options.batch_records,
@@ -33,7 +33,7 @@ pub(crate) fn produce(options: &Produce) -> Result<Report> {
 }
 
 pub(crate) fn fetch(options: &Fetch) -> Result<Report> {
-    run("fetch", &options.common, options.threads, &|route| {
+    run("fetch", &options.common, connect(&options.common)?, options.threads, &|route| {
         let session =
             Session::new(route, options.fetch_bytes.try_into()?, |partition| partition.offsets.start);
         let passes = options.passes.unwrap_or(usize::MAX);
@@ -45,8 +45,12 @@ pub(crate) fn fetch(options: &Fetch) -> Result<Report> {
     })
 }
 
+fn connect(options: &Common) -> Result<Vec<Route>> {
+    Cluster::discover(options)?.connect(options.connections)
+}
+
 /// The requests of one connection. `bytes_left` is the rest of `--max-bytes`, which all connections share.
-trait Workload: Send {
+pub(crate) trait Workload: Send {
     /// Queues as many requests as may be in flight.
     fn queue(&mut self, route: &mut Route, bytes_left: &AtomicUsize);
 
@@ -115,14 +119,15 @@ struct Bounds {
 
 type Client = (Route, Box<dyn Workload>);
 
-fn run(
+pub(crate) fn run(
     mode: &str,
     options: &Common,
+    routes: Vec<Route>,
     threads: usize,
     workload: &dyn Fn(&Route) -> Result<Box<dyn Workload>>,
 ) -> Result<Report> {
     let mut clients = Vec::new();
-    for route in Cluster::discover(options)?.connect(options.connections)? {
+    for route in routes {
         let workload = workload(&route)?;
         clients.push((route, workload));
     }

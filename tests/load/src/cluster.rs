@@ -11,8 +11,11 @@ use anyhow::{Context as _, Result, ensure};
 use quorate_consensus::ids::{ProducerId, TopicId};
 use quorate_protocol::{
     bodies::{
-        BrokerId, CreatePartitionsRequest, CreateTopicsRequest, InitProducerIdRequest, ListOffsetsRequest,
-        MetadataRequest,
+        AlterShareGroupOffsetsRequest, BrokerId, CreatePartitionsRequest, CreateTopicsRequest,
+        FindCoordinatorRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest,
+        alter_share_group_offsets_request::{
+            AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+        },
         create_partitions_request::CreatePartitionsTopic,
         create_topics_request::{CreatableTopic, CreatableTopicConfig},
         list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
@@ -111,6 +114,30 @@ impl<'a> Cluster<'a> {
                 connection.call(&InitProducerIdRequest::default().with_transactional_id(None), 4)?;
             check(ErrorCode(response.error_code)).context("InitProducerId failed")?;
             Ok((ProducerId(response.producer_id.0), response.producer_epoch))
+        })
+    }
+
+    /// Creates a share group that starts at the first record of each partition.
+    pub(crate) fn start_share_group(&self, group: &str) -> Result<()> {
+        let start = |partition: &Partition| {
+            AlterShareGroupOffsetsRequestPartition::default()
+                .with_partition_index(partition.index)
+                .with_start_offset(partition.offsets.start)
+        };
+        let topic = AlterShareGroupOffsetsRequestTopic::default()
+            .with_topic_name(topic_name(&self.options.topic))
+            .with_partitions(self.leaders.iter().flat_map(|leader| &leader.partitions).map(start).collect());
+        let request = AlterShareGroupOffsetsRequest::default()
+            .with_group_id(text(group).into())
+            .with_topics(vec![topic]);
+        let mut bootstrap = self.open(&self.options.address)?;
+        self.retry(|| {
+            let found = bootstrap.call(&FindCoordinatorRequest::default().with_key(text(group)), 3)?;
+            check(ErrorCode(found.error_code))?;
+            let response = self.open(&format!("{}:{}", found.host, found.port))?.call(&request, 0)?;
+            check(ErrorCode(response.error_code))?;
+            let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+            partitions.try_for_each(|partition| check(ErrorCode(partition.error_code)))
         })
     }
 

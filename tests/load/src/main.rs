@@ -16,6 +16,7 @@ mod limit;
 mod options;
 mod produce;
 mod report;
+mod share;
 mod tls;
 
 use std::process::ExitCode;
@@ -39,6 +40,7 @@ fn run(mode: &Mode) -> Result<()> {
         Mode::Latency(options) => latency::run(options)?.print(),
         Mode::Produce(options) => bulk::produce(options)?.print(),
         Mode::Fetch(options) => bulk::fetch(options)?.print(),
+        Mode::Share(options) => share::run(options)?.print(),
         Mode::Disk(options) => disk::run(options)?.print(),
         Mode::Limit(options) => limit::serve(options),
     }

@@ -13,7 +13,9 @@ pub(crate) enum Mode {
     Produce(Produce),
     /// Fetches the topic from its start as fast as possible
     Fetch(Fetch),
-    /// Serves the other modes with a bare loop from socket to file and a bare sendfile
+    /// Accepts the records of the topic in a new share group as fast as possible; each connection is a member
+    Share(Share),
+    /// Serves latency, produce and fetch with a bare loop from socket to file and a bare sendfile
     Limit(Limit),
     /// Writes new files from memory as fast as the disk allows, until they are durable
     Disk(Disk),
@@ -103,6 +105,17 @@ pub(crate) struct Fetch {
     /// Ends when each connection has read its partitions so many times
     #[arg(long, value_parser = up_to(1_000_000))]
     pub(crate) passes: Option<usize>,
+    #[arg(long, default_value = "1", value_parser = up_to(256))]
+    pub(crate) threads: usize,
+}
+
+#[derive(Args)]
+pub(crate) struct Share {
+    #[command(flatten)]
+    pub(crate) common: Common,
+    /// The records that a fetch acquires, rounded up to whole batches
+    #[arg(long, default_value = "500", value_parser = up_to(1_000_000))]
+    pub(crate) max_records: usize,
     #[arg(long, default_value = "1", value_parser = up_to(256))]
     pub(crate) threads: usize,
 }

@@ -12,7 +12,7 @@ use crate::{
 };
 
 pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Box<dyn Error>> {
-    let mut names = vec!["quick", "render", "soak", "details", built_in_client::STEP];
+    let mut names = vec!["quick", "render", "soak", "details", workloads::QUEUES, built_in_client::STEP];
     names.extend(workloads::all().iter().map(|workload| workload.step).chain(STEPS.map(|(name, _)| name)));
     names.sort_unstable();
     names.dedup();

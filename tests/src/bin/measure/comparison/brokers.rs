@@ -12,6 +12,7 @@ use quorate_tests::{
     cluster::{Backend, Cluster, Node, binary, quorate, run, wait_for},
     kafka::Kafka,
     security::Credentials,
+    share::ONE_KAFKA_NODE,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -68,7 +69,9 @@ impl Brokers {
 
     pub(super) fn start_kafka(setup: Setup) -> Self {
         let tuned = if setup == Setup::Failover { TUNED_FAILOVER_CONFIGS } else { TUNED_CONFIGS };
-        let kafka = Kafka::formatted(setup.nodes(), &(configs(setup) + tuned)).with_jvm_options(&TUNED_JVM);
+        let replicas = if setup.nodes() == 1 { ONE_KAFKA_NODE } else { "" };
+        let kafka = Kafka::formatted(setup.nodes(), &(configs(setup) + tuned + replicas))
+            .with_jvm_options(&TUNED_JVM);
         Self::new(Nodes::Kafka(kafka), setup).start(setup == Setup::OneNode)
     }
 

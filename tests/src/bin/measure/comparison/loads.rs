@@ -11,6 +11,7 @@ use quorate_tests::{
     cluster::{installed, run},
 };
 
+use super::share_loads::{self, ShareLoad};
 use crate::{
     generator::{self, Figures, MEGABYTES, RECORDS},
     go_client,
@@ -90,6 +91,7 @@ pub(crate) enum Load {
         producers: u32,
     },
     Failover,
+    Share(ShareLoad),
 }
 
 impl Load {
@@ -183,6 +185,7 @@ impl Job {
                 format!("quorate-go-client transaction-rate 2 {partitions} {producers} {whole_seconds}")
             }
             Load::Failover => "quorate-go-client workload 1 2".to_owned(),
+            Load::Share(load) => load.command(self),
         }
     }
 
@@ -209,6 +212,7 @@ impl Job {
         match self.load {
             Load::Consume | Load::ColdReader => self.write(target, self.bytes),
             Load::Fetch => self.write(target, self.bytes.min(FETCHED_TOPIC_BYTES)),
+            Load::Share(_) => share_loads::fill(self, target),
             _ => {}
         }
     }
@@ -285,6 +289,7 @@ impl Job {
             Load::OffsetCommits { .. } | Load::Transactions { .. } => {
                 named([(COMMITS, output().trim().parse().expect("a rate"))])
             }
+            Load::Share(load) => load.run(self, target),
             _ => generator::figures(&output()),
         }
     }
@@ -327,9 +332,13 @@ impl Job {
                 command.args(["--topic", topic]);
             }
             ("quorate-go-client", _) => {
-                let (mode, args) = args.split_once(' ').expect("a mode with arguments");
+                let (mode, args) = args.split_once(' ').unwrap_or((args, ""));
                 command = go_client(bootstrap, mode, &[topic]);
-                command.args(args.split(' '));
+                command.args(args.split_whitespace());
+            }
+            ("ShareStart", _) => {
+                command = java(program);
+                command.args([bootstrap, topic, args]);
             }
             ("kafka-producer-perf-test", _) => {
                 command = java("org.apache.kafka.tools.ProducerPerformance");

@@ -8,6 +8,7 @@ pub(crate) mod loads;
 mod mixed_loads;
 pub(crate) mod rounds;
 mod runner;
+mod share_loads;
 pub(crate) mod workloads;
 
 use std::{
@@ -18,7 +19,7 @@ use std::{
 use self::{
     brokers::Brokers,
     contender::{Contender, Pair},
-    loads::{JIT, Job, SECONDS},
+    loads::{JIT, Job, Load, SECONDS},
     rounds::{Measurement, Rounds},
     runner::Runner,
     workloads::{Setup, Workload},
@@ -64,6 +65,7 @@ fn chosen(options: &Options) -> Vec<Workload> {
     workloads.retain(|workload| {
         options.steps.is_empty()
             || options.has(workload.step)
+            || (options.has(workloads::QUEUES) && workload.is_of_queues())
             || (options.has("quick") && workload.is_headline)
     });
     for workload in &mut workloads {
@@ -150,7 +152,10 @@ fn warm_up(begun: Instant, runner: &mut Runner, rounds: &mut Rounds) {
         rounds.earlier_load_seconds = runner.start().load_seconds.round();
     }
     // Timeouts determine a failover, not compiled code.
-    if *setup == Setup::Failover || (job.writes_bulk() && !is_kafka) {
+    if *setup == Setup::Failover
+        || (job.writes_bulk() && !is_kafka)
+        || matches!(job.load, Load::Share(load) if !load.needs_warm_up())
+    {
         return;
     }
     let deadline = Instant::now() + Duration::from_secs_f64(*warm_up_seconds) + WARM_UP_EXTENSION;

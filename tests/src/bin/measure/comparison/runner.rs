@@ -11,6 +11,7 @@ use super::{
     brokers::Brokers,
     contender::Contender,
     loads::{GAP, Job, Load, SECONDS, Target, named},
+    share_loads::{self, ShareLoad},
     workloads::Workload,
 };
 use crate::{
@@ -85,7 +86,13 @@ impl<'a> Runner<'a> {
             return bare_round(self.contender == Contender::BareDirect, job);
         }
         let mut target = self.target();
+        if matches!(job.load, Load::Share(_)) && self.contender.is_kafka() {
+            share_loads::set_state_flushes(&target, self.contender == Contender::KafkaSynced);
+        }
         let brokers = self.start();
+        if job.load == Load::Share(ShareLoad::Failover) {
+            return share_loads::kill_leader(job, brokers, &target);
+        }
         if job.load == Load::Failover {
             return kill_leader(brokers, &target);
         }
@@ -119,7 +126,8 @@ impl<'a> Runner<'a> {
     fn target(&mut self) -> Target {
         let (is_new, job) = (self.topic.is_none(), self.workload.job);
         let topic = self.topic.get_or_insert_with(new_topic_name).clone();
-        let flushes = self.contender == Contender::KafkaSynced;
+        // A share group writes only to the state topic.
+        let flushes = self.contender == Contender::KafkaSynced && !matches!(job.load, Load::Share(_));
         let brokers = self.start();
         let target = brokers.target(&topic, &new_topic_name());
         if is_new {

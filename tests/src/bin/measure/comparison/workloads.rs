@@ -3,6 +3,7 @@
 use super::{
     contender::{ALONE, Contender, DEFAULTS, Pair, SYNCED, UNSYNCED},
     loads::{BURST, COMMITS, CPU, GAP, Job, Load, MEMORY},
+    share_loads::{ACCEPTED, DELIVERY_GAP, FIRST_RECORD, IDLE_BYTES, ShareLoad},
 };
 use crate::generator::{ACKNOWLEDGED_MAX, ACKNOWLEDGED_P50, ACKNOWLEDGED_P99, MEGABYTES, P50, P99, RECORDS};
 
@@ -11,6 +12,9 @@ pub(super) const ROUNDS: usize = 3;
 
 /// The bytes that a bulk round writes to the disk, with all replicas, or reads.
 const ROUND_BYTES: u64 = 4_000_000_000;
+
+/// The step that selects all workloads of share groups.
+pub(crate) const QUEUES: &str = "queues";
 
 /// Former steps, and the steps that replace them.
 pub(crate) const ALIASES: [(&str, &str); 3] =
@@ -49,7 +53,7 @@ pub(crate) struct Workload {
 
 /// A run that reaches its time limit omits the last ones.
 pub(crate) fn all() -> Vec<Workload> {
-    [bulk_and_latency(), data_path(), features()].into_iter().flatten().collect()
+    [bulk_and_latency(), data_path(), features(), queues()].into_iter().flatten().collect()
 }
 
 fn bulk_and_latency() -> Vec<Workload> {
@@ -113,6 +117,39 @@ fn data_path() -> Vec<Workload> {
             .rows(&[ALONE], &[RECORDS]),
         // One long run contains the work that a broker does once a minute.
         nodes.runs("latency", "2,000 records/s", steady).rows(&[DEFAULTS], &[P50, P99]).one_round(),
+    ]
+}
+
+fn queues() -> Vec<Workload> {
+    let node = Setup::OneNode;
+    let job =
+        |load, partitions, bytes| Job { bytes, seconds: 2.0, ..Job::new(Load::Share(load), partitions) };
+    let rate = |step, title, load, partitions| node.runs(step, title, job(load, partitions, 1_000_000_000));
+    vec![
+        rate("queue-rate", "1 member on 1 partition", ShareLoad::Members(1), 1)
+            .rows(&[SYNCED, UNSYNCED], &[ACCEPTED])
+            .warm_up(20.0),
+        rate("queue-rate", "16 members on 4 partitions", ShareLoad::Members(16), 4)
+            .rows(&[SYNCED, UNSYNCED], &[ACCEPTED])
+            .warm_up(4.0),
+        node.runs("queue-client", "a member of franz-go", job(ShareLoad::GoMember, 1, 500_000_000))
+            .rows(&[UNSYNCED], &[ACCEPTED]),
+        node.runs("queue-start", "a new share group of franz-go", job(ShareLoad::GoStart, 1, 0))
+            .rows(&[DEFAULTS], &[FIRST_RECORD]),
+        // The client prints three times, and the round has their median.
+        node.runs("queue-start", "a new share group of Java", job(ShareLoad::JavaStart, 1, 0))
+            .rows(&[DEFAULTS], &[FIRST_RECORD])
+            .one_round(),
+        node.runs("queue-memory", "20,000 idle share-partitions", job(ShareLoad::IdlePartitions, 500, 0))
+            .rows(&[DEFAULTS], &[IDLE_BYTES])
+            .one_round(),
+        Setup::Failover
+            .runs(
+                "queue-failover",
+                "SIGKILL of a share-partition's leader",
+                job(ShareLoad::Failover, 1, 20_000_000),
+            )
+            .rows(&[DEFAULTS], &[DELIVERY_GAP]),
     ]
 }
 
@@ -195,6 +232,10 @@ impl Setup {
 }
 
 impl Workload {
+    pub(crate) fn is_of_queues(&self) -> bool {
+        matches!(self.job.load, Load::Share(_))
+    }
+
     /// In the order of their turns.
     pub(super) fn contenders(&self) -> Vec<Contender> {
         let sides = self.pairs.iter().flat_map(|pair| [Some(pair.ours), pair.other]).flatten();
@@ -239,6 +280,10 @@ pub(crate) fn unit(figure: &'static str) -> &'static str {
         P99 | ACKNOWLEDGED_P99 => "p99 ms",
         ACKNOWLEDGED_MAX => "longest wait, ms",
         GAP => "ms without an acknowledgement",
+        ACCEPTED => "accepted records/s",
+        FIRST_RECORD => "ms to the first record",
+        DELIVERY_GAP => "ms without a delivery",
+        IDLE_BYTES => "bytes of each",
         other => other,
     }
 }

@@ -75,9 +75,11 @@ impl Report {
         fs::write(self.directory.join(path), page)
     }
 
-    fn sections(&self, all: &[Measured]) -> io::Result<[(&'static str, String); 9]> {
+    fn sections(&self, all: &[Measured]) -> io::Result<[(&'static str, String); 10]> {
         let (headline, further): (Vec<Measured>, Vec<Measured>) =
             all.iter().partition(|(workload, _)| workload.is_headline);
+        let (queues, further): (Vec<Measured>, Vec<Measured>) =
+            further.into_iter().partition(|(workload, _)| workload.is_of_queues());
         let soak = match &self.soak {
             Some(soak) => {
                 tables::soak(soak)
@@ -96,6 +98,7 @@ impl Report {
                     + &self.image("ratios", "The ratios of the table", plots::ratios(&headline))?,
             ),
             ("further", tables::comparison(&further)),
+            ("queues", tables::comparison(&queues)),
             ("limits", sizing::disk_shares(all)),
             ("sizing", sizing::cores(all)),
             ("soak", soak),
