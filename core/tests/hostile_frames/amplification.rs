@@ -17,11 +17,11 @@ use quorate_core::{
 use super::{
     ALLOCATIONS,
     corpus::encoded,
-    node::{Node, framed},
+    node::{Node, Peer, framed},
     records::create_topic,
 };
 
-const ELEMENTS: usize = 20_000;
+pub(crate) const ELEMENTS: usize = 20_000;
 const MEMORY_MAX: usize = 64 << 20;
 
 pub(crate) async fn repeated_resources(node: &Node) {
@@ -83,19 +83,22 @@ pub(crate) async fn a_long_name_with_many_partitions(node: &Node) {
     };
     let mut body = BytesMut::new();
     commit.encode(&mut body, COMMIT_VERSION);
-    let response = send(node, ApiKey::OFFSET_COMMIT, COMMIT_VERSION, &body).await;
+    let response = send(&mut node.connect("PLAINTEXT"), ApiKey::OFFSET_COMMIT, COMMIT_VERSION, &body).await;
     let response = OffsetCommitResponse::decode(&response, COMMIT_VERSION).unwrap();
     assert_eq!(response.topics[0].1[0], (0, ErrorCode::INVALID_COMMIT_OFFSET_SIZE));
 }
 
-async fn call<R: RequestBody>(node: &Node, request: &R) -> R::Response {
+pub(crate) async fn call<R: RequestBody>(node: &Node, request: &R) -> R::Response {
+    call_on(&mut node.connect("PLAINTEXT"), request).await
+}
+
+pub(crate) async fn call_on<R: RequestBody>(peer: &mut Peer, request: &R) -> R::Response {
     let version = R::VERSIONS.max;
-    let response = send(node, ApiKey(R::KEY), version, &encoded(request, version)).await;
+    let response = send(peer, ApiKey(R::KEY), version, &encoded(request, version)).await;
     decode_response::<R>(response, version).unwrap()
 }
 
-async fn send(node: &Node, key: ApiKey, version: i16, body: &[u8]) -> Bytes {
-    let mut peer = node.connect("PLAINTEXT");
+async fn send(peer: &mut Peer, key: ApiKey, version: i16, body: &[u8]) -> Bytes {
     let before = ALLOCATIONS.current_usage();
     ALLOCATIONS.reset_peak_usage();
     peer.send(&framed(key, version, 1, body)).await;

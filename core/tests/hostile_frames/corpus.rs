@@ -15,7 +15,10 @@ use quorate_core::protocol::{
     status::{DescribeStatusRequest, PartitionName, TopicSearch},
 };
 
-use super::node::{Node, framed, hello};
+use super::{
+    node::{Node, framed, hello},
+    share_groups, streams_groups,
+};
 
 /// A request body.
 pub(crate) struct Seed {
@@ -40,7 +43,10 @@ pub(crate) fn seeds(node: &Node, api: &Api, version: i16, topic: TopicId) -> Vec
         header::decode_request(&mut reader).unwrap();
         Seed { body: reader.rest().to_vec(), is_exact: source == "scenarios" }
     };
-    lines.map(seed).collect()
+    // Unlike recorded requests, these find the state of their group.
+    let built =
+        share_groups::seed(api.key, version, topic).or_else(|| streams_groups::seed(api.key, version));
+    lines.map(seed).chain(built.map(|body| Seed { body: body.to_vec(), is_exact: true })).collect()
 }
 
 fn from_hexadecimal(text: &str) -> Vec<u8> {

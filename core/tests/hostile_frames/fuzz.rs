@@ -22,7 +22,7 @@ use super::{
     corpus::{self, Seed},
     faults, groups,
     node::{FIXED_BYTES, Node, request},
-    records,
+    records, share_groups,
 };
 
 const MUTATIONS: usize = 100;
@@ -91,6 +91,7 @@ impl Target {
         let topic = records::create_topic(&node, "topic", 4).await;
         records::produce(&node, topic, &[0], 10).await;
         groups::connect(&node, "group").await;
+        share_groups::prepare(&node, api.key, topic).await;
         Self { node, api, topic }
     }
 

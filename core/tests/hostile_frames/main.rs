@@ -12,6 +12,8 @@ mod fuzz;
 mod groups;
 mod node;
 mod records;
+mod share_groups;
+mod streams_groups;
 
 use std::time::Duration;
 
@@ -48,6 +50,10 @@ async fn a_hostile_client_does_not_affect_others() {
     amplification::repeated_resources(&node).await;
     amplification::resources_that_do_not_exist(&node).await;
     amplification::a_long_name_with_many_partitions(&node).await;
+    share_groups::sessions_and_members_past_their_limits(&node).await;
+    share_groups::ranges_beyond_the_acquired_offsets(&node).await;
+    share_groups::repeated_and_unknown_partitions(&node).await;
+    streams_groups::topologies_past_their_limits(&node).await;
     connections::length_prefixes_without_frames(&node).await;
     connections::requests_without_their_last_byte(&node).await;
     connections::requests_pipelined_after_a_long_poll(&node).await;

@@ -43,6 +43,9 @@ pub(crate) const LIMITS: Limits = Limits {
     idle: Some(Duration::from_secs(600)),
 };
 
+/// The members of a share group, and the share sessions of the node.
+pub(crate) const SHARE_LIMIT: usize = 10;
+
 /// The memory that a request may use besides [`BYTES_PER_REQUEST_BYTE`]: connection buffers and fixed responses.
 pub(crate) const FIXED_BYTES: usize = 1 << 20;
 /// The memory that each byte of a malformed request may use.
@@ -197,6 +200,9 @@ fn config() -> BrokerConfig {
         file: [
             ("offsets.topic.num.partitions", "1"),
             ("offsets.topic.replication.factor", "1"),
+            ("share.coordinator.state.topic.num.partitions", "1"),
+            ("group.share.max.size", &SHARE_LIMIT.to_string()),
+            ("group.share.max.share.sessions", &SHARE_LIMIT.to_string()),
             // The files of the simulated disk count as memory.
             ("quorate.log.wal.bytes", "32768"),
         ]

@@ -23,7 +23,9 @@ use quorate_protocol::{
     write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse},
 };
 
-use super::testing::{Right, Secured, fetch, message, named, offset_commit, offset_fetch, produce};
+use super::testing::{
+    Right, Secured, fetch, message, named, offset_commit, offset_fetch, produce, share_fetch, streams_join,
+};
 use crate::{
     handler::{
         APIS, find_api, permission,
@@ -80,6 +82,8 @@ async fn every_api_needs_its_rights_and_no_others() {
     let lists = [
         own_codecs("orders"),
         group_cases(),
+        share_cases(&secured),
+        streams_cases(),
         transaction_cases(),
         cluster_cases(),
         security_cases(),
@@ -292,6 +296,51 @@ fn group_cases() -> Vec<Case> {
         [group(Delete)] DeleteGroupsRequest { groups_names = vec![id()] },
         [] ListGroupsRequest {},
     }
+}
+
+/// The cases before these have deleted the consumer group of the same name.
+fn share_cases(secured: &Secured) -> Vec<Case> {
+    let (topic, node) = (|operation| (operation, ResourceType::Topic, "orders"), [cluster(ClusterAction)]);
+    let (id, name) = (|| bodies::GroupId(text("g")), || topic_name("orders"));
+    let topic_id = secured.controller().image().topic("orders").unwrap().id;
+    let mut described = message!(DescribeShareGroupOffsetsRequest { groups[group_id = id().0] });
+    let orders =
+        bodies::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic::default();
+    described.groups[0].topics = Some(vec![orders.with_topic_name(name().0).with_partitions(vec![0])]);
+    let key = text(format!("g:{topic_id}:0"));
+    let mut find =
+        Case::of(&message!(FindCoordinatorRequest { key_type = 2, coordinator_keys = vec![key] }), &node);
+    find.bodies.retain(|(version, _)| *version >= 6);
+    let mut cases = cases! {
+        [group(Read), topic(Describe)] ShareGroupHeartbeatRequest {
+            group_id = id(), subscribed_topic_names = Some(vec![name()])
+        },
+        [group(Describe)] ShareGroupDescribeRequest { group_ids = vec![id()] },
+        [group(Read), topic(Read)] AlterShareGroupOffsetsRequest { group_id = id(), topics[topic_name = name(), partitions[]] },
+        [group(Delete), topic(Read)] DeleteShareGroupOffsetsRequest { group_id = id(), topics[topic_name = name()] },
+        // Its topics are checked only in a session.
+        [group(Read)] ShareAcknowledgeRequest { group_id = Some(id().0), member_id = Some(id().0), share_session_epoch = 1 },
+        node InitializeShareGroupStateRequest { group_id = id().0, topics[partitions[]] },
+        node ReadShareGroupStateRequest { group_id = id().0, topics[partitions[]] },
+        node WriteShareGroupStateRequest { group_id = id().0, topics[partitions[]] },
+        node DeleteShareGroupStateRequest { group_id = id().0, topics[partitions[]] },
+        node ReadShareGroupStateSummaryRequest { group_id = id().0, topics[partitions[]] },
+    };
+    cases.extend([
+        find,
+        Case::of(&described, &[group(Describe), topic(Describe)]),
+        Case::of(&share_fetch(topic_id), &[group(Read), topic(Read)]),
+    ]);
+    cases
+}
+
+fn streams_cases() -> Vec<Case> {
+    let mut cases = cases! {
+        [group(Describe)] StreamsGroupDescribeRequest { group_ids = vec![text("g")] },
+        [group(Read)] StreamsGroupTopologyDescriptionUpdateRequest { group_id = text("g") },
+    };
+    cases.push(Case::of(&streams_join("orders"), &[group(Read), (Describe, ResourceType::Topic, "orders")]));
+    cases
 }
 
 fn transaction_cases() -> Vec<Case> {

@@ -5,7 +5,11 @@ use std::{cell::RefCell, net::IpAddr, sync::Arc, time::Duration};
 use bytes::{Bytes, BytesMut};
 use quorate_protocol::{
     apis::ApiKey,
-    bodies::text,
+    bodies::{
+        ShareFetchRequest, StreamsGroupHeartbeatRequest,
+        streams_group_heartbeat_request::{Subtopology, Topology},
+        text,
+    },
     fetch::{FetchPartition, FetchRequest},
     header,
     offset_commit::{OffsetCommitPartition, OffsetCommitRequest},
@@ -21,7 +25,7 @@ use crate::{
         security::Security,
     },
     handler::{ConnectionContext, Handlers, find_api, serve_with_context, testing::Peer},
-    ids::Offset,
+    ids::{Offset, TopicId},
     metadata::{
         command::{Command, SecurityProtocol},
         security::{Acl, AclList, Host, Operation, PatternType, PermissionType, ResourceType},
@@ -212,4 +216,22 @@ pub(super) fn offset_fetch(topic: Option<TopicRef>) -> OffsetFetchRequest {
     let topics = topic.map(|topic| vec![(topic, vec![0])]);
     let group = OffsetFetchGroup { group: text("g"), member: None, member_epoch: -1, topics };
     OffsetFetchRequest { groups: vec![group], require_stable: false }
+}
+
+/// Opens a share session for partition 0.
+pub(super) fn share_fetch(topic: TopicId) -> ShareFetchRequest {
+    message!(ShareFetchRequest {
+        group_id = Some(text("g")), member_id = Some(text("member")), max_records = 10, batch_size = 10,
+        topics[topic_id = topic.0, partitions[]]
+    })
+}
+
+pub(super) fn streams_join(source: &str) -> StreamsGroupHeartbeatRequest {
+    let subtopology =
+        Subtopology::default().with_subtopology_id(text("0")).with_source_topics(vec![text(source)]);
+    message!(StreamsGroupHeartbeatRequest {
+        group_id = text("g"), member_id = text("member"), process_id = Some(text("process")), rebalance_timeout_ms = 60_000,
+        topology = Some(Topology::default().with_subtopologies(vec![subtopology])),
+        active_tasks = Some(Vec::new()), standby_tasks = Some(Vec::new()), warmup_tasks = Some(Vec::new())
+    })
 }
