@@ -26,6 +26,7 @@ pub(crate) mod outages;
 pub mod removed_tombstones;
 pub mod replica;
 pub mod settings;
+pub(crate) mod share;
 pub mod traffic;
 pub mod transactions;
 pub mod unknown_producers;
