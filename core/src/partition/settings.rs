@@ -17,6 +17,7 @@ use crate::{
             keys::{self, topic},
         },
         image::{Configs, DurabilityLevel, Topic},
+        internal_topics::SHARE_GROUP_STATE,
         settings,
     },
 };
@@ -72,7 +73,13 @@ impl Settings {
     #[must_use]
     pub fn of(image: &Image, topic: &Topic, node: NodeId, file: &Configs) -> Self {
         let values = Values::of_topic(image, topic, node, file).trimmed();
-        let local = Self::read(values, Values::of_broker(image, node, file));
+        let mut local = Self::read(values, Values::of_broker(image, node, file));
+        // Only its coordinator can decide which records are needed.
+        if *topic.name == *SHARE_GROUP_STATE {
+            let (retention_ms, retention_bytes, compaction) = (None, None, None);
+            local.log = LogConfig { retention_ms, retention_bytes, compaction, deletes: true, ..local.log };
+            local.compacted = false;
+        }
         // All nodes must agree on these, so they come from the image alone.
         Self {
             durability: settings::durability(image, topic),
