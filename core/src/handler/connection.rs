@@ -40,7 +40,7 @@ use super::{
     produce::queued,
     request::{CloseReason, ConnectionContext, PendingResponse, Response},
     response_queue::ResponseQueue,
-    throttling,
+    share, throttling,
     turn::{Turn, TurnReader},
 };
 use crate::{
@@ -134,6 +134,9 @@ async fn serve_connection(
         ended = connection_loop.run_and_drain(limits.idle) => ended,
     };
     controller::connection_closed(&connection_loop.handlers, &connection_loop.context);
+    // A request in progress returns its records first, so that they do not count as delivered.
+    connection_loop.pending.cancel_on_close();
+    share::connection_closed(&connection_loop.handlers, &connection_loop.context);
     if let Err(CloseReason(reason)) = ended {
         let context = &connection_loop.context;
         context.record_client_id(connection_loop.input.received());

@@ -1,7 +1,7 @@
 //! The state that the handlers of all APIs share.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -36,6 +36,9 @@ use crate::{
 
 /// Limits the timeout that a client can request, because a waiting request blocks its connection.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(300);
+/// Limits the records of a response besides its first batch, whatever the request and the configs permit, because
+/// clients reject very large frames.
+pub(super) const FETCH_BYTES_MAX: usize = 128 << 20;
 /// Limits the memory held by requests of other nodes. They are small, and few are in progress at once.
 const NODE_QUEUED_BYTES_MAX: usize = 64 << 20;
 
@@ -51,6 +54,9 @@ pub struct Handlers {
     pub(super) limits: Limits,
     /// Topics whose automatic creation is in progress.
     pub(super) creations: Mutex<BTreeSet<String>>,
+    /// The recent failures to create internal topics of streams groups: for each topic, the time of the next attempt and the
+    /// message.
+    pub(super) creation_errors: Mutex<BTreeMap<String, (Moment, String)>>,
     pub(super) large_responses: LargeResponses,
     pub(super) validation_pool: Arc<ValidationPool>,
     pub(super) sessions: FetchSessions,
@@ -131,6 +137,7 @@ impl Handlers {
             limits,
             routes,
             creations: Mutex::default(),
+            creation_errors: Mutex::default(),
             large_responses: LargeResponses::default(),
             validation_pool: ValidationPool::new(tasks.clone(), clock.clone(), tasks.cores()),
             sessions: FetchSessions::new(clock.clone(), limits.fetch_sessions),

@@ -56,6 +56,8 @@ pub struct ConnectionContext {
     pub(super) number: u64,
     /// Set when the peer has closed its side. Its last requests are still served.
     pub(super) is_closed: std::sync::atomic::AtomicBool,
+    /// Set once the connection has opened a share session, which ends with it.
+    pub(super) has_share_session: std::sync::atomic::AtomicBool,
     principal: OnceLock<Principal>,
     /// Set by a SASL login. The connection loop has the sessions of re-authentications.
     pub(super) first_session: OnceLock<Session>,
@@ -90,6 +92,7 @@ impl ConnectionContext {
             software: OnceLock::new(),
             number: next_connection_number(),
             is_closed: false.into(),
+            has_share_session: false.into(),
             principal: OnceLock::new(),
             first_session: OnceLock::new(),
             client_id: OnceLock::new(),

@@ -99,7 +99,7 @@ impl Meter {
         let (exceeded, throttle) = match self.key {
             _ if by_time > by_amount => (QuotaKey::RequestPercentage, by_time),
             ApiKey::PRODUCE => (QuotaKey::ProducerByteRate, by_amount),
-            ApiKey::FETCH => (QuotaKey::ConsumerByteRate, by_amount),
+            ApiKey::FETCH | ApiKey::SHARE_FETCH => (QuotaKey::ConsumerByteRate, by_amount),
             _ => (QuotaKey::ControllerMutationRate, by_amount),
         };
         if !throttle.is_zero() {

@@ -35,7 +35,7 @@ use super::{
         replica_selector::ReplicaSelector,
         sessions::{CheckedOut, SessionError},
     },
-    handlers::{Handler, Handlers, WAIT_MAX},
+    handlers::{FETCH_BYTES_MAX, Handler, Handlers, WAIT_MAX},
     partitions::CurrentLeaders,
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
@@ -59,10 +59,6 @@ pub(super) const API: Declaration<Handler> = Declaration {
     startup: StartupWait::None,
     handler: Handler::Deferred(begin),
 };
-
-/// Limits the records of a response besides its first batch, whatever the request and the configs permit, because
-/// clients reject very large frames.
-const BYTES_MAX: usize = 128 << 20;
 
 /// A follower's new high watermark waits this long for records, which saves a busy partition a round trip for each append.
 const HIGH_WATERMARK_DELAY: Duration = Duration::from_millis(5);
@@ -177,11 +173,11 @@ fn bytes_max(
 ) -> usize {
     let configured = match fetcher {
         Fetcher::Consumer => {
-            handlers.limits.fetch_bytes.min(quota.map_or(BYTES_MAX, |quota| quota.burst() as usize))
+            handlers.limits.fetch_bytes.min(quota.map_or(FETCH_BYTES_MAX, |quota| quota.burst() as usize))
         }
-        Fetcher::Replica { .. } => BYTES_MAX,
+        Fetcher::Replica { .. } => FETCH_BYTES_MAX,
     };
-    usize::try_from(requested.max_bytes).unwrap_or(0).min(configured).min(BYTES_MAX)
+    usize::try_from(requested.max_bytes).unwrap_or(0).min(configured).min(FETCH_BYTES_MAX)
 }
 
 /// A request in progress.
