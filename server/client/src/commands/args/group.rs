@@ -96,7 +96,7 @@ pub struct ResetTarget {
     /// +02:00
     #[arg(long, value_name = "DATETIME", value_parser = parse_datetime)]
     pub(crate) to_datetime: Option<i64>,
-    /// Add N to the committed offset; N may be negative
+    /// Add N to the committed offset; N may be negative. Not for a share group
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub(crate) shift_by: Option<i64>,
 }

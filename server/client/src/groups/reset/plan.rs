@@ -65,6 +65,12 @@ impl Plan {
         target: Target,
         is_share: bool,
     ) -> Result<Self, AttemptError> {
+        if is_share && matches!(target, Target::Shift(_)) {
+            return Err(AttemptError::Fatal(format!(
+                "share group '{group}' cannot be shifted, because records above its start offset may be finished: reset it to \
+                 an offset or a time"
+            )));
+        }
         let committed = if is_share {
             share_start_offsets(cluster, group).await?
         } else {

@@ -2,6 +2,7 @@
 
 use maud::html;
 use quorate_client::groups;
+use quorate_metadata::configs::keys::group::SHARE_AUTO_OFFSET_RESET;
 
 use super::cells::group_url;
 use crate::{
@@ -23,7 +24,7 @@ async fn page(context: &Context, form: Form) -> Result<Page, Error> {
     let effect = html! {
         "This deletes all committed offsets of the group, which must have no members. "
         "Its next consumers start at their " code { "auto.offset.reset" } ". "
-        "A share group loses its delivery states, and starts at its " code { "share.auto.offset.reset" } ". "
+        "A share group loses its delivery states, and starts at its " code { (SHARE_AUTO_OFFSET_RESET.name) } ". "
         "The internal topics of a streams group remain."
     };
     let form = ui::form(&form, "Delete group", &group_url(id), ui::notice(Tone::Warning, effect));

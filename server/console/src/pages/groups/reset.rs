@@ -101,6 +101,8 @@ fn preview(plan: &Plan, params: &Params) -> Markup {
         ui::stat("Skipped", sum(|reset| Some(reset.to.saturating_sub(reset.from?))), hint, Tone::Neutral),
         ui::stat("New lag", sum(|reset| Some(reset.lag())), plural(resets.len(), "partition"), Tone::Neutral),
     ];
+    // The start offset of a share group does not show which records it has finished.
+    let tiles = Vec::from_iter(tiles.into_iter().skip(if plan.is_share() { 2 } else { 0 }));
     let kept = ["id", "topics", "to", "value"].map(|name| (name, params.text(name)));
     html! { (ui::stats(&tiles)) (table) (paging.links(PATH, &kept)) }
 }
