@@ -243,6 +243,37 @@ groups:
           summary: "The group {{ $labels.consumergroup }} falls behind on {{ $labels.topic }}"
           runbook: docs/runbooks.md#quorateconsumerlaggrowing
 
+      - alert: QuorateShareLagGrowing
+        expr: |
+          sum by (job, group, topic) (quorate_share_group_lag{job=~"quorate.*"}) > 10000
+          and sum by (job, group, topic) (deriv(quorate_share_group_lag{job=~"quorate.*"}[15m])) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The share group {{ $labels.group }} falls behind on {{ $labels.topic }}"
+          runbook: docs/runbooks.md#quoratesharelaggrowing
+
+      - alert: QuorateDeadLettersFailing
+        expr: |
+          quorate_share_dead_letters_pending{job=~"quorate.*"} > 0
+          and resets(quorate_share_dead_letters_pending{job=~"quorate.*"}[5m]) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot write the dead letters of the share group {{ $labels.group }}"
+          runbook: docs/runbooks.md#quoratedeadlettersfailing
+
+      - alert: QuorateStreamsGroupNotReady
+        expr: sum by (job) (kafka_server_group_coordinator_metrics_streams_group_count{job=~"quorate.*", state="NotReady"}) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A streams group gets no tasks, because its topics are missing or do not match"
+          runbook: docs/runbooks.md#quoratestreamsgroupnotready
+
       - alert: QuoratePartitionBlockedByTransaction
         expr: max by (job, topic) (quorate_partition_blocked_seconds{job=~"quorate.*"}) > 600
         for: 1m

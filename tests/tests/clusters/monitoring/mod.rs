@@ -104,7 +104,8 @@ fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() 
     ];
     // A secured cluster with etcd has the metrics of all others, and those of certificates and the external store.
     let etcd = EtcdServer::start();
-    let configs = "offsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1\n";
+    let configs = "offsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1\n\
+                   share.coordinator.state.topic.num.partitions=1\n";
     let (mut source, sources) = (Cluster::start(1, &Backend::Raftrs), tempfile::tempdir().unwrap());
     let configs = format!("{configs}quorate.mirror.sources.dir={}\n", sources.path().display());
     let mut cluster = Cluster::start_secured(3, &Backend::etcd(&etcd.address()), &configs);
@@ -124,7 +125,12 @@ fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() 
     let mut missing = Vec::new();
     let complete = wait_within(TIMEOUT, || {
         // Repeated, because quantiles expire. A command that fails leaves series missing.
-        for command in ["produce orders", "consume orders --group billing", "topic describe none"] {
+        for command in [
+            "produce orders",
+            "consume orders --group billing",
+            "consume orders --share workers --from-beginning",
+            "topic describe none",
+        ] {
             let _ = cluster.quorate(&Vec::from_iter(command.split(' ')), "record\n");
         }
         transact(&cluster, "ended", "orders", &["record", "commit"]);
