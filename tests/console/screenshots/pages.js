@@ -39,6 +39,7 @@ const PAGES = {
   record: "/record?topic=orders&partition=0&offset=0",
   groups: "/groups",
   "group-members": "/group?id=billing&tab=members",
+  "group-share": "/group?id=label-printers",
   "group-reset": "/group/reset?id=nightly-export&to=latest",
   "group-delete": "/group/delete?id=nightly-export",
   transactions: "/transactions",

@@ -14,28 +14,28 @@ use rustix::process::{Pid, Signal, kill_process};
 
 const EXTRA: &str = "group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=5\n";
 
-fn run_on(cluster: &Cluster, arguments: &str, input: &str) -> Output {
+pub(super) fn run_on(cluster: &Cluster, arguments: &str, input: &str) -> Output {
     let bootstrap = cluster.bootstrap();
     let arguments: Vec<&str> = arguments.split(' ').chain(["--bootstrap-server", &bootstrap]).collect();
     quorate(&arguments, input)
 }
 
 /// The standard output of a command that must succeed.
-fn succeed(cluster: &Cluster, arguments: &str, input: &str) -> String {
+pub(super) fn succeed(cluster: &Cluster, arguments: &str, input: &str) -> String {
     let output = run_on(cluster, arguments, input);
     assert!(output.ok, "{arguments}: {output:?}\n{}", cluster.logs());
     output.stdout
 }
 
 /// The error of a command that must fail.
-fn fail(cluster: &Cluster, arguments: &str) -> String {
+pub(super) fn fail(cluster: &Cluster, arguments: &str) -> String {
     let output = run_on(cluster, arguments, "");
     assert!(!output.ok, "{arguments}: {output:?}");
     output.stderr
 }
 
 /// The cells after the topic in the line of a partition, without the widths of the columns.
-fn partition(table: &str, topic: &str, index: u32) -> Vec<String> {
+pub(super) fn partition(table: &str, topic: &str, index: u32) -> Vec<String> {
     let index = index.to_string();
     let rows = table.lines().map(|line| line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()));
     let mut rows = rows.map(|cells| cells.map(str::to_owned).collect::<Vec<_>>());
@@ -99,25 +99,34 @@ fn offsets_of_a_group_are_consumed_described_reset_and_deleted() {
 }
 
 /// A running `quorate consume --follow`, which is killed on drop.
-struct Consumer(Child);
+pub(super) struct Consumer(Child);
 
 impl Consumer {
-    fn start(cluster: &Cluster, arguments: &str) -> Self {
+    pub(super) fn start(cluster: &Cluster, arguments: &str) -> Self {
         let mut command = Command::new(binary());
         command.args(arguments.split(' ')).args(["--bootstrap-server", &cluster.bootstrap()]);
         Self(command.stdout(Stdio::piped()).spawn().expect("a process"))
     }
 
     /// Stops the consumer as Ctrl-C does, and returns what it has printed.
-    fn interrupt(self) -> String {
+    pub(super) fn interrupt(self) -> String {
         let pid = Pid::from_raw(i32::try_from(self.0.id()).expect("a pid")).expect("a pid");
         kill_process(pid, Signal::INT).expect("a signal that arrives");
         self.finish()
     }
 
     /// Waits until the consumer has printed its first byte.
-    fn wait_for_output(&mut self) {
+    pub(super) fn wait_for_output(&mut self) {
         self.0.stdout.as_mut().expect("the output").read_exact(&mut [0]).expect("a byte");
+    }
+
+    /// Closes the pipe, and waits for the exit.
+    pub(super) fn close_output(mut self) {
+        self.0.stdout = None;
+        assert!(
+            wait_for("the consumer to exit", Duration::from_secs(30), || self.0.try_wait().expect("a child"))
+                .success()
+        );
     }
 
     /// Waits for the exit, and returns the rest of what the consumer has printed.
