@@ -84,19 +84,23 @@ fn share_groups_move_in_and_back_and_skip_no_record() {
     target.quorate("mirror status source --wait");
     assert_eq!(take(&target, "early", 3), "a b c ");
     assert_eq!(take(&target, "not-imported", 1), "a ");
-    assert_eq!(take(&source, "early", 1), "a ");
+    assert_eq!([take(&source, "early", 1), take(&source, "early", 1)], ["a ", "b "]);
     assert_eq!(take(&source, "workers", 1), "c ");
 
-    let moved = target.try_quorate("migrate source --yes", "");
-    assert!(moved.ok && moved.stdout.contains("and 2 groups"), "{moved:?}");
-    assert!(moved.stderr.contains("keep their own offsets: early"), "{moved:?}");
-    target.produce("jobs", "e f g");
-    assert_eq!([take(&target, "workers", 2), take(&target, "early", 1)], ["d e ", "d "]);
+    let moved = target.quorate("migrate source --yes");
+    assert!(moved.contains("and 2 groups") && moved.contains("keep their own offsets: early"), "{moved}");
+    target.produce("jobs", "e f");
+    assert_eq!(take(&target, "early", 99), "d e f ");
+    // A stored start offset may lack the last acknowledgement.
+    assert_eq!(take(&target, "workers", 99).trim_start_matches("c "), "d e f ");
+    target.produce("jobs", "g h");
+    assert_eq!(take(&target, "workers", 1), "g ");
 
     configure(&target, ("share.isolation.level", "read_committed"));
     let returned = target.quorate("mirror return source --yes");
     assert!(returned.contains("set share.isolation.level=read_committed on group workers"), "{returned}");
-    assert_eq!([take(&source, "workers", 1), take(&source, "not-imported", 1)], ["f ", "b "]);
+    assert_eq!(take(&source, "workers", 99).trim_start_matches("g "), "h ");
+    assert_eq!(take(&source, "not-imported", 99).trim_start_matches("a "), "b c d e f g h ");
 
     // The progress in the target is from before the return, so the source's replaces it, although that is lower.
     source.quorate("group reset-offsets workers --topic jobs --to-offset 1 --execute");

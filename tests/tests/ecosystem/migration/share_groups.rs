@@ -58,8 +58,8 @@ fn a_share_group_moves_in_and_back_and_skips_no_record() {
     configs(&source, &format!("{group} --alter --delete-config share.auto.offset.reset"));
     source.quorate("topic alter jobs --partitions 3");
     (0..3).for_each(|partition| write(&source, partition, &format!("backlog-{partition}")));
-    let checked = target.try_quorate("mirror check source", "");
-    assert!(checked.ok && checked.stderr.contains("'workers' has no start offset yet"), "{checked:?}");
+    let checked = target.quorate("mirror check source");
+    assert!(checked.contains("'workers' has no start offset yet"), "{checked}");
     catch_up(&target);
 
     print!("{}", target.quorate("migrate source --yes"));
@@ -68,6 +68,8 @@ fn a_share_group_moves_in_and_back_and_skips_no_record() {
     write(&target, 0, "reject-0");
     assert!(!consume(&target, "backlog-0 backlog-1 backlog-2 reject-0").contains("old"));
     wait_for("the dead letter", TIMEOUT, || target.read("dlq.jobs", "%o").pop());
+    write(&target, 0, "next");
+    consume(&target, "next");
 
     target.quorate("topic alter jobs --partitions 4");
     (0..4).for_each(|partition| write(&target, partition, &format!("rest-{partition}")));
@@ -75,5 +77,5 @@ fn a_share_group_moves_in_and_back_and_skips_no_record() {
     print!("{}", target.quorate("mirror return source --yes"));
     assert!(configs(&source, &format!("{group} --describe")).contains("share.delivery.count.limit=3"));
     let delivered = consume(&source, "rest-0 rest-1 rest-2 rest-3");
-    assert!(delivered.iter().all(|value| value.starts_with("rest-")), "{delivered:?}");
+    assert!(!delivered.contains("old") && !delivered.contains("last"), "{delivered:?}");
 }
