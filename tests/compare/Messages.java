@@ -11,10 +11,12 @@ import java.util.Collection;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Locale;
+import java.util.stream.Stream;
 import java.util.zip.CRC32C;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.compress.Compression;
 import org.apache.kafka.common.message.FetchResponseData;
+import org.apache.kafka.common.message.ShareFetchResponseData;
 import org.apache.kafka.common.protocol.ApiKeys;
 import org.apache.kafka.common.protocol.ApiMessage;
 import org.apache.kafka.common.protocol.types.Schema;
@@ -38,16 +40,23 @@ final class Messages {
         Class<?> converter = Class.forName(message.getClass().getName() + "JsonConverter");
         var write = converter.getMethod("write", message.getClass(), short.class);
         JsonNode json = (JsonNode) write.invoke(null, message, version);
-        if (message instanceof FetchResponseData fetched) {
-            // The converter writes all records as empty.
-            var partitions = fetched.responses().stream().flatMap(topic -> topic.partitions().stream()).iterator();
-            for (JsonNode partition : json.findParents("records")) {
-                if (partitions.next().records() instanceof MemoryRecords records) {
-                    ((ObjectNode) partition).put("records", describe(records));
-                }
+        // The converter writes all records as empty.
+        var sets = recordSets(message).iterator();
+        for (JsonNode partition : json.findParents("records")) {
+            if (sets.hasNext() && sets.next() instanceof MemoryRecords records) {
+                ((ObjectNode) partition).put("records", describe(records));
             }
         }
         return json;
+    }
+
+    private static Stream<?> recordSets(ApiMessage message) {
+        if (message instanceof FetchResponseData fetched) {
+            return fetched.responses().stream().flatMap(topic -> topic.partitions().stream()).map(one -> one.records());
+        } else if (message instanceof ShareFetchResponseData shared) {
+            return shared.responses().stream().flatMap(topic -> topic.partitions().stream()).map(one -> one.records());
+        }
+        return Stream.empty();
     }
 
     /** Describes the records of whole batches, without producer ids and times. */
@@ -100,7 +109,7 @@ final class Messages {
         return switch (type.getSimpleName()) {
             case "boolean" -> json.asBoolean();
             case "byte", "Byte" -> (byte) json.asInt();
-            case "short" -> (short) json.asInt();
+            case "short", "Short" -> (short) json.asInt();
             case "int", "Integer" -> json.asInt();
             case "long", "Long" -> json.asLong();
             case "double" -> json.asDouble();

@@ -21,19 +21,22 @@ final class Node {
     private int barriers = 0;
 
     /**
-     * Waits until the node coordinates groups and transactions. `clientFiles` has the settings of each principal,
-     * and is null for an open node.
+     * Waits until the node coordinates groups, transactions and share states. `clientFiles` has the settings of each
+     * principal, and is null for an open node.
      */
     Node(int port, Path clientFiles) throws Exception {
         this.port = port;
         this.clientFiles = clientFiles;
         broker = connect(Scenario.Target.BROKER, Principals.ADMIN);
-        create("barrier");
+        String barrier = create("barrier").asText();
         awaitSuccess(ApiKeys.FIND_COORDINATOR, "{coordinatorKeys: [group]}");
         awaitSuccess(ApiKeys.OFFSET_FETCH, "{groups: [{groupId: group}]}");
         awaitSuccess(ApiKeys.INIT_PRODUCER_ID, "{transactionalId: null}");
         awaitSuccess(ApiKeys.FIND_COORDINATOR, "{keyType: 1, coordinatorKeys: [barrier]}");
         awaitSuccess(ApiKeys.INIT_PRODUCER_ID, "{transactionalId: barrier, transactionTimeoutMs: 1000}");
+        awaitSuccess(ApiKeys.FIND_COORDINATOR, "{keyType: 2, coordinatorKeys: ['group:" + barrier + ":0']}");
+        awaitSuccess(ApiKeys.READ_SHARE_GROUP_STATE_SUMMARY,
+            "{groupId: group, topics: [{topicId: '" + barrier + "', partitions: [{}]}]}");
     }
 
     /** The connection of a principal, which only scenarios use. */
@@ -115,6 +118,10 @@ final class Node {
 
     void awaitFailure(ApiKeys api, String request) throws Exception {
         await(request, () -> !broker.call(api, request).findValuesAsText("errorCode").stream().allMatch("0"::equals));
+    }
+
+    void awaitField(ApiKeys api, String request, String pointer) throws Exception {
+        await(request, () -> !broker.call(api, request).at(pointer).isMissingNode());
     }
 
     private void await(String request, Callable<Boolean> condition) throws Exception {

@@ -18,7 +18,7 @@ final class Responses {
         "producerId", "logDir", "totalBytes", "usableBytes", "logAppendTimeMs", "finalizedFeaturesEpoch",
         "replicaDirectoryId", "lastFetchTimestamp", "lastCaughtUpTimestamp", "clientInstanceId", "subscriptionId",
         "tokenId", "hmac", "issueTimestamp", "issueTimestampMs", "expiryTimestamp", "expiryTimestampMs", "maxTimestamp",
-        "maxTimestampMs", "authBytes", "transactionStartTimeMs");
+        "maxTimestampMs", "authBytes", "transactionStartTimeMs", "acknowledgeErrorMessage");
     private static final Set<String> NO_VALUE = Set.of("null", "", "-1", Uuid.ZERO_UUID.toString());
     /** Fields that identify an element of an array. The protocol does not define the order of such elements. */
     private static final List<String> KEYS = List.of(
@@ -57,7 +57,7 @@ final class Responses {
 
     private static String value(String field, JsonNode json, Map<String, JsonNode> variables) {
         String text = text(json);
-        if (field.equals("errorCode") || field.equals("partitionErrorCode")) {
+        if (field.equals("errorCode") || field.endsWith("ErrorCode")) {
             return Errors.forCode(json.shortValue()).name();
         }
         if (NO_VALUE.contains(text)) {

@@ -103,13 +103,15 @@ final class Run {
         mayHaveChangedMetadata = api.forwardable;
         if (fields.path("_await").asText().equals("failure")) {
             node.awaitFailure(api, substitute(fields).toString());
+        } else if (fields.path("_await").asText().startsWith("/")) {
+            node.awaitField(api, substitute(fields).toString(), fields.get("_await").asText());
         } else if (fields.has("_await")) {
             node.awaitSuccess(api, substitute(fields).toString());
             node.awaitMarkers();
         }
         boolean isForTarget = isTested || scenario.target() == Scenario.Target.SASL;
         Listener listener = node.listener(isForTarget ? scenario.target() : Scenario.Target.BROKER, principal);
-        if (!scenario.isSecured() || fields.has("_reconnect")) {
+        if (!scenario.keepsConnections() || fields.has("_reconnect")) {
             listener.disconnect();
         }
         JsonNode response;

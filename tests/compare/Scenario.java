@@ -52,6 +52,11 @@ record Scenario(ApiKeys api, Target target, boolean isSecured, JsonNode needs, J
         return target == Target.CONTROLLER ? api.name + " on a controller" : api.name;
     }
 
+    /** A share session ends with its connection. */
+    boolean keepsConnections() {
+        return isSecured || api == ApiKeys.SHARE_FETCH || api == ApiKeys.SHARE_ACKNOWLEDGE;
+    }
+
     String title() {
         return title(api, target);
     }

@@ -1,45 +1,11 @@
 # The differences from Kafka that the test tolerates; see README.md.
 
-- section: Missing features
-  quote: share groups
-  request: "ApiVersions*"
-  field:
-    - "*/76"
-    - "*/77"
-    - "*/78"
-    - "*/79"
-    - "*/83"
-    - "*/84"
-    - "*/85"
-    - "*/86"
-    - "*/87"
-    - "*/90"
-    - "*/91"
-    - "*/92"
-    - "*/share.version"
-  kafka: present
-  quorate: absent
-
-- section: Missing features
-  quote: streams groups
-  request: "ApiVersions*"
-  field: ["*/88", "*/89", "*/93", "*/streams.version"]
-  kafka: present
-  quorate: absent
-
 - section: ApiVersions, UpdateFeatures
   quote: A controller advertises only
   request: "ApiVersions on a controller: *"
   field: "/apiKeys/*"
   kafka: present
   quorate: absent
-
-- section: FindCoordinator, InitProducerId
-  quote: The key of a share group is not parsed
-  request: "FindCoordinator: key 'share' of type 2"
-  field: "*/errorCode"
-  kafka: INVALID_REQUEST
-  quorate: COORDINATOR_NOT_AVAILABLE
 
 - section: DescribeConfigs
   quote: because only the file of a node sets them
@@ -50,7 +16,7 @@
 
 - section: CreateTopics, CreatePartitions
   quote: accept only their default
-  request: ["CreateTopics: preallocate=*", "CreateTopics: errors.deadletterqueue.*", "CreateTopics: max.decompressed.*"]
+  request: ["CreateTopics: preallocate=*", "CreateTopics: max.decompressed.*"]
   field: "*/errorCode"
   kafka: NONE
   quorate: INVALID_CONFIG
@@ -168,6 +134,55 @@
   kafka: GROUP_ID_NOT_FOUND
   quorate: UNKNOWN_MEMBER_ID
 
+- section: Share groups
+  quote: Small groups have a shorter heartbeat interval
+  request: "*ShareGroup*"
+  field: /heartbeatIntervalMs
+  kafka: "5000"
+  quorate: "1000"
+
+- section: Share groups
+  quote: gets its assignment again
+  request: "ShareGroupHeartbeat: the previous epoch"
+  field: /assignment
+  kafka: "null"
+  quorate: present
+
+- section: Share groups
+  quote: A reset raises the group epoch
+  request: "AlterShareGroupOffsets: join"
+  field: /memberEpoch
+  kafka: "2"
+  quorate: "6"
+
+- section: Share groups
+  quote: An initialization with the stored state epoch changes nothing
+  request: "InitializeShareGroupState: after the same epoch"
+  field: "*/startOffset"
+  kafka: "6"
+  quorate: "5"
+
+- section: Share groups
+  quote: the id of a topic that the caller may not read
+  request: "AlterShareGroupOffsets: topics as *"
+  field: "*/topicId"
+  kafka: [set, $topicId]
+  quorate: AAAAAAAAAAAAAAAAAAAAAA
+
+- section: StreamsGroupHeartbeat
+  quote: Small groups have a shorter heartbeat interval
+  request: "StreamsGroup*"
+  field: /heartbeatIntervalMs
+  kafka: "5000"
+  quorate: ["1000", "250"]
+
+- section: StreamsGroupHeartbeat
+  quote: gets its assignment again
+  request: "StreamsGroupHeartbeat: without the last assignment"
+  field: "/*Tasks"
+  kafka: "null"
+  quorate: [present, "[]"]
+
 - section: OffsetCommit, OffsetFetch, OffsetDelete
   quote: ends with its last offset
   request: "OffsetDelete: after the last offset"
@@ -231,7 +246,8 @@
     - "FindCoordinator: * as *"
     - "FindCoordinator: key of type *"
     - "DescribeProducers: *"
-    - "FindCoordinator: key 'share'*"
+    - "FindCoordinator: key * of type 2"
+    - "StreamsGroupTopologyDescriptionUpdate: * as *"
   field: "*/errorMessage"
   kafka: ["null", empty]
   quorate: set
@@ -248,12 +264,43 @@
   request:
     - "DescribeGroups: *twice"
     - "ConsumerGroupDescribe: *twice"
+    - "ShareGroupDescribe: *twice"
+    - "DescribeShareGroupOffsets: *twice"
+    - "StreamsGroupDescribe: *twice"
     - "OffsetFetch: *twice"
     - "DescribeProducers: *twice"
     - "DescribeTransactions: *twice"
   field: "*+"
   kafka: NONE
   quorate: absent
+
+- section: Requests that a correct client does not send
+  quote: "an unknown partition, or a topic without partitions"
+  request: ["DescribeShareGroupOffsets: a negative partition", "DescribeShareGroupOffsets: no partitions"]
+  field: "*/errorCode"
+  kafka: UNKNOWN_SERVER_ERROR
+  quorate: NONE
+
+- section: Requests that a correct client does not send
+  quote: an unknown acquire mode
+  request: "ShareFetch: unknown acquire mode"
+  field: /errorCode
+  kafka: UNKNOWN_SERVER_ERROR
+  quorate: INVALID_REQUEST
+
+- section: Requests that a correct client does not send
+  quote: an unknown topic id on a cluster with ACLs
+  request: "ShareFetch: unknown topic as *"
+  field: /errorCode
+  kafka: UNKNOWN_SERVER_ERROR
+  quorate: NONE
+
+- section: Requests that a correct client does not send
+  quote: a reversed batch
+  request: "WriteShareGroupState: an invalid batch, *"
+  field: "*/errorCode"
+  kafka: [NONE, UNKNOWN_SERVER_ERROR]
+  quorate: INVALID_REQUEST
 
 - section: Requests that a correct client does not send
   quote: only a subscription

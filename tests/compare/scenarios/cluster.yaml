@@ -30,6 +30,11 @@
         - [group.version, 0]
         - [group.version, 9]
         - [group.version, -1]
+        - [share.version, 2]
+        - [share.version, 1]
+        - [share.version, 3]
+        - [streams.version, 1]
+        - [streams.version, 2]
         - [x, 1]
       featureUpdates: [{feature: $1, maxVersionLevel: $2}]
     type $1 to $2:

@@ -18,7 +18,17 @@
 - api: FindCoordinator
   cases:
     key '$1' of type $2:
-      _each: [[group, 0], ["", 0], [id, 1], [share, 2], [group, 7]]
+      _each:
+        - [group, 0]
+        - ["", 0]
+        - [id, 1]
+        - [share, 2]
+        - ["group:AAAAAAAAAAcAAAAAAAAABw:0", 2]
+        - ["a:b:AAAAAAAAAAcAAAAAAAAABw:-1", 2]
+        - [":AAAAAAAAAAcAAAAAAAAABw:0", 2]
+        - ["group:topic:0", 2]
+        - ["group:AAAAAAAAAAcAAAAAAAAABw:x", 2]
+        - [group, 7]
       key: $1
       coordinatorKeys: [$1]
       keyType: $2
