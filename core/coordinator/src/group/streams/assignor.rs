@@ -43,7 +43,8 @@ pub(super) fn assign(
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Claim {
     kind: ClaimKind,
-    /// Before `slot`, so that a member above its quota keeps tasks of every subtopology.
+    /// Before `slot`, so that a member above its quota keeps tasks of every subtopology. 0 for files, so that the
+    /// tasks of each subtopology go to the threads in turn.
     partition: i32,
     slot: usize,
     offset: Reverse<i64>,
@@ -69,6 +70,7 @@ fn claims(subtopologies: &Subtopologies, members: &[Candidate<'_>]) -> Vec<Claim
     for (member, candidate) in members.iter().enumerate() {
         let claim = |kind, subtopology: &Arc<str>, partition: i32, offset: i64| {
             let slot = slots.get(subtopology)?.clone().nth(usize::try_from(partition).ok()?)?;
+            let partition = if kind == ClaimKind::Files { 0 } else { partition };
             Some(Claim { kind, partition, slot, offset: Reverse(offset), member })
         };
         claims.extend(candidate.assigned.keys().filter_map(|task| {
@@ -164,15 +166,8 @@ impl Placement {
         let above = self.members.iter().filter(|member| member.tasks.len() > base).count();
         self.quota = Quota { base, extras: (total % members).saturating_sub(above) };
         self.by_load = self.processes.iter().map(Process::load).zip(0..).collect();
-        for claim in claims {
-            let (Some(slot), Some(member)) = (self.slots.get(claim.slot), self.members.get(claim.member))
-            else {
-                continue;
-            };
-            if slot.processes.len() < copies(slot)
-                && !slot.processes.contains(&member.process)
-                && self.quota.permits_more_than(member.tasks.len())
-            {
+        for rivals in claims.chunk_by(|one, other| (one.kind, one.slot) == (other.kind, other.slot)) {
+            while let Some(claim) = self.best_claim(rivals, &copies) {
                 self.place(claim.slot, claim.member, role);
             }
         }
@@ -183,6 +178,19 @@ impl Placement {
                 self.place(index, member, role);
             }
         }
+    }
+
+    /// The claim to a task with the highest offset, among those that can be met. All threads of a process report its files,
+    /// so the least loaded one decides a tie.
+    fn best_claim<'a>(&self, rivals: &'a [Claim], copies: impl Fn(&Slot) -> usize) -> Option<&'a Claim> {
+        let slot = self.slots.get(rivals.first()?.slot).filter(|slot| slot.processes.len() < copies(slot))?;
+        let possible = rivals.iter().filter_map(|claim| {
+            let member = self.members.get(claim.member)?;
+            let tasks = member.tasks.len();
+            (!slot.processes.contains(&member.process) && self.quota.permits_more_than(tasks))
+                .then_some((claim, tasks))
+        });
+        possible.min_by_key(|(claim, tasks)| (claim.offset, *tasks)).map(|(claim, _)| claim)
     }
 
     /// The least loaded member of the least loaded process that lacks a task. A standby may exceed the quota, because few

@@ -123,6 +123,18 @@ fn the_standby_with_the_highest_offset_becomes_active() {
     assert_eq!(assignments.iter().map(show).collect::<Vec<_>>(), ["", "(0_0)", "0_0"]);
 }
 
+#[test]
+fn the_threads_of_a_restarted_process_share_each_subtopology() {
+    let subtopology = ConfiguredSubtopology { tasks: 2, is_stateful: true, inputs: BTreeMap::new() };
+    let subtopologies = ["0", "1", "2"].map(|id| (id.into(), subtopology.clone()));
+    let offsets =
+        [("1", 0), ("1", 1), ("2", 0), ("2", 1)].map(|(id, partition)| ((id.into(), partition), 9)).into();
+    let assigned = TaskEpochs::new();
+    let threads = [(); 2].map(|()| Candidate { process: "a", assigned: &assigned, offsets: &offsets });
+    let assignments = assign(&subtopologies.into(), &threads, 0);
+    assert_eq!(assignments.iter().map(show).collect::<Vec<_>>(), ["0_0 1_0 2_0", "0_1 1_1 2_1"]);
+}
+
 /// A quadratic step would not end within the timeout of a test.
 #[test]
 fn the_largest_topology_is_assigned_to_thousands_of_members() {
