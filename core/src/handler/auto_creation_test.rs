@@ -1,12 +1,18 @@
 use std::time::Duration;
 
 use quorate_protocol::{
-    bodies::{MetadataRequest, metadata_request::MetadataRequestTopic, topic_name},
+    bodies::{
+        MetadataRequest, StreamsGroupHeartbeatRequest,
+        metadata_request::MetadataRequestTopic,
+        streams_group_heartbeat_request::{KeyValue, Subtopology, TopicInfo, Topology},
+        text, topic_name,
+    },
     client::Client,
 };
 
 use crate::{
     broker::cluster_test::SimulatedCluster,
+    coordinator::group::partition_of_group,
     ids::NodeId,
     metadata::{
         image::Topic,
@@ -65,4 +71,44 @@ async fn the_transaction_topic_has_no_more_replicas_than_the_offsets_topic_unles
         let configs = ["cleanup.policy", "unclean.leader.election.enable", "min.insync.replicas"];
         assert_eq!(configs.map(|key| &created.configs[key]), ["compact", "false", min_isr]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_streams_group_gets_its_internal_topics_or_the_reason_why_not() {
+    const TIMEOUT: Duration = Duration::from_secs(5);
+    let cluster = SimulatedCluster::with_orders().await;
+    created_by(&cluster, 1, CONSUMER_OFFSETS).await;
+    let (image, runtime) = (cluster.broker(1).image_arc(), &cluster.broker(2).runtime);
+    let coordinator = image.partition(partition_of_group(&image, "app").unwrap()).unwrap().leader;
+    let address = format!("node{}:9092", coordinator.0);
+    let client = Client::connect(runtime, &address, "test", TIMEOUT).await.unwrap();
+
+    let compact = KeyValue::default().with_key(text("cleanup.policy")).with_value(text("compact"));
+    let changelogs = [("store", 0), ("wide", 9)].map(|(name, replicas)| {
+        let topic = TopicInfo::default().with_name(text(name)).with_replication_factor(replicas);
+        topic.with_topic_configs(vec![compact.clone()])
+    });
+    let subtopology = Subtopology::default()
+        .with_source_topics(vec![text("orders")])
+        .with_state_changelog_topics(changelogs.into());
+    let mut join = StreamsGroupHeartbeatRequest::default()
+        .with_group_id(text("app"))
+        .with_member_id(text("member"))
+        .with_rebalance_timeout_ms(1000)
+        .with_topology(Some(Topology::default().with_subtopologies(vec![subtopology])));
+    (join.active_tasks, join.standby_tasks, join.warmup_tasks) = (Some(vec![]), Some(vec![]), Some(vec![]));
+    for _ in 0..3 {
+        client.call(&join, TIMEOUT).await.unwrap();
+        runtime.clock.sleep(Duration::from_secs(2)).await;
+    }
+    let response = client.call(&join, TIMEOUT).await.unwrap();
+    let detail = &response.status.as_ref().unwrap()[0].status_detail;
+    assert!(detail.starts_with("Internal topics are missing: wide; Creation failed: wide ("), "{response:?}");
+    assert_eq!(response.heartbeat_interval_ms, 5000);
+    let image = cluster.broker(1).image_arc();
+    let [orders, store] = ["orders", "store"].map(|name| image.topic(name).unwrap());
+    assert_eq!(
+        (store.partitions.len(), &*store.configs["cleanup.policy"]),
+        (orders.partitions.len(), "compact")
+    );
 }

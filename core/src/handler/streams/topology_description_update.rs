@@ -16,7 +16,7 @@ use crate::{
         handlers::{Handler, Handlers},
         request::{CloseReason, ConnectionContext, Request, Response},
     },
-    security::authorizer::{Operation, denial_message},
+    security::authorizer::Operation,
 };
 
 pub(in crate::handler) const API: Declaration<Handler> = Declaration {
@@ -31,15 +31,13 @@ pub(in crate::handler) const API: Declaration<Handler> = Declaration {
 
 fn respond(handlers: &Handlers, _: &ConnectionContext, request: &Request) -> Result<Response, CloseReason> {
     let requested: StreamsGroupTopologyDescriptionUpdateRequest = request.decode()?;
-    let group = Group::new(&requested.group_id);
-    let (error, message) =
-        match check_enabled(handlers).and_then(|()| request.caller.check(Operation::Read, group)) {
-            Ok(_) => (
-                ErrorCode::UNSUPPORTED_VERSION,
-                "The broker has no streams group topology description plugin configured.",
-            ),
-            Err(error) => (error, denial_message(error)),
-        };
-    let response = StreamsGroupTopologyDescriptionUpdateResponse::default().with_error_code(error.0);
-    Ok(request.respond(&response.with_error_message(Some(text(message)))))
+    let authorize = |()| request.caller.check(Operation::Read, Group::new(&requested.group_id));
+    let response = StreamsGroupTopologyDescriptionUpdateResponse::default();
+    Ok(request.respond(&match check_enabled(handlers).and_then(authorize) {
+        Ok(_) => {
+            let message = text("The broker has no streams group topology description plugin configured.");
+            response.with_error_code(ErrorCode::UNSUPPORTED_VERSION.0).with_error_message(Some(message))
+        }
+        Err(error) => response.with_error_code(error.0),
+    }))
 }
