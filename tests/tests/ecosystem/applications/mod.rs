@@ -2,6 +2,7 @@
 
 pub(crate) mod pipeline;
 mod postgres;
+mod streams_groups;
 
 use std::process::Command;
 

@@ -23,7 +23,7 @@ use crate::brokers::Brokers;
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
 
-const KEYS: usize = 12;
+pub(super) const KEYS: usize = 12;
 const PARTITIONS: usize = 3;
 const FEED_INTERVAL: Duration = Duration::from_millis(100);
 const ROUNDS_PER_FEED: usize = 5;
@@ -93,6 +93,15 @@ impl<'a> Pipeline<'a> {
         self.instances.remove(instance).unwrap();
     }
 
+    /// Stops an instance that ends with its standard input.
+    pub(super) fn stop(&mut self, instance: &str) {
+        self.instances.remove(instance).unwrap().finish();
+    }
+
+    pub(super) fn bootstrap(&self) -> String {
+        self.brokers.bootstrap()
+    }
+
     pub(super) fn stdout(&self, instance: &str) -> String {
         self.instances.get(instance).unwrap().stdout()
     }
@@ -127,8 +136,12 @@ impl<'a> Pipeline<'a> {
         std::mem::replace(&mut self.brokers, brokers)
     }
 
-    /// Ends the input, and checks that the output is complete and has no open transaction.
     pub(crate) fn finish(mut self) {
+        self.check_end();
+    }
+
+    /// Ends the input, and checks that the output is complete and has no open transaction.
+    pub(super) fn check_end(&mut self) {
         self.await_progress("after the kill of the application");
         self.writer.close_stdin();
         self.await_last_round();
@@ -200,7 +213,7 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    fn rounds_read(&self) -> usize {
+    pub(super) fn rounds_read(&self) -> usize {
         self.values.into_iter().min().unwrap()
     }
 
