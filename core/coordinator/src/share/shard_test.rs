@@ -218,7 +218,7 @@ fn a_reset_fences_the_old_state_and_a_late_initialization_changes_nothing() {
     assert_eq!(coordinator.initialize(&id, 2, 3), DONE);
     assert_eq!(coordinator.write(old), Err(ErrorCode::FENCED_STATE_EPOCH));
     assert_eq!(coordinator.initialize(&id, 1, 0), Err(ErrorCode::FENCED_STATE_EPOCH));
-    assert_eq!(coordinator.summary(), StateSummary::new(2, LeaderEpoch::NONE, 3, 0, None));
+    assert_eq!(coordinator.summary(), StateSummary::new(2, LeaderEpoch(0), 3, 0, None));
     assert_eq!(coordinator.read(1), Err(ErrorCode::FENCED_LEADER_EPOCH));
     assert_eq!(coordinator.read(2), Ok(StoredState::new(2, 3, vec![], None)));
 }

@@ -96,7 +96,8 @@ impl State {
         let Progress { start_offset, delivery_complete_count } = self.progress;
         StateSummary::new(
             self.state_epoch,
-            self.leader_epoch,
+            // Kafka reports 0 before the first read.
+            self.leader_epoch.max(LeaderEpoch(0)),
             start_offset,
             delivery_complete_count,
             self.written_epoch,

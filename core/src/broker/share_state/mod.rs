@@ -47,6 +47,8 @@ pub(crate) trait LocalShareCoordinators: Send + Sync {
 ///
 /// Retriable errors are retried for `share.coordinator.write.timeout.ms`, and then become COORDINATOR_NOT_AVAILABLE. After that
 /// error, or if its future is dropped, a request may still take effect.
+///
+/// A call may open a connection on its thread, so it must not come from a disk thread.
 pub(crate) struct ShareStateClient {
     node: Arc<NodeContext>,
     replication: Arc<Replication>,
