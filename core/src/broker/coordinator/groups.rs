@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::join_all;
 use quorate_protocol::{errors::ErrorCode, share::SharePartitionId};
+use tokio::sync::oneshot;
 
 use super::{
     metrics::GroupCounters,
@@ -14,6 +15,7 @@ use crate::{
     coordinator::{Call, ShareStateChanges, group::GroupShard},
     ids::PartitionId,
     metadata::internal_topics::CONSUMER_OFFSETS,
+    runtime::TaskScope,
 };
 
 /// The share-partitions of a group whose states are changed together.
@@ -43,11 +45,28 @@ impl ReservedCall<GroupShard> {
     }
 }
 
-/// Sends the changes of a share group to the share coordinators.
+/// Sends the changes of a share group from a task of the node, because the thread of a group coordinator opens no connections.
+/// Dropping the future cancels them. It never completes if the node stops before.
 pub(super) async fn change_share_states(
+    tasks: TaskScope,
     client: Arc<ShareStateClient>,
     changes: ShareStateChanges,
 ) -> ChangedStates {
+    let (mut respond, response) = oneshot::channel();
+    tasks.spawn(async move {
+        let changed = tokio::select! { biased;
+            () = respond.closed() => return,
+            changed = send_changes(client, changes) => changed,
+        };
+        let _ = respond.send(changed);
+    });
+    match response.await {
+        Ok(changed) => changed,
+        Err(_) => std::future::pending().await,
+    }
+}
+
+async fn send_changes(client: Arc<ShareStateClient>, changes: ShareStateChanges) -> ChangedStates {
     let mut requests: Vec<_> =
         changes.initializations.iter().map(|(id, offset)| (*id, Some(*offset))).collect();
     for (topic, count) in &changes.deletions {

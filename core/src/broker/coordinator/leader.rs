@@ -268,9 +268,10 @@ impl<S: Shard, F: Fn() -> S> ShardTask<S, F> {
             let is_committed =
                 move |now: &Progress| now.leads && now.leader_epoch == epoch && now.high_watermark >= end;
             let committed = self.replica.wait_for(Interest::Committed, is_committed);
+            let tasks = self.node.runtime.tasks.clone();
             self.state_changes.push(Box::pin(async move {
                 committed.await;
-                change_share_states(client, changes).await
+                change_share_states(tasks, client, changes).await
             }));
         }
     }
