@@ -247,7 +247,6 @@
     - "FindCoordinator: key of type *"
     - "DescribeProducers: *"
     - "FindCoordinator: key * of type 2"
-    - "StreamsGroupTopologyDescriptionUpdate: * as *"
   field: "*/errorMessage"
   kafka: ["null", empty]
   quorate: set
