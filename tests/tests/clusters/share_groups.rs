@@ -67,6 +67,8 @@ fn a_slow_record_does_not_stop_its_partition() {
 
 #[test]
 fn members_join_and_a_new_group_starts_while_the_consensus_is_down() {
+    // Enough for some states to have another coordinator than their group and their leader.
+    const PARTITIONS: usize = 8;
     let configs = format!("{FEW_PARTITIONS}offsets.topic.replication.factor=2\n");
     let mut cluster = Cluster::prepare_apart(1, 2, &Backend::Raftrs, &configs);
     cluster.ids().into_iter().for_each(|id| cluster.node(id).start());
@@ -74,10 +76,10 @@ fn members_join_and_a_new_group_starts_while_the_consensus_is_down() {
     let (bootstrap, directory) = (&cluster.bootstrap(), &cluster.directory().to_owned());
     let old = ShareGroup { bootstrap, topic: "jobs", name: "old", directory };
     old.configure(&[EARLIEST]);
-    cluster.create_topic("jobs", 2, 2);
+    cluster.create_topic("jobs", PARTITIONS as u32, 2);
     let mut feed = Feed::start(&old, &["accept", "release", "reject"]);
     let mut members = vec![old.join(Client::Go.command(), "explicit")];
-    feed.until_finished(&mut members, 2);
+    feed.until_finished(&mut members, PARTITIONS);
     // Both brokers need the image with the internal topics.
     for id in [2, 3] {
         let mut kcat = Client::Kcat.command();
@@ -88,12 +90,12 @@ fn members_join_and_a_new_group_starts_while_the_consensus_is_down() {
     }
 
     cluster.node(1).kill();
-    feed.until_finished(&mut members, 2);
+    feed.until_finished(&mut members, PARTITIONS);
     let mut joined = old.join(Client::Go.command(), "explicit");
     feed.until_finished(slice::from_mut(&mut joined), 1);
     members.push(joined);
     let new = ShareGroup { name: "new", ..old };
-    feed.until_finished(&mut [new.join(Client::Go.command(), "explicit")], 2);
+    feed.until_finished(&mut [new.join(Client::Go.command(), "explicit")], PARTITIONS);
 
     let written = feed.finish();
     old.wait_until_drained();

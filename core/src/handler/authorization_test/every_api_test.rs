@@ -313,7 +313,7 @@ fn share_cases(secured: &Secured) -> Vec<Case> {
     find.bodies.retain(|(version, _)| *version >= 6);
     let mut cases = cases! {
         [group(Read), topic(Describe)] ShareGroupHeartbeatRequest {
-            group_id = id(), subscribed_topic_names = Some(vec![name()])
+            group_id = id(), member_id = id().0, member_epoch = -1, subscribed_topic_names = Some(vec![name()])
         },
         [group(Describe)] ShareGroupDescribeRequest { group_ids = vec![id()] },
         [group(Read), topic(Read)] AlterShareGroupOffsetsRequest { group_id = id(), topics[topic_name = name(), partitions[]] },
