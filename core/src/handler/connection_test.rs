@@ -62,7 +62,10 @@ async fn api_versions_lists_the_dispatched_apis_without_internal_ones() {
         let requested = if version >= 3 { api_versions() } else { ApiVersionsRequest::default() };
         let response = peer.call(&requested, version).await;
         let keys: Vec<i16> = response.api_keys.iter().map(|api| api.api_key).collect();
-        let groups = [8, 9, 10, 11, 12, 13, 14, 15, 16, 42, 47, 68, 69];
+        let groups = [
+            8, 9, 10, 11, 12, 13, 14, 15, 16, 42, 47, 68, 69, 76, 77, 78, 79, 83, 84, 85, 86, 87, 88, 89, 90,
+            91, 92, 93,
+        ];
         let (of_groups, others): (Vec<i16>, Vec<i16>) = keys.iter().partition(|key| groups.contains(key));
         assert_eq!(of_groups, groups);
         assert_eq!(
