@@ -197,13 +197,14 @@ impl ShareUpdate<'_, '_> {
         self.complete_requests(&errors);
     }
 
-    /// Prepares the next attempt of failed changes. Returns the errors that their requests get.
+    /// Prepares the next attempt of failed changes. Returns the errors that their requests get: they outwait a failover of a
+    /// share coordinator, because admin clients do not retry the error of a partition or topic.
     fn retry(&mut self, errors: &BTreeMap<PartitionId, ErrorCode>) -> BTreeMap<PartitionId, ErrorCode> {
         let mut others = errors.clone();
         others.retain(|_, error| *error != ErrorCode::FENCED_STATE_EPOCH);
         // A former group with this id has left a state, whose epoch is unknown.
         let raised = self.group.epoch().checked_mul(2).filter(|_| others.len() < errors.len());
-        let errors = match raised {
+        let mut errors = match raised {
             Some(epoch) => {
                 self.raise_epoch(epoch);
                 self.update_target();
@@ -218,8 +219,12 @@ impl ShareUpdate<'_, '_> {
                 partitions = errors.len(),
                 "a share coordinator has not changed the state of {partition}, retrying: {error}"
             );
+            // The next attempt waits for the commit of this record. So a coordinator that is cut off makes none, which could
+            // delete or replace the states that its successor has initialized.
+            self.write(ShareRecord::TargetAssignmentMetadata(Some(self.group.target())));
             self.pause_changes();
         }
+        errors.retain(|_, error| *error != ErrorCode::COORDINATOR_NOT_AVAILABLE);
         errors
     }
 
