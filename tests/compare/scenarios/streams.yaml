@@ -122,12 +122,14 @@
           - {subtopologyId: "0", sourceTopics: [topic], repartitionSinkTopics: [shuffle]}
           - subtopologyId: "1"
             repartitionSourceTopics: [{name: shuffle, replicationFactor: 1, topicConfigs: [{key: retention.ms, value: "-1"}]}]
-    # Kafka keeps the offsets and the numbers of partitions only from the second heartbeat of a group.
+    # Kafka keeps the offsets and the numbers of partitions only from the second heartbeat of a group, and shows the
+    # numbers after its next record.
     report offsets:
       _api: StreamsGroupHeartbeat
       groupId: $group
       memberId: first
       memberEpoch: $epoch
+      rebalanceTimeoutMs: 500000
       taskOffsets: [{subtopologyId: "0", partition: 1, offset: 5}]
       taskEndOffsets: [{subtopologyId: "0", partition: 1, offset: 7}]
     one member: {groupIds: [$group], includeAuthorizedOperations: true}
