@@ -113,8 +113,18 @@ impl SharePartition {
 
     /// `resolved` keeps the start offset of an attempt, because a later one would skip the records in between.
     async fn load(&self, resolved: &mut Option<i64>) -> Result<(), ErrorCode> {
-        let mut stored =
-            self.context.share_state.read(&self.id, self.leader_epoch).await.map_err(client_error)?;
+        let stored = self.context.share_state.read(&self.id, self.leader_epoch).await;
+        if matches!(stored, Err(ErrorCode::INVALID_REQUEST)) {
+            // The group coordinator initializes a partition only once, and members get only UNKNOWN_SERVER_ERROR.
+            tracing::warn!(
+                group = ?self.id.group,
+                "{}-{} is not delivered, because the share group has no state for it. If this lasts, the state is lost: stop \
+                 the members, and run 'quorate group reset-offsets'",
+                self.replica()?.topic,
+                self.id.partition.index
+            );
+        }
+        let mut stored = stored.map_err(client_error)?;
         let is_unresolved = stored.start_offset <= UNRESOLVED_OFFSET;
         let mut is_lowered = false;
         if is_unresolved {

@@ -157,7 +157,15 @@ impl SharePartition {
         let mut state = self.lock();
         if state.closed.is_none() {
             tracing::debug!(group = ?self.id.group, "share-partition {} is dropped: {reason}", self.id.partition);
-            (state.closed, state.records) = (Some(reason), None);
+            let archiving = state.records.take().map_or(0, |records| records.counts().archiving);
+            if reason == REPLACED && archiving > 0 {
+                tracing::warn!(
+                    group = ?self.id.group,
+                    "the state of partition {} was reset or deleted while {archiving} records waited for their dead letters",
+                    self.id.partition
+                );
+            }
+            state.closed = Some(reason);
             state.waiters.wake_all();
             self.timer_changed.notify_one();
             if reason == REPLACED {
