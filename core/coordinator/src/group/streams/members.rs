@@ -99,9 +99,8 @@ impl StreamsUpdate<'_, '_> {
         }
         self.write(StreamsRecord::MemberMetadata(id.clone(), Some(after.clone())));
         let Some(before) = before else { return true };
-        // The member owns nothing, and its new process may have the same tasks in another role.
         if request.epoch == 0 && before.process != after.process {
-            self.write(StreamsRecord::CurrentMemberAssignment(id.clone(), Some(Arc::default())));
+            self.move_to_process(id);
         }
         // A static member keeps its tasks when it returns with another address.
         request.instance.is_none()
@@ -109,6 +108,16 @@ impl StreamsUpdate<'_, '_> {
             || before.rack != after.rack
             || before.client_tags != after.client_tags
             || before.process != after.process
+    }
+
+    /// Takes from a joining member the tasks that its new process has already. It keeps the others, because an application
+    /// without persistent stores has a new process id after each start.
+    fn move_to_process(&mut self, id: &MemberId) {
+        let Some((_, member)) = self.group.member(id) else { return };
+        let mut assigned = member.current.assigned.clone();
+        assigned.retain(|task, _| !self.group.is_unreleased(task, id));
+        let current = CurrentAssignment { assigned, ..CurrentAssignment::default() };
+        self.write(StreamsRecord::CurrentMemberAssignment(id.clone(), Some(Arc::new(current))));
     }
 
     /// Handles the last heartbeat of a member.

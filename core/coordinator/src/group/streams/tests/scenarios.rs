@@ -216,6 +216,19 @@ fn a_static_member_keeps_its_tasks_across_a_restart() {
 }
 
 #[test]
+fn a_static_member_keeps_its_tasks_in_a_new_process() {
+    let mut group = table(1, &NO_DELAYS);
+    group.add("a1").instance = Some("first".into());
+    group.add("b1");
+    group.run(3000);
+    assert_eq!(group.owned(), ["a1: 0_0", "b1: "]);
+    group.leave("a1", -2);
+    group.add("c1").instance = Some("first".into());
+    group.run(3000);
+    assert_eq!(group.owned(), ["b1: ", "c1: 0_0"]);
+}
+
+#[test]
 fn a_classic_application_keeps_its_offsets_in_both_directions() {
     let mut group = table(1, &NO_DELAYS);
     let join = JoinGroup {
