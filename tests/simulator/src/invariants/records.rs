@@ -132,7 +132,18 @@ fn check_replica(cluster: &mut SimulatedCluster, one: &RunningReplica) -> Result
         let cleaned = one.replica.with_log(|log, _| log.first_dirty_offset());
         ensure!(34, cleaned <= now.high_watermark, "{name} is cleaned up to {cleaned}, beyond {now:?}");
     }
+    // Outside of ISR and ELR, a replica need not withdraw. So it may find its damage and be truncated between two checks.
+    let may_repair = cluster.checker.restarts.is_corrupted(node, id)
+        && cluster
+            .expected
+            .newest()
+            .partition(id)
+            .is_some_and(|partition| !restarts::counts(partition, node));
     let seen = &mut cluster.checker.records;
+    if may_repair && seen.last.get(&(node, id)).is_some_and(|(_, last, _)| last.truncations < now.truncations)
+    {
+        seen.out_of_service(node, id);
+    }
     seen.note_synced(node, &one.replica);
     let last = seen.last.insert((node, id), (one.process_number, now, one.usable));
     if !one.usable {

@@ -122,7 +122,7 @@ pub(super) fn step(cluster: &mut SimulatedCluster, before: &Image, after: &Image
     Ok(())
 }
 
-fn counts(partition: &Partition, node: NodeId) -> bool {
+pub(super) fn counts(partition: &Partition, node: NodeId) -> bool {
     partition.leader == node || partition.isr.contains(&node) || partition.elr.contains(&node)
 }
 
