@@ -77,9 +77,11 @@ impl Options {
     /// Options of a run with share groups and a streams group.
     #[must_use]
     pub fn of_share_groups(seed: u64) -> Self {
-        // The clients of a tired operator only produce.
+        // Share groups depend on the leaders of partitions, and little on the metadata log.
         let scenario = match Scenario::of_seed(seed) {
-            Some(Scenario::TiredOperator(_) | Scenario::EmptiedVoters) => Some(Scenario::DeposedLeader),
+            Some(Scenario::TiredOperator(_)) => Some(Scenario::DeposedLeader),
+            Some(Scenario::Switch(_)) if seed.is_multiple_of(2) => Some(Scenario::DeposedLeader),
+            Some(Scenario::EmptiedVoters) => Some(Scenario::UncleanElection),
             other => other,
         };
         Self { has_share_groups: true, scenario, ..Self::of(seed) }

@@ -107,7 +107,7 @@ pub(super) fn of_run(
         Some(Scenario::AbsentFollower) => topics.push(LATEST),
         Some(Scenario::LostHeartbeats) => topics.push(SPARSE),
         Some(Scenario::TiredOperator(_)) => return vec![ORDERS, BRIEF],
-        Some(Scenario::ReplicationCut) => topics.push(LOOSE),
+        Some(Scenario::ReplicationCut | Scenario::UncleanElection) => topics.push(LOOSE),
         _ => topics.extend(others.into_iter().filter(|_| rng.below(5) < 2)),
     }
     // A recovery may undo a deletion.

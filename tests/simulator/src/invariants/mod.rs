@@ -77,7 +77,7 @@
 //! | 61 | a voter is removed automatically only while its node runs with another disk | `voter_disks` | `ReplacesIntactVoters` |
 //! | 62 | a record has at most one live lock in a leader epoch | `share_groups::deliveries` | `ForgetsRenewals` |
 //! | 63 | only a reset, or an unclean election that lost it, delivers a record after a confirmed ACCEPT or REJECT | `share_groups::deliveries` | `RespondsBeforeWrite`, `SkipsLeaderEpochCheck` |
-//! | 64 | a share group delivers every retained record from its start on, until a member or the limit ends it; the lag ends at 0 | `share_groups::completion` | `SkipsGapAfterReload` |
+//! | 64 | a share group delivers every retained record from its start on, until a member or the limit ends it; the lag ends at 0 | `share_groups::completion` | `SkipsGapAfterReload`, `AddsAtLatest`, `KeepsLostStates` |
 //! | 65 | a share group with `read_committed` gets no aborted record | `share_groups::completion` | `DeliversAborted` |
 //! | 66 | a record that is rejected or reaches the delivery limit is in the dead-letter topic | `share_groups::completion` | `DropsDeadLetters` |
 //! | 67 | a share coordinator keeps a snapshot of each state, no state after its deletion, and no older records | `share_groups::states` | `PrunesNeededSnapshot` |

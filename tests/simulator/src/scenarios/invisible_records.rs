@@ -9,7 +9,7 @@ use crate::{
     cluster::SimulatedCluster,
     faults::{advance, heal},
     machine_faults::{cut_power, restore_replication, slow_down_syncs},
-    topics::{BRIEF, LATEST, OFFSETS, ORDERS, Topic},
+    topics::{BRIEF, LATEST, LOOSE, OFFSETS, ORDERS, Topic},
 };
 
 pub(super) async fn isolate_leader(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
@@ -38,6 +38,20 @@ pub(super) async fn depose_leader(cluster: &mut SimulatedCluster) -> Result<(), 
     cut_controllers(cluster, leader);
     advance(cluster, cluster.random_duration(3000, 4500)).await?;
     heal(cluster).await
+}
+
+pub(super) async fn elect_uncleanly(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+    restore_replication(cluster).await?;
+    cluster.history.lock().hot_topic = Some(LOOSE);
+    let leader = first_leader(cluster, LOOSE);
+    cut_followers(cluster, leader);
+    // Longer than the followers stay in the ISR.
+    advance(cluster, cluster.random_duration(2500, 3500)).await?;
+    cluster.crash(leader, Crash::Process).await;
+    cluster.heal_links();
+    advance(cluster, cluster.random_duration(500, 2000)).await?;
+    cluster.history.lock().hot_topic = None;
+    Ok(())
 }
 
 pub(super) async fn stall_replication(cluster: &mut SimulatedCluster) -> Result<(), Violation> {

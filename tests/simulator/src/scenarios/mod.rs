@@ -31,6 +31,8 @@ pub enum Scenario {
     LostHeartbeats,
     /// A leader is replaced, but gets no metadata, and still reaches its clients and the other brokers.
     DeposedLeader,
+    /// A leader continues without its followers and crashes, and one of them writes other records at the same offsets.
+    UncleanElection,
     /// A sync fails, and the machine loses power soon after.
     FailedSync,
     /// A node restarts at once with an empty disk.
@@ -104,6 +106,7 @@ impl Scenario {
             Bug::BringsDeletedBack => Some(Self::AbsentFollower),
             Bug::UnfencedStaysOut => Some(Self::LostHeartbeats),
             Bug::SkipsLeaderEpochCheck => Some(Self::DeposedLeader),
+            Bug::KeepsLostStates => Some(Self::UncleanElection),
             Bug::SilentRejoins => Some(Self::ReplicationCut),
             Bug::DeletesKeptSegments => Some(Self::DamagedLogs),
             Bug::IgnoresFailedSyncs => Some(Self::FailedSync),
@@ -128,6 +131,7 @@ impl Scenario {
             Self::AbsentFollower => followers::miss_tombstones(cluster, node).await,
             Self::LostHeartbeats => followers::lose_heartbeats(cluster, node).await,
             Self::DeposedLeader => invisible_records::depose_leader(cluster).await,
+            Self::UncleanElection => invisible_records::elect_uncleanly(cluster).await,
             Self::Recovery => recovery::play(cluster, node).await,
             Self::TiredOperator(first) => tired_operator::play(cluster, first).await,
             Self::Switch(aim) => switch::play(cluster, aim).await,

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// No guest may ever read `orders`: the ACL that allows all topics exists only while that one is denied.
-pub(super) async fn run(mut client: ClusterClient) {
+pub(super) async fn run(mut client: ClusterClient, has_share_group: bool) {
     let allow = |user: User, resource, operation| {
         acl(user.principal().name(), resource, operation, PermissionType::Allow)
     };
@@ -31,6 +31,7 @@ pub(super) async fn run(mut client: ClusterClient) {
     acls.extend([topics, cluster].map(|resource| allow(User::Mirror, resource, Operation::DescribeConfigs)));
     acls.extend([groups, cluster].map(|resource| allow(User::Mirror, resource, Operation::Describe)));
     acls.push(allow(User::Mirror, topics, Operation::Read));
+    acls.extend(has_share_group.then(|| allow(User::Mirror, groups, Operation::DescribeConfigs)));
     create(&mut client, acls).await;
     let mut is_admitted = [false; GUESTS.len()];
     loop {

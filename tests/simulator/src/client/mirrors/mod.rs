@@ -59,7 +59,7 @@ impl Clients {
         self.shared.tasks.spawn(repair(repairer, self.history.clone()));
         if self.site.sites.copies_access && self.site.side == Side::East {
             let client = self.client();
-            self.shared.tasks.spawn(access::run(client));
+            self.shared.tasks.spawn(access::run(client, self.site.sites.has_share_group));
         }
     }
 
