@@ -2,7 +2,7 @@ const { test, expect, HOSTILE } = require("./harness");
 const { confirm, follow, press, rows, tile } = require("./harness/pages");
 const { streamsMember } = require("./harness/streams");
 
-test("a share group shows its lag and members, and is reset and deleted", { tag: "@main" }, async ({ page, cluster }) => {
+test("a share group shows its lag and members, and is reset and deleted", async ({ page, cluster }) => {
   await cluster.createTopic("q-jobs");
   await cluster.produce("q-jobs", ["a", "b", "c", "d", "e"]);
   const consume = ["consume", "q-jobs", "--share", "q-workers", "--from-beginning", "--timeout=120"];
