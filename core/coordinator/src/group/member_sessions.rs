@@ -81,6 +81,16 @@ impl<T: Default> MemberSessions<T> {
         self.members.remove(id);
     }
 
+    /// Forgets all but the scheduled checks of the members, whose sessions the caller renews. A scheduled check cannot be
+    /// cancelled, so each failed append would otherwise add one for every member.
+    pub(super) fn reset(&mut self, now: Moment, is_member: impl Fn(&MemberId) -> bool) {
+        self.members.retain(|id, session| {
+            let check = session.check.filter(|check| *check > now);
+            *session = MemberSession { check, ..MemberSession::default() };
+            is_member(id)
+        });
+    }
+
     /// Begins the session of a member, or begins it again.
     pub(super) fn renew(
         &mut self,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{ConsumerSessions, GroupUpdate};
+use super::GroupUpdate;
 use crate::group::{
     member_sessions::{REVOCATION_TIMEOUT_MIN, heartbeat_interval},
     record::MemberState,
@@ -14,7 +14,7 @@ const LOGGER: &str = "quorate_core::coordinator::group::consumer::sessions";
 impl GroupUpdate<'_, '_> {
     /// Begins the sessions of all members.
     pub(in crate::group) fn restore_sessions(&mut self) {
-        *self.sessions = ConsumerSessions::default();
+        self.sessions.reset(self.scope.context.now, |id| self.group.member(id).is_some());
         for id in self.group.members().map(|(id, ..)| id.clone()).collect::<Vec<_>>() {
             self.renew_session(&id);
             self.limit_revocation(&id);

@@ -83,7 +83,7 @@ impl StreamsSessions {
 impl StreamsUpdate<'_, '_> {
     /// Begins the sessions of all members.
     pub(in crate::group) fn restore_sessions(&mut self) {
-        self.sessions.members = MemberSessions::default();
+        self.sessions.members.reset(self.scope.context.now, |id| self.group.member(id).is_some());
         self.sessions.offsets.retain(|id, _| self.group.member(id).is_some());
         // A member may have any epoch of an earlier coordinator, and must not take it for the current one.
         self.sessions.endpoint_epoch = i32::from_be_bytes(self.scope.context.rng.bytes()) & i32::MAX;

@@ -181,6 +181,24 @@ fn a_member_that_does_not_revoke_is_removed() {
 }
 
 #[test]
+fn a_failed_append_adds_no_timeouts_for_the_other_members() {
+    let timeouts = |members: usize| {
+        let mut group = table(1, &NO_DELAYS);
+        for member in 0..members {
+            group.heartbeat(&format!("a{member}"));
+        }
+        group.accepts_appends = false;
+        for _ in 0..50 {
+            group.wait(1);
+            assert_eq!(group.request("b1").error_code, ErrorCode::COORDINATOR_NOT_AVAILABLE.0);
+        }
+        let end = group.now.plus(Duration::from_secs(100));
+        std::iter::from_fn(|| group.shard.timers.pop(end)).count()
+    };
+    assert_eq!(timeouts(11), timeouts(1) + 10);
+}
+
+#[test]
 fn a_lost_response_is_repeated() {
     let mut group = table(2, &NO_DELAYS);
     group.heartbeat("a1");
