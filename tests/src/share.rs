@@ -163,8 +163,12 @@ impl Feed {
         let is_new =
             |value: &str| value.rsplit('-').next().and_then(|number| number.parse().ok()) >= Some(first_new);
         let (mut read, mut served) = (vec![0; members.len()], BTreeSet::new());
+        let mut polls = 0_u32;
         wait_for("a new record of each partition", TIMEOUT, || {
-            for action in self.actions {
+            polls += 1;
+            // The rate drops after a burst, so that a slow member catches up with its backlog.
+            let is_due = polls <= 20 || polls.is_multiple_of(10);
+            for action in self.actions.iter().filter(|_| is_due) {
                 let value = format!("{action}-{:08}", self.written.len());
                 self.producer.write(&format!("{value}\n"));
                 self.written.insert(value);

@@ -187,8 +187,13 @@ pub(crate) async fn ranges_beyond_the_acquired_offsets(node: &Node) {
     assert_eq!(fetched.responses[0].partitions[0].acquired_records.len(), 1);
 
     let scattered: Vec<_> = (0..).step_by(2).take(ELEMENTS).map(|offset| (offset, offset)).collect();
-    let invalid =
-        [&[(0, i64::MAX)][..], &[(i64::MAX, i64::MAX)], &[(i64::MAX, i64::MIN)], &[(0, 0); 2], &scattered];
+    let invalid = [
+        &[(0, i64::MAX)][..],
+        &[(i64::MAX, i64::MAX)],
+        &[(i64::MAX, i64::MIN)],
+        &[(0, 1), (0, 0)],
+        &scattered,
+    ];
     for (epoch, ranges) in (1..).zip(invalid) {
         let response = call_on(&mut peer, &acknowledge("ranges", epoch, topics(topic, ranges))).await;
         assert_eq!(
