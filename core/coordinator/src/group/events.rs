@@ -32,9 +32,6 @@ impl Shard for GroupShard {
             decoded => {
                 let id = decoded.group().clone();
                 self.groups.apply(decoded, record.value.is_none());
-                if self.groups.streams(&id).is_none() {
-                    self.streams_sessions.remove(&id);
-                }
                 self.uncommitted.insert(id, offset.plus(1));
             }
         }
@@ -163,7 +160,9 @@ impl Shard for GroupShard {
                 GroupRecord::Streams(..) => self.restore_streams_sessions(&id, context, &mut output),
             }
             // The records may have been a new assignment, whose timeout has passed.
-            self.timers.schedule(context.now.plus(TOPICS_UPDATE_DELAY), Timeout::GroupTopicsUpdate(id));
+            if self.outdated_groups.insert(id.clone()) {
+                self.timers.schedule(context.now.plus(TOPICS_UPDATE_DELAY), Timeout::GroupTopicsUpdate(id));
+            }
         }
         // The records may have made way for a classic group.
         for id in seen {
@@ -235,6 +234,7 @@ impl Shard for GroupShard {
                 self.outdated_groups.remove(&id);
                 self.update_topics(&id, context, &mut output);
             }
+            Some((_, Timeout::ShareRetry(id))) => self.update_topics(&id, context, &mut output),
             Some((_, Timeout::ShareRequest(id, request))) => {
                 self.update_share(&id, context, &mut output, |group| group.time_out(request));
             }

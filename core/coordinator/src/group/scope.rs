@@ -29,6 +29,8 @@ pub(super) enum Timeout {
     HeldFetch(RequestId),
     /// The end of the time that a request to a share group waits for share coordinators.
     ShareRequest(GroupId, RequestId),
+    /// The next attempt of a share group to change its states.
+    ShareRetry(GroupId),
     /// The next attempt to lower the offsets of mirrored partitions.
     LowerOffsets,
 }

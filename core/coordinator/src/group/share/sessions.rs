@@ -61,13 +61,16 @@ impl ShareUpdate<'_, '_> {
     }
 
     pub(super) fn pause_changes(&mut self) {
-        self.sessions.retry_at = self.scope.context.now.plus(self.config.retry_interval);
-        self.scope.timers.schedule(self.sessions.retry_at, Timeout::GroupTopicsUpdate(self.id.clone()));
+        let now = self.scope.context.now;
+        if self.sessions.retry_at <= now {
+            self.sessions.retry_at = now.plus(self.config.retry_interval);
+            self.scope.timers.schedule(self.sessions.retry_at, Timeout::ShareRetry(self.id.clone()));
+        }
     }
 
     /// Begins the sessions of all members.
     pub(in crate::group) fn restore_sessions(&mut self) {
-        self.sessions.members = MemberSessions::default();
+        self.sessions.members.reset(self.scope.context.now, |id| self.group.members().contains_key(id));
         for id in self.group.members().clone().keys() {
             self.renew_session(id);
         }

@@ -157,3 +157,25 @@ impl Coordinator {
         }
     }
 }
+
+#[test]
+fn failed_appends_do_not_multiply_the_updates_of_a_group() {
+    let mut coordinator = Coordinator::new(GroupConfig::default());
+    coordinator.set_partitions("orders", 1);
+    coordinator.run(&["share", "A", "joins", "with", "orders"]);
+    coordinator.accepts_appends = false;
+    coordinator.set_partitions("orders", 2);
+    coordinator.pass(Duration::from_secs(2));
+    for _ in 0..50 {
+        coordinator.run(&["share", "B", "joins", "with", "orders"]);
+        coordinator.pass(Duration::from_millis(7));
+    }
+    coordinator.pass(Duration::from_secs(1));
+    let (end, mut timeouts) = (coordinator.now.plus(Duration::from_secs(5)), 0);
+    while let Some(deadline) = coordinator.shard.next_deadline().filter(|deadline| *deadline <= end) {
+        coordinator.advance(deadline);
+        coordinator.decide(GroupShard::expire);
+        timeouts += 1;
+    }
+    assert!((5..=10).contains(&timeouts), "{timeouts}");
+}

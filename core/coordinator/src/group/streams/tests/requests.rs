@@ -1,7 +1,10 @@
 //! Heartbeats that are refused, and statuses that depend on the request.
 
 use super::*;
-use crate::group::topology::limits::*;
+use crate::group::{
+    record::{GroupMetadata, GroupRecord},
+    topology::limits::*,
+};
 
 type Change = fn(&mut StreamsGroupHeartbeatRequest);
 
@@ -158,4 +161,23 @@ fn a_group_has_limited_tasks_and_keeps_limited_offsets() {
     assert_eq!(group.missing, []);
     let kept: usize = group.describe().members.iter().map(|member| member.task_offsets.len()).sum();
     assert_eq!(kept, TASK_OFFSETS_MAX);
+}
+
+#[test]
+fn the_member_that_replaces_a_classic_group_has_a_session() {
+    let mut group = coordinator();
+    let classic = GroupMetadata {
+        protocol_type: "consumer".into(),
+        generation: 2,
+        protocol: None,
+        leader: None,
+        state_time_ms: 1,
+        members: Vec::new(),
+    };
+    let records = vec![GroupRecord::GroupMetadata(GROUP.into(), Some(classic)).encode()];
+    group.decide(|_, _| Output { records, ..Output::default() });
+    group.fail_over();
+    assert!(group.heartbeat("a1").epoch > 0);
+    group.wait(60_000);
+    assert!(group.group().is_empty());
 }
