@@ -110,6 +110,19 @@ impl Fetcher {
         }
     }
 
+    /// Keeps the acquired records and the membership. If that fails and a lock expires, [`Fetcher::accept`] reports it.
+    pub(super) async fn renew(
+        &mut self,
+        cluster: &mut ClusterClient,
+        leader: i32,
+        acquired: &[PartitionData],
+    ) {
+        if let Some(session) = self.sessions.get_mut(&leader) {
+            drop(session.renew(cluster, &self.member, acquired).await);
+        }
+        drop(self.heartbeat(cluster).await);
+    }
+
     /// Releases the records that are not accepted, and leaves the group.
     pub(super) async fn leave(mut self, cluster: &mut ClusterClient) -> Result<(), String> {
         while let Some((_, session)) = self.sessions.pop_first() {

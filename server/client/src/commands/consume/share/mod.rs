@@ -6,6 +6,7 @@ mod session;
 mod start;
 
 use std::{
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicI64, Ordering::Relaxed},
@@ -28,6 +29,9 @@ use crate::{
 
 /// The time after a signal in which the acquired records are still printed.
 const PRINT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// While the output is blocked. Without renewals, a slow reader would get the same records up to the delivery count limit.
+const RENEW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Prints and accepts records until none is available, or without end with `--follow`.
 ///
@@ -106,15 +110,21 @@ impl ShareConsumer {
             }
             Ok(())
         };
-        let mut is_interrupted = false;
+        let (clock, mut is_interrupted) = (self.cluster.runtime.clock.clone(), false);
         let give_up = async {
             self.signals.next().await;
             is_interrupted = true;
-            let _ = self.cluster.runtime.clock.timeout(PRINT_TIMEOUT, self.signals.next()).await;
+            let _ = clock.timeout(PRINT_TIMEOUT, self.signals.next()).await;
         };
-        let outcome: Result<(), String> = tokio::select! { biased;
-            outcome = print => outcome,
-            () = give_up => Ok(()),
+        let outcome: Result<(), String> = {
+            let (mut print, mut give_up) = (pin!(print), pin!(give_up));
+            loop {
+                tokio::select! { biased;
+                    outcome = &mut print => break outcome,
+                    () = &mut give_up => break Ok(()),
+                    () = clock.sleep(RENEW_INTERVAL) => self.fetcher.renew(&mut self.cluster, leader, partitions).await,
+                }
+            }
         };
         let printed =
             Vec::from_iter(positions.iter().map(|(data, position)| (*data, position.load(Relaxed))));

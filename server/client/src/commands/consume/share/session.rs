@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_consensus::ids::TopicId;
 use quorate_protocol::{
+    apis::ApiKey,
     bodies::{
         ShareAcknowledgeRequest, ShareFetchRequest,
         share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic},
@@ -24,6 +25,9 @@ const MAX_BYTES: i32 = 4 << 20;
 /// The acquire mode that does not exceed MaxRecords (KIP-1206).
 const RECORD_LIMIT: i8 = 1;
 const ACCEPT: i8 = 1;
+const RENEW: i8 = 4;
+/// The first version of ShareAcknowledge with [`RENEW`] (KIP-1222).
+const RENEW_VERSION: i16 = 2;
 const OPEN_EPOCH: i32 = 0;
 const CLOSE_EPOCH: i32 = -1;
 
@@ -79,14 +83,39 @@ impl Session {
         member: &ShareMember,
         printed: &[(&PartitionData, i64)],
     ) -> Result<(), AttemptError> {
-        let partitions = printed
-            .iter()
-            .map(|(data, position)| (data.partition_index, accepted(&data.acquired_records, *position)));
+        self.acknowledge(cluster, member, printed, ACCEPT).await
+    }
+
+    /// Renews the locks of all acquired records, if the leader can.
+    pub(super) async fn renew(
+        &mut self,
+        cluster: &mut ClusterClient,
+        member: &ShareMember,
+        acquired: &[PartitionData],
+    ) -> Result<(), AttemptError> {
+        if self.client.version(ApiKey::SHARE_ACKNOWLEDGE) < Some(RENEW_VERSION) {
+            return Ok(());
+        }
+        let all = Vec::from_iter(acquired.iter().map(|data| (data, i64::MAX)));
+        self.acknowledge(cluster, member, &all, RENEW).await
+    }
+
+    async fn acknowledge(
+        &mut self,
+        cluster: &mut ClusterClient,
+        member: &ShareMember,
+        positions: &[(&PartitionData, i64)],
+        kind: i8,
+    ) -> Result<(), AttemptError> {
+        let partitions = positions.iter().map(|(data, position)| {
+            (data.partition_index, batches_below(&data.acquired_records, *position, kind))
+        });
         let topics = self.topics(partitions.filter(|(_, batches)| !batches.is_empty()));
         if topics.is_empty() {
             return Ok(());
         }
-        let request = acknowledgement(member, self.next_epoch()).with_topics(topics);
+        let request =
+            acknowledgement(member, self.next_epoch()).with_is_renew_ack(kind == RENEW).with_topics(topics);
         let response =
             cluster.check_result(&self.client, self.client.call(&request, REQUEST_TIMEOUT).await)?;
         check(response.error_code, member, response.error_message.as_deref())?;
@@ -132,12 +161,12 @@ fn check(code: i16, member: &ShareMember, message: Option<&str>) -> Result<(), A
 }
 
 /// Offsets without a record are accepted with their neighbours, which finishes them as the type GAP would.
-fn accepted(acquired: &[AcquiredRecords], position: i64) -> Vec<AcknowledgementBatch> {
+fn batches_below(acquired: &[AcquiredRecords], position: i64, kind: i8) -> Vec<AcknowledgementBatch> {
     let printed = acquired.iter().filter(|range| range.first_offset < position).map(|range| {
         AcknowledgementBatch::default()
             .with_first_offset(range.first_offset)
             .with_last_offset(range.last_offset.min(position - 1))
-            .with_acknowledge_types(vec![ACCEPT])
+            .with_acknowledge_types(vec![kind])
     });
     printed.collect()
 }
@@ -153,7 +182,7 @@ mod tests {
         for (position, expected) in
             [(0, &[][..]), (2, &[]), (4, &[(2, 3)]), (8, &[(2, 4)]), (i64::MAX, &[(2, 4), (8, 9)])]
         {
-            let batches = accepted(&acquired, position);
+            let batches = batches_below(&acquired, position, ACCEPT);
             let ranges = Vec::from_iter(batches.iter().map(|batch| (batch.first_offset, batch.last_offset)));
             assert_eq!(ranges, expected, "{position}");
         }
