@@ -82,6 +82,7 @@ fn a_queue_is_consumed_described_reset_and_deleted() {
     ] {
         assert!(fail(&cluster, refused).contains("not a share group"), "{refused}");
     }
+    assert!(fail(&cluster, "consume jobs --group q").contains("is a share group: read with --share"));
     for flag in ["--group g", "--partition 0", "--offset 1", "--isolation read_committed"] {
         assert!(
             fail(&cluster, &format!("consume jobs --share q {flag}")).contains("cannot be used with"),
@@ -97,7 +98,7 @@ fn a_queue_is_consumed_described_reset_and_deleted() {
 
 #[test]
 fn records_that_a_blocked_or_closed_output_has_not_taken_are_delivered_again() {
-    let cluster = start(1);
+    let mut cluster = start(1);
     // Much more than a pipe holds.
     let lines: String = (0..400).map(|number| format!("{number:0999}\n")).collect();
     succeed(&cluster, "produce jobs", &lines);
@@ -108,6 +109,12 @@ fn records_that_a_blocked_or_closed_output_has_not_taken_are_delivered_again() {
     for refused in ["group reset-offsets q --topic jobs --to-latest --execute", "group delete q"] {
         assert!(fail(&cluster, refused).contains("group 'q' has members"), "{refused}");
     }
+    let port = cluster.node(1).http_port();
+    wait_for("renewed locks", TIMEOUT, || {
+        let page = http_get(port, "/metrics").ok()?.1;
+        let prefix = r#"quorate_share_acknowledgements_total{type="renew"} "#;
+        page.lines().filter_map(|line| line.strip_prefix(prefix)).any(|count| count != "0").then_some(())
+    });
     let first = format!("0{}", blocked.interrupt());
     assert!(first.len() < lines.len());
     let closed = Consumer::start(&cluster, "consume jobs --share q --follow");

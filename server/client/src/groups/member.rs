@@ -19,6 +19,7 @@ use quorate_protocol::{
 
 use super::{
     coordinator::{call_coordinator, call_coordinator_within, coordinator},
+    describe::{SHARE, describe_with_type},
     offsets::Membership,
 };
 use crate::{
@@ -172,6 +173,14 @@ impl Member {
             let has_lost_id = has_new_id && error == ErrorCode::UNKNOWN_MEMBER_ID;
             if has_lost_id || error == ErrorCode::COORDINATOR_NOT_AVAILABLE {
                 self.check_sync_timeout(cluster, error)?;
+            }
+            if error == ErrorCode::INCONSISTENT_GROUP_PROTOCOL
+                && matches!(describe_with_type(cluster, &self.group).await, Ok(Some((SHARE, _))))
+            {
+                return Err(AttemptError::Fatal(format!(
+                    "group '{}' is a share group: read with --share instead of --group",
+                    self.group
+                )));
             }
             if !self.check(joined.error_code)? {
                 return Ok(None);
