@@ -8,7 +8,10 @@ use bytes::{BufMut, BytesMut};
 pub(crate) use kafka_protocol::protocol::StrBytes;
 pub(crate) use uuid::Uuid;
 
-use super::primitives::{STRING_BYTES_MAX, Writer as _};
+use super::{
+    outgoing::{OutgoingFrame, TransferableRecords},
+    primitives::{STRING_BYTES_MAX, Writer as _},
+};
 pub(crate) use super::{
     primitives::{Malformed, Reader},
     schema::{Field, Kind, Layout},
@@ -147,10 +150,11 @@ pub(crate) trait Struct: Default {
     fn fields_mut(&mut self) -> impl Iterator<Item = &mut dyn Codec>;
 }
 
-/// Collects small values, so that only byte arrays are written to the target one by one.
 pub(crate) struct Output<'a> {
+    /// The values since the last byte array.
     pending: BytesMut,
-    target: &'a mut dyn BufMut,
+    /// Moves those values and a byte array to the target, so that large arrays are copied at most once.
+    write_bytes: &'a mut dyn FnMut(&mut BytesMut, &[u8]),
     version: i16,
 }
 
@@ -162,9 +166,37 @@ pub(crate) struct Input<'a> {
 }
 
 pub(crate) fn encode(value: &dyn Codec, target: &mut dyn BufMut, version: i16) {
-    let mut output = Output { pending: BytesMut::with_capacity(256), target, version };
+    let rest = write(value, version, &mut |pending, bytes| {
+        pending.count(true, Some(bytes.len()));
+        target.put_slice(pending);
+        pending.clear();
+        target.put_slice(bytes);
+    });
+    target.put_slice(&rest);
+}
+
+/// Like [`encode`], with `records` in place of the byte arrays.
+pub(crate) fn encode_with_records(
+    value: &dyn Codec,
+    records: &mut dyn Iterator<Item = TransferableRecords>,
+    frame: &mut OutgoingFrame,
+    version: i16,
+) {
+    let rest = write(value, version, &mut |pending, _| {
+        let records = records.next().unwrap_or_default();
+        pending.count(true, Some(records.len()));
+        frame.buffer().put_slice(pending);
+        pending.clear();
+        frame.push(records);
+    });
+    frame.buffer().put_slice(&rest);
+}
+
+/// Returns the values after the last byte array.
+fn write(value: &dyn Codec, version: i16, write_bytes: &mut dyn FnMut(&mut BytesMut, &[u8])) -> BytesMut {
+    let mut output = Output { pending: BytesMut::with_capacity(256), write_bytes, version };
     value.write(&mut output);
-    output.target.put_slice(&output.pending);
+    output.pending
 }
 
 /// Decodes a body whose number of elements the check against its schema has limited.
@@ -275,7 +307,7 @@ value! {
     for Uuid: Kind::Fixed(16), |value, output| output.pending.uuid(*value), |input| input.reader.uuid()?;
     for StrBytes: Kind::String, |value, output| output.string(Some(value)), |input| required(input.string())?;
     for Option<StrBytes>: Kind::String, |value, output| output.string(value.as_ref()), |input| input.string()?;
-    for Bytes: Kind::Bytes, |value, output| output.bytes(value),
+    for Bytes: Kind::Bytes, |value, output| (output.write_bytes)(&mut output.pending, value),
         |input| input.body.slice_ref(required(input.reader.nullable_bytes(true))?);
     <T> for Vec<T>: Kind::Array(&T::KIND), |value, output| output.array(Some(value)), |input| required(input.array())?;
     <T> for Option<Vec<T>>: Kind::Array(&T::KIND), |value, output| output.array(value.as_deref()), |input| input.array()?;
@@ -290,13 +322,6 @@ impl Output<'_> {
     fn string(&mut self, value: Option<&StrBytes>) {
         let value = value.map(|value| value.split_at(value.floor_char_boundary(STRING_BYTES_MAX)).0);
         self.pending.nullable_string(true, value);
-    }
-
-    fn bytes(&mut self, value: &[u8]) {
-        self.pending.count(true, Some(value.len()));
-        self.target.put_slice(&self.pending);
-        self.pending.clear();
-        self.target.put_slice(value);
     }
 
     fn array<T: Value>(&mut self, elements: Option<&[T]>) {

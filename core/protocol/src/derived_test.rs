@@ -94,3 +94,16 @@ fn null_is_rejected_unless_the_field_permits_it_and_a_long_string_is_truncated()
     let decoded: ShareFetchRequest = bodies::decode_request(encoded(&request, 2), 2).unwrap();
     assert_eq!((decoded.group_id, decoded.member_id), (None, Some(text("ä".repeat(16_383)))));
 }
+
+#[test]
+fn separate_records_take_the_places_of_the_byte_arrays() {
+    let key = ApiKey::SHARE_FETCH;
+    bodies::tests::for_each_sample(key, schemas::response(key).unwrap(), |intact, _, version| {
+        let mut response = bodies::decode_response::<ShareFetchRequest>(intact.clone(), version).unwrap();
+        let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
+        let records = partitions.map(|partition| std::mem::take(&mut partition.records).into()).collect();
+        let mut frame = OutgoingFrame::new();
+        response.encode_with_records(records, &mut frame, version);
+        assert_eq!(frame.into_bytes().unwrap(), intact);
+    });
+}

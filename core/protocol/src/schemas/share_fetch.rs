@@ -1,7 +1,10 @@
 //! The APIs with which the members of share groups get and acknowledge records (KIP-932).
 
 use super::notation::schemas;
-use crate::derived::structs;
+use crate::{
+    derived::{self, structs},
+    outgoing::{OutgoingFrame, TransferableRecords},
+};
 
 schemas! {
     SHARE_FETCH = 78, versions 1..=2, flexible 0..,
@@ -11,6 +14,18 @@ schemas! {
     SHARE_ACKNOWLEDGE = 79, versions 1..=2, flexible 0..,
     derived share_acknowledge_request::ShareAcknowledgeRequest -> share_acknowledge_response::ShareAcknowledgeResponse
     errors [error_code, responses/partitions/error_code];
+}
+
+impl share_fetch_response::ShareFetchResponse {
+    /// Appends the body, with records that stay in their files. `records` has those of each partition, in their order.
+    pub fn encode_with_records(
+        &self,
+        records: Vec<TransferableRecords>,
+        frame: &mut OutgoingFrame,
+        version: i16,
+    ) {
+        derived::encode_with_records(self, &mut records.into_iter(), frame, version);
+    }
 }
 
 pub mod share_fetch_request {

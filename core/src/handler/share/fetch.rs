@@ -163,7 +163,7 @@ impl Fetching {
         response.body.acquisition_lock_timeout_ms = millis(config.rules.lock_duration);
         request.timer.count_errors(&response.body);
         let mut frame = request.begin_response(&InternalFields::default());
-        response.encode(&mut frame);
+        response.body.encode_with_records(response.records, &mut frame, request.version);
         Response::Frame(frame)
     }
 }
