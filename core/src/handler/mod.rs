@@ -62,7 +62,10 @@ mod response_queue;
 mod routes;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod share;
+mod share_state;
 mod startup;
+mod streams;
 mod telemetry;
 mod telemetry_receiver;
 #[cfg(test)]
@@ -111,10 +114,13 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     describe_user_scram_credentials::API,
     fetch::API,
     find_coordinator::API,
+    group::alter_share_group_offsets::API,
     group::consumer_group_describe::API,
     group::consumer_group_heartbeat::API,
     group::delete_groups::API,
+    group::delete_share_group_offsets::API,
     group::describe_groups::API,
+    group::describe_share_group_offsets::API,
     group::heartbeat::API,
     group::join_group::API,
     group::leave_group::API,
@@ -122,6 +128,8 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     group::offset_commit::API,
     group::offset_delete::API,
     group::offset_fetch::API,
+    group::share_group_describe::API,
+    group::share_group_heartbeat::API,
     group::sync_group::API,
     group::txn_offset_commit::API,
     hello::API,
@@ -138,6 +146,16 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     produce::API,
     sasl_authenticate::API,
     sasl_handshake::API,
+    share::acknowledge::API,
+    share::fetch::API,
+    share_state::DELETE_API,
+    share_state::INITIALIZE_API,
+    share_state::READ_API,
+    share_state::SUMMARY_API,
+    share_state::WRITE_API,
+    streams::describe::API,
+    streams::heartbeat::API,
+    streams::topology_description_update::API,
     telemetry::PUSH_API,
     telemetry::SUBSCRIBE_API,
     transaction::add_offsets_to_txn::API,
