@@ -26,7 +26,7 @@ pub(crate) use self::{
     coordinator::{call_coordinator, coordinator},
     offsets::fetch_offsets,
     positions::{Position, positions},
-    share_offsets::share_error,
+    share_offsets::{serves_share_offsets, share_error},
 };
 pub use self::{
     describe::{Group, Member, describe_group},

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_metadata::internal_topics::SHARE_GROUP_STATE;
 use quorate_protocol::{
+    apis::ApiKey,
     bodies::{
         AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, GroupId,
         alter_share_group_offsets_request::{
@@ -71,6 +72,22 @@ pub async fn share_start_offsets(
         ))
     });
     offsets.collect()
+}
+
+/// Returns whether the start offsets of `group` could be set. Kafka 4.1 lists the APIs, but disables them by default.
+pub(crate) async fn serves_share_offsets(
+    cluster: &mut ClusterClient,
+    group: &str,
+) -> Result<bool, AttemptError> {
+    let client = coordinator(cluster, group).await?.client;
+    if client.version(ApiKey::ALTER_SHARE_GROUP_OFFSETS).is_none() {
+        return Ok(false);
+    }
+    Ok(!share_offsets_at(cluster, &client, &[group.to_owned()]).await?.values().any(is_disabled))
+}
+
+fn is_disabled(described: &Result<ShareOffsets, ErrorCode>) -> bool {
+    matches!(described, Err(ErrorCode::UNSUPPORTED_VERSION))
 }
 
 /// Requests the progress of share groups of one coordinator.
@@ -156,5 +173,24 @@ pub(crate) fn share_error(error: ErrorCode, subject: &str, message: Option<&str>
             "{subject} is not a share group: use another name, or delete it with 'quorate group delete'"
         )),
         _ => AttemptError::new(error, subject, message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_or_forbidden_group_does_not_mean_that_share_groups_are_disabled() {
+        for (error, expected) in [
+            (ErrorCode::UNSUPPORTED_VERSION, true),
+            (ErrorCode::NONE, false),
+            (ErrorCode::GROUP_ID_NOT_FOUND, false),
+            (ErrorCode::GROUP_AUTHORIZATION_FAILED, false),
+            (ErrorCode::COORDINATOR_NOT_AVAILABLE, false),
+        ] {
+            let group = DescribeShareGroupOffsetsResponseGroup::default().with_error_code(error.0);
+            assert_eq!(is_disabled(&offsets_of(&group)), expected, "{error}");
+        }
     }
 }

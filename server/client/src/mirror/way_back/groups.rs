@@ -91,11 +91,12 @@ pub(super) async fn examine(
     }
     let theirs = if !ours.is_share_group {
         fetch(source, group, topics, Isolation::ReadUncommitted).await?
-    } else if coordinator(source, group).await?.client.version(ApiKey::ALTER_SHARE_GROUP_OFFSETS).is_some() {
+    } else if Box::pin(groups::serves_share_offsets(source, group)).await? {
         share_groups::fetch(source, group, topics).await?
     } else {
         return Ok(Verdict::Leave(format!(
-            "share group '{group}' is not returned, because that needs Kafka 4.1 or later"
+            "share group '{group}' is not returned, because the source needs Kafka 4.1 or later, with the feature \
+             share.version"
         )));
     };
     let is_active = describe_group(source, group).await?.is_some_and(|group| !group.members.is_empty());
