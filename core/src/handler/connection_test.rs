@@ -89,6 +89,8 @@ async fn api_versions_lists_the_dispatched_apis_without_internal_ones() {
                     "kraft.version",
                     "metadata.version",
                     "quorate.metadata.version",
+                    "share.version",
+                    "streams.version",
                     "transaction.version"
                 ]
             ),
