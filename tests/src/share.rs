@@ -180,7 +180,7 @@ impl Feed {
                 let finished = events(&unread).into_iter().filter(|event| event.kind == Kind::Finished);
                 served.extend(finished.filter(|event| is_new(&event.value)).map(|event| event.partition));
             }
-            (served.len() == partitions).then_some(())
+            (served.len() >= partitions).then_some(())
         });
     }
 
