@@ -31,6 +31,10 @@ impl SharePartition {
                 None => self.spawn(self.clone().expire_locks()),
             }
         }
+        // The timer's task is larger than an idle share-partition, so it ends with the last lock.
+        if state.timer.is_some() && records.next_deadline().is_none() {
+            self.timer_changed.notify_one();
+        }
         if !state.is_storing && records.has_unstored() {
             state.is_storing = true;
             self.spawn(self.clone().store());

@@ -69,9 +69,10 @@ impl InFlightRecords {
         self.ranges.end().unwrap_or(self.start)
     }
 
-    /// The time of the next call of [`InFlightRecords::expire`].
+    /// The time of the next call of [`InFlightRecords::expire`]; `None` without locks.
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
-        self.next_deadline
+        let Counts { acquired, returning, completing, .. } = self.counts();
+        self.next_deadline.filter(|_| acquired + returning + completing > 0)
     }
 
     /// Ends the locks that have expired. Returns the number of their records.

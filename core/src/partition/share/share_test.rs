@@ -335,3 +335,16 @@ fn a_new_leader_delivers_the_holes_and_voids_the_state_beyond_its_log() {
     assert!(truncate(&mut stored, 5));
     assert_eq!(Partition::loaded(2, 10, &stored).fetch("a", 100), [(5..20, 1)]);
 }
+
+#[test]
+fn no_timer_is_needed_after_the_last_lock() {
+    let mut partition = Partition::new(2, 10);
+    assert_eq!(partition.fetch("a", 10), [(0..10, 1)]);
+    let update = partition.begin("a", &[ranges(0..10, &[Accept])]).unwrap().unwrap();
+    assert!(partition.records.next_deadline().is_some(), "the write may fail");
+    partition.records.finish_write(&update.batches, true);
+    assert_eq!(partition.records.next_deadline(), None);
+    assert_eq!(partition.fetch("a", 10), [(10..20, 1)]);
+    assert!(partition.records.next_deadline().is_some());
+    assert_eq!(partition.wait(30), 10);
+}
