@@ -95,7 +95,7 @@ impl<'a> Pipeline<'a> {
 
     /// Stops an instance that ends with its standard input.
     pub(super) fn stop(&mut self, instance: &str) {
-        self.instances.remove(instance).unwrap().finish();
+        drop(self.instances.remove(instance).unwrap().finish());
     }
 
     pub(super) fn bootstrap(&self) -> String {
