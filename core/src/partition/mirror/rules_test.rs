@@ -170,6 +170,7 @@ fn a_topic_that_existed_here_continues_only_a_source_with_its_history() {
         ("11", "1111", "from 2"),
         ("11", "1_22", "from 2"),
         ("11", "a_aa", "Diverged None"),
+        ("11", "..22", "Diverged None"),
         ("122", "1__13", "Diverged Some(1)"),
         ("..", "aaaa", "Diverged None"),
         ("..", "..11", "from 2"),

@@ -115,6 +115,8 @@ pub(crate) struct Verification {
     /// The offset of the first fetch.
     offset: Offset,
     omits_epoch: bool,
+    /// Our last epoch ends in the source where our log ends. The log of another topic does not end at exactly this offset.
+    has_same_end: bool,
     stage: Stage,
     query: Query,
 }
@@ -122,8 +124,15 @@ pub(crate) struct Verification {
 impl Verification {
     pub(crate) fn begin(facts: Facts) -> (Self, Step) {
         let (end, is_empty) = (facts.log_end, facts.log_start == facts.log_end);
-        let mut this =
-            Self { facts, end, offset: end, omits_epoch: false, stage: Stage::Empty, query: Query::Earliest };
+        let mut this = Self {
+            facts,
+            end,
+            offset: end,
+            omits_epoch: false,
+            has_same_end: false,
+            stage: Stage::Empty,
+            query: Query::Earliest,
+        };
         let step = if is_empty { this.ask(Query::Earliest) } else { this.find_common_epoch() };
         (this, step)
     }
@@ -185,10 +194,7 @@ impl Verification {
             self.omits_epoch = true;
             return self.ask(Query::OwnBatch(self.end));
         };
-        if (found.epoch, found.end) == (epoch, self.facts.log_end) {
-            // The log of another topic does not end at exactly this offset.
-            self.facts.followed_ms = None;
-        }
+        self.has_same_end = (found.epoch, found.end) == (epoch, self.facts.log_end);
         let missing_from = self.start_above(found.epoch.min(epoch));
         self.end = self.end.min(found.end);
         if found.epoch < epoch && self.end == self.facts.log_end {
@@ -253,6 +259,8 @@ impl Verification {
 
     fn source_starts_at(&mut self, start: Offset) -> Step {
         let log_end = self.facts.log_end;
+        // A log reports its start as the end of every earlier epoch, also of one that it never had.
+        self.has_same_end &= start < log_end;
         match self.stage {
             Stage::Empty if self.facts.is_first_start => {
                 self.offset = self.offset.max(start);
@@ -287,7 +295,8 @@ impl Verification {
 
     /// Returns whether the compared batch is from before the topic began to follow the source. Its epoch proves nothing then.
     fn may_be_unrelated(&self) -> bool {
-        matches!(self.stage, Stage::Compare(own) if Some(own.max_timestamp) < self.facts.followed_ms)
+        !self.has_same_end
+            && matches!(self.stage, Stage::Compare(own) if Some(own.max_timestamp) < self.facts.followed_ms)
     }
 
     /// A copied batch before our end need not be compared if the epochs agree. Every other one must.
