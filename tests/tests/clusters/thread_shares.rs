@@ -45,6 +45,7 @@ type Times = BTreeMap<String, (String, u64)>;
 #[test]
 fn no_thread_has_more_than_15_percent_of_the_cpu_time_of_its_node() {
     let mut cluster = Cluster::start_with(3, &Backend::Raftrs, CONFIGS);
+    cluster.wait_ready();
     let executor = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let load = Load::connect(&mut cluster, &executor);
     let pids: Vec<u32> = cluster.ids().into_iter().map(|id| cluster.node(id).pid()).collect();
