@@ -10,6 +10,7 @@
 # `tests/install.sh screenshots` adds the font that the console prefers.
 # `tests/install.sh lint` installs only the linters of tests/lint/run.sh and cargo-deny.
 # `tests/install.sh helm` installs only Helm, and `tests/install.sh kubernetes` only the programs of tests/kubernetes.
+# `tests/install.sh seaweedfs` installs only that S3 server, and `tests/install.sh tiered` adds it and a storage plugin for Apache Kafka.
 # `tests/install.sh nextest` installs only the test runner, and needs only cargo.
 set -eu
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -303,6 +304,15 @@ compose() {
     touch "$mark"
 }
 
+# `go install` cannot build it. Release 4.16 let concurrent conditional writes all succeed.
+seaweedfs() {
+    version=4.18
+    step "seaweedfs-$version" /dev/null || return 0
+    command -v micromamba >/dev/null 2>&1 || fail "SeaweedFS comes from conda-forge: install micromamba, and put it in PATH"
+    again conda_program seaweedfs "$version" weed
+    touch "$mark"
+}
+
 # `go install` cannot build the programs of Kubernetes.
 kubernetes() {
     missing=
@@ -344,7 +354,7 @@ linters() {
 }
 
 case "${1:-}" in
-helm | kubernetes)
+helm | kubernetes | seaweedfs)
     "$1"
     exit
     ;;
@@ -384,4 +394,8 @@ migration)
 mirror-maker) java_program mirror-maker ;;
 screenshots) screenshot_font ;;
 testcontainers) testcontainers ;;
+tiered)
+    seaweedfs
+    java_program kafka-tiered
+    ;;
 esac
