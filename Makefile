@@ -54,14 +54,35 @@ test: ## also real clusters on every backend, conformance, real clients and the 
 	$(MAKE) -j2 deps test-programs
 	$(NEXTEST) --profile main
 
-test-rest: deps ## the tests that `make test` leaves out
-	$(NEXTEST) --profile main --ignore-default-filter --filterset 'not default()'
+# Each of these repeats a test of the other tiers with a further backend or further clients.
+LONG = test(/^(matrix::each_client|clients::clients_and_tools_work_on_etcd|group_histories::.*_on_etcd)/) \
+	| test(/^histories::no_.*_on_(etcd|openraft|the_raftrs_plugin)/) \
+	| test(/^transactions::copy_job::.*_on_(a_plugin|etcd|openraft)/) \
+	| test(/^outage::((etcd|library|openraft)::without_enough|etcd::etcd_may_fail|all_controllers_.*_on_openraft)/) \
+	| test(=the_oldest_etcd_passes_the_conformance_suite)
+TIERED = binary(clusters) & test(/^tiered::/)
+HAS_S3 = $(or $(wildcard .deps/bin/weed),$(shell command -v micromamba))
+TIERED_IN_REST = $(if $(HAS_S3),test(/^tiered::tour::a_cluster/),none())
+
+test-rest: deps ## the slow tests that `make test` leaves out
+	$(if $(HAS_S3),tests/install.sh seaweedfs,@echo "skipping the test against S3: its server needs micromamba" >&2)
+	$(NEXTEST) --profile main --ignore-default-filter \
+		--filterset 'not (default() | $(LONG) | $(TIERED) - $(TIERED_IN_REST))'
 	$(TEST) --doc --exclude quorate-planted
 
-test-all: test ## every test
+test-all: test ## `make test` and `make test-rest`
 	$(MAKE) test-rest
 
-verify: test-all check ## every test and every check
+.PHONY: test-long tiered
+test-long: deps ## repeats long tests on the further backends, and runs every feature with every installed client
+	$(NEXTEST) --filterset '$(LONG)'
+
+tiered: test-programs ## tiered storage on an S3 server, and compared with Apache Kafka; needs micromamba
+	tests/install.sh tiered
+	$(NEXTEST) --filterset '$(TIERED)'
+	$(TARGET)/debug/compare tiered
+
+verify: test-all check ## the tests and the checks of CI
 
 check: format lint lint-others chart docs api deny tidy ## formatting, lints, the chart, documentation, the public API, licences, tidiness
 
@@ -200,6 +221,7 @@ MEASURE = $(CARGO) build --release --locked --workspace --bin quorate --bin quor
 
 bench: ## compares with Apache Kafka on an idle machine and writes docs/performance.md (STEPS=quick selects steps)
 	tests/install.sh bench
+	$(if $(filter tiered,$(STEPS)),tests/install.sh seaweedfs)
 	$(MEASURE) $(STEPS)
 
 soak: ## checks that memory, descriptors and latency stay flat under load for 30 minutes (ARGS=--minutes=5)
