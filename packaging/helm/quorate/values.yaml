@@ -89,6 +89,8 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
+# An existing ServiceAccount for all pods, such as one with a role for the bucket of tiered storage.
+serviceAccountName: ""
 # These two also apply to the pods of Jobs.
 podAnnotations: {}
 podLabels: {}
