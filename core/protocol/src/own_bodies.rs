@@ -129,6 +129,16 @@ impl Field for i32 {
     }
 }
 
+impl Field for i64 {
+    fn write(&self, buffer: &mut BytesMut) {
+        buffer.put_i64(*self);
+    }
+
+    fn read(reader: &mut Reader<'_>, _: &Bytes) -> Result<Self, Malformed> {
+        reader.i64()
+    }
+}
+
 impl Field for u64 {
     fn write(&self, buffer: &mut BytesMut) {
         buffer.put_u64(*self);

@@ -30,6 +30,7 @@ mod describe_quorum;
 mod describe_status;
 #[cfg(test)]
 mod describe_test;
+mod describe_tiers;
 mod describe_topic_partitions;
 mod describe_user_scram_credentials;
 mod dispatch;
@@ -86,6 +87,7 @@ use crate::broker::Broker;
 pub use broker_loggers::{Loggers, ROOT_LOGGER};
 pub use connection::{serve, serve_with_context};
 pub use describe_cluster::TAG_SHUTTING_DOWN;
+pub use describe_tiers::node_tiers;
 pub use handlers::{Handlers, Limits};
 pub use key_stores::KeyStores;
 pub use login::login;
@@ -110,6 +112,7 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     describe_producers::API,
     describe_quorum::API,
     describe_status::API,
+    describe_tiers::API,
     describe_topic_partitions::API,
     describe_user_scram_credentials::API,
     fetch::API,

@@ -145,4 +145,44 @@ schemas! {
     ACCEPT_LOSS = 32014, versions 0..=0, flexible 0..,
     request { node: int32, loss: bytes }
     response { error_code: int16, error_message: string, loss: bytes, count: int64, partitions: [string] };
+
+    DESCRIBE_TIERS = 32015, versions 0..=0, flexible 0..,
+    request { include_node: bool, topics: [string], partitions: [{ topic: string, index: int32 }] }
+    response {
+        error_code: int16, error_message: string,
+        node: {
+            has_bucket: bool, bucket_problem: string,
+            usage: {
+                partitions: int64, local_bytes: int64, remote_bytes: int64, remote_segments: int64,
+                lag_bytes: int64, lag_ms: int64, stopped: int64, problem: string,
+            },
+            topics: int64, restoring: [string], backup_age_ms: int64, backup_problem: string,
+        },
+        topics: [{
+            name: string,
+            usage: {
+                partitions: int64, local_bytes: int64, remote_bytes: int64, remote_segments: int64,
+                lag_bytes: int64, lag_ms: int64, stopped: int64, problem: string,
+            },
+            is_restoring: bool,
+        }],
+        partitions: [{
+            partition: { topic: string, index: int32 }, log_start: int64, local_start: int64,
+            tiered_end: int64,
+            usage: {
+                partitions: int64, local_bytes: int64, remote_bytes: int64, remote_segments: int64,
+                lag_bytes: int64, lag_ms: int64, stopped: int64, problem: string,
+            },
+        }],
+    };
+
+    RESTORE_TOPIC = 32016, versions 0..=0, flexible 0..,
+    request { topic: string, new_name: string, validate_only: bool }
+    response {
+        error_code: int16, error_message: string,
+        topics: [{
+            name: string, id: string, partition_count: int32, replication_factor: int32, age_ms: int64,
+            left_ms: int64, partitions: [{ log_start: int64, end: int64, newest_ms: int64 }],
+        }],
+    };
 }
