@@ -1,0 +1,125 @@
+//! Opens the connections of the pool, with the TLS of all other connections.
+
+use std::{
+    error::Error,
+    io::{self, IoSlice},
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use futures_util::future::BoxFuture;
+use hyper::{
+    Uri,
+    rt::{Read, ReadBufCursor, Write},
+};
+use hyper_util::{
+    client::legacy::connect::{self, Connected, HttpConnector},
+    rt::TokioIo,
+};
+use quorate_consensus::runtime::Connection;
+use quorate_metadata::configs::keys;
+use quorate_security::{Properties, client_keys};
+use quorate_tls::{Connector, HandshakeError};
+use tower::{Service, ServiceExt as _};
+
+use super::origin::Origin;
+
+/// Unlike the network between nodes, it tolerates a peer that pauses, and looks up the host for each connection: S3 spreads
+/// the load over its addresses.
+#[derive(Clone, Debug)]
+pub(super) struct Connections {
+    tcp: HttpConnector,
+    tls: Option<Connector>,
+}
+
+impl Connections {
+    pub(super) fn new(has_tls: bool, ca_file: Option<&str>) -> Result<Self, String> {
+        let properties = Properties::from_iter(ca_file.map(|path| (client_keys::SSL_CA_LOCATION, path)));
+        let tls = has_tls.then(|| Connector::read(&properties)).transpose();
+        let tls =
+            tls.map_err(|error| format!("{}: {}", keys::QUORATE_TIERED_S3_CA_FILE.name, error.reason))?;
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        Ok(Self { tcp, tls })
+    }
+
+    async fn open(self, uri: Uri) -> Result<Stream, Box<dyn Error + Send + Sync>> {
+        let origin = Origin::of(&uri).ok_or("the URL is invalid")?;
+        let mut connection = Connection::Tcp(self.tcp.oneshot(uri).await?.into_inner());
+        if origin.has_tls {
+            let tls = self.tls.ok_or("TLS is not configured")?;
+            connection = tls.connect(connection, &origin.address()).await.map_err(describe)?;
+        }
+        Ok(Stream(TokioIo::new(connection)))
+    }
+}
+
+fn describe(error: HandshakeError) -> String {
+    match error {
+        HandshakeError::UnknownAuthority => format!(
+            "its certificate is not signed by a trusted CA: set {}",
+            keys::QUORATE_TIERED_S3_CA_FILE.name
+        ),
+        error => format!("the TLS handshake has failed: {error}"),
+    }
+}
+
+impl Service<Uri> for Connections {
+    type Response = Stream;
+    type Error = Box<dyn Error + Send + Sync>;
+    type Future = BoxFuture<'static, Result<Stream, Self::Error>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        Box::pin(self.clone().open(uri))
+    }
+}
+
+pub(super) struct Stream(TokioIo<Connection>);
+
+impl connect::Connection for Stream {
+    fn connected(&self) -> Connected {
+        Connected::new()
+    }
+}
+
+impl Read for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buffer)
+    }
+}
+
+impl Write for Stream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write_vectored(cx, slices)
+    }
+
+    /// Otherwise hyper copies each part into a buffer that the connection keeps.
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
