@@ -16,6 +16,7 @@ use quorate_protocol::apis::ApiKey;
 use uuid::Uuid;
 
 use super::{
+    bucket::{self, Bucket},
     config::BrokerConfig,
     mirror_sources::Sources,
     monitored_disk::MonitoredDisk,
@@ -60,6 +61,7 @@ pub struct NodeContext {
     /// The usage of the quotas of clients.
     pub quotas: QuotaTable,
     pub(crate) mirror_sources: Sources,
+    pub(super) bucket: OnceLock<Arc<Bucket>>,
     image: PublishedImage,
     /// True once a controller's image has caught up with the metadata log. That of a broker has when it is unfenced.
     pub(super) has_caught_up: watch::Sender<bool>,
@@ -154,6 +156,7 @@ impl NodeContext {
             incarnation: runtime.rng.uuid(),
             runtime,
             mirror_sources: Sources::default(),
+            bucket: OnceLock::new(),
             image: PublishedImage::default(),
             has_caught_up: watch::Sender::default(),
             generation: watch::Sender::default(),
@@ -167,6 +170,18 @@ impl NodeContext {
 
     pub(crate) fn id(&self) -> NodeId {
         self.config.node
+    }
+
+    /// The bucket of tiered storage; `None` on a node without `quorate.tiered.url`.
+    #[must_use]
+    pub fn bucket(&self) -> Option<&Arc<Bucket>> {
+        self.bucket.get()
+    }
+
+    /// [`Bucket::problem`], or that this node lacks the bucket which the cluster uses.
+    #[must_use]
+    pub fn bucket_problem(&self) -> Option<String> {
+        self.bucket().map_or_else(|| bucket::missing_url(&self.image()), |bucket| bucket.problem())
     }
 
     /// Takes the descriptor of an accepted connection from the cache of open files, until the result is dropped.
@@ -274,6 +289,16 @@ impl NodeContext {
         let registered = image.brokers.get(&self.id());
         let is_unfenced = registered.is_some_and(|own| own.incarnation == self.incarnation && !own.fenced);
         self.image.has_quotas.store(!image.security.quotas.is_empty(), Ordering::Relaxed);
+        if let Some(bucket) = self.bucket() {
+            bucket.follow(&image);
+            // A recovery from an image without the claim would take the bucket for that of another cluster.
+            if image.tiered.bucket != self.image().tiered.bucket {
+                let _ = self.durable_metadata.request(image.index);
+            }
+        } else if let Some(problem) = bucket::missing_url(&image).filter(|_| !self.image().tiered.is_in_use())
+        {
+            tracing::error!(target: LOGGER, "{problem}");
+        }
         self.image.current.store(image);
         self.image.was_unfenced.fetch_or(is_unfenced, Ordering::Release);
         if self.is_image_loaded() {

@@ -1,0 +1,142 @@
+//! Compares the object `cluster` with the metadata, and words the reasons for which a bucket is not used. Pure.
+
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use crate::{
+    ids::base64_id,
+    metadata::{Image, configs::keys::QUORATE_TIERED_URL, tiered::BucketClaim},
+    tiered::{
+        envelope::FormatError,
+        marker::ClusterMarker,
+        store::{StoreError, StoreErrorKind},
+    },
+};
+
+/// The part of the image that a verification depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Owner {
+    pub(super) cluster: Uuid,
+    pub(super) claim: Option<BucketClaim>,
+    is_in_use: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Finding {
+    /// The active controller has yet to complete the claim.
+    Unclaimed,
+    /// The store is unsuitable, or not this cluster's.
+    Wrong(String),
+    /// A request has failed, which does not revoke an earlier verification.
+    Outage(StoreError),
+}
+
+/// The content of the object `cluster`; `None` if it is missing.
+pub(super) type Found = Option<Result<ClusterMarker, FormatError>>;
+
+impl Owner {
+    /// `None` until the cluster is bootstrapped.
+    pub(super) fn of(image: &Image) -> Option<Self> {
+        let (cluster, tiered) = (image.bootstrap?.cluster, &image.tiered);
+        Some(Self { cluster, claim: tiered.bucket, is_in_use: tiered.is_in_use() })
+    }
+
+    /// The object that a verified bucket has.
+    pub(super) fn marker(&self) -> Option<ClusterMarker> {
+        self.claim.map(|claim| ClusterMarker::new(self.cluster, claim.id))
+    }
+
+    fn is_confirmed(&self) -> bool {
+        self.claim.is_some_and(|claim| claim.is_confirmed)
+    }
+
+    /// Returns whether the active controller may claim this bucket, or complete its claim.
+    pub(super) fn can_claim(&self, found: &Found) -> bool {
+        match found {
+            None => !self.is_confirmed() || !self.is_in_use,
+            Some(found) => {
+                !self.is_confirmed() && found.as_ref().is_ok_and(|found| Some(*found) == self.marker())
+            }
+        }
+    }
+
+    /// Succeeds if the bucket has the confirmed claim. `copy` is the key at which this node keeps a copy of the object.
+    pub(super) fn compare(&self, found: &Found, location: &str, copy: &str) -> Result<(), Finding> {
+        let url = QUORATE_TIERED_URL.name;
+        let shared =
+            if location.starts_with("file:") { ", and all nodes must share that directory" } else { "" };
+        let restore =
+            "To restore that cluster onto empty disks, run 'quorate consensus restore --from-bucket FILE'";
+        let repair = format!("copy the object '{copy}' to 'cluster'");
+        Err(Finding::Wrong(match found {
+            None if !self.is_confirmed() => return Err(Finding::Unclaimed),
+            Some(Ok(found)) if Some(*found) == self.marker() => {
+                return if self.is_confirmed() { Ok(()) } else { Err(Finding::Unclaimed) };
+            }
+            None => format!(
+                "{location} is not the bucket of this cluster: it lacks the object 'cluster'. {url} must be the same on \
+                 every node{shared}. If the object was deleted by mistake, {repair}"
+            ),
+            Some(Ok(found)) if found.cluster != self.cluster => format!(
+                "{location} belongs to another cluster, {}, and this is cluster {}: set {url} to an unused prefix. {restore}",
+                base64_id(found.cluster),
+                base64_id(self.cluster)
+            ),
+            Some(Ok(_)) => format!(
+                "{location} belongs to another cluster with the same cluster.id, or this cluster has claimed another bucket \
+                 since: {url} must be the same on every node{shared}, and a new cluster needs an unused prefix. {restore}"
+            ),
+            Some(Err(error)) => format!(
+                "the object 'cluster' in {location} cannot be read ({error}): set {url} to an unused prefix, or if this is \
+                 the cluster's bucket, {repair}"
+            ),
+        }))
+    }
+}
+
+impl Finding {
+    pub(super) fn faulty_conditions(location: &str, fault: &str) -> Self {
+        Self::Wrong(format!(
+            "{location} {fault}, so a deposed leader could overwrite the uploads of its successor: tiered storage needs a \
+             store with conditional writes"
+        ))
+    }
+
+    /// The time for which a finding must last before it is reported. This node's image may be older than the bucket.
+    pub(super) fn report_delay(&self) -> Duration {
+        Duration::from_secs(if *self == Self::Unclaimed { 15 } else { 2 })
+    }
+
+    pub(super) fn message(&self, location: &str) -> String {
+        match self {
+            Self::Unclaimed => format!(
+                "the active controller has not claimed {location} yet: set {} on every controller, and complete the upgrade \
+                 of the cluster",
+                QUORATE_TIERED_URL.name
+            ),
+            Self::Wrong(message) => message.clone(),
+            Self::Outage(error) if error.kind == StoreErrorKind::Rejected => {
+                format!("{location} cannot be used: {error}")
+            }
+            Self::Outage(error) => format!("{location} is unavailable: {error}"),
+        }
+    }
+}
+
+impl From<StoreError> for Finding {
+    fn from(error: StoreError) -> Self {
+        Self::Outage(error)
+    }
+}
+
+/// The problem of a node without a bucket, in a cluster that uses one.
+pub(in crate::broker) fn missing_url(image: &Image) -> Option<String> {
+    image.tiered.is_in_use().then(|| {
+        format!(
+            "the cluster has tiered topics, and this node has no {}: set it as on the other nodes, and restart this node. \
+             Until then it neither uploads nor reads the records in the bucket",
+            QUORATE_TIERED_URL.name
+        )
+    })
+}

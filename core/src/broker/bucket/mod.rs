@@ -1,0 +1,183 @@
+//! The object store of a node, with timeouts, retries, limits and counters, and the verification that it is this cluster's.
+
+pub(super) mod backups;
+mod finding;
+mod metrics;
+mod probe;
+mod requests;
+mod verification;
+
+#[cfg(test)]
+mod bucket_test;
+
+use std::{ops::Range, sync::Arc};
+
+use bytes::Bytes;
+
+pub(super) use finding::missing_url;
+pub use metrics::{BucketMetrics, OperationMetrics};
+
+use self::{
+    requests::{Lane, Operation, Request, Requests},
+    verification::Verification,
+};
+use crate::{
+    runtime::Runtime,
+    tiered::store::{Condition, Depth, Listing, Object, ObjectStore, StoreError, StoreErrorKind, Version},
+};
+
+/// Limits the memory of a listing to some hundred megabytes. A partition with a segment for each minute of a year has fewer.
+const LISTED_NAMES_MAX: usize = 2_000_000;
+/// Ends a listing whose pages are empty or repeat.
+const LISTED_PAGES_MAX: usize = 20_000;
+
+/// A bucket. Its methods are those of [`ObjectStore`], and return its errors. They send a request up to three times, except
+/// for a conditional write. A timeout is [`StoreErrorKind::Unavailable`].
+pub struct Bucket {
+    store: Arc<dyn ObjectStore>,
+    requests: Requests,
+    verification: Verification,
+    duties: backups::Duties,
+}
+
+impl Bucket {
+    /// A bucket that [`Self::verify`] has to accept.
+    pub(super) fn new(store: Arc<dyn ObjectStore>, runtime: &Runtime) -> Self {
+        Self {
+            store,
+            requests: Requests::new(runtime),
+            verification: Verification::pending(),
+            duties: backups::Duties::default(),
+        }
+    }
+
+    /// A bucket for the commands of a stopped node. [`Self::check`] always succeeds.
+    #[must_use]
+    pub fn standalone(store: Arc<dyn ObjectStore>, runtime: &Runtime) -> Self {
+        Self { verification: Verification::skipped(), ..Self::new(store, runtime) }
+    }
+
+    /// The URL, for messages.
+    #[must_use]
+    pub fn location(&self) -> &str {
+        self.store.location()
+    }
+
+    /// The counters since the start.
+    #[must_use]
+    pub fn metrics(&self) -> BucketMetrics {
+        self.requests.metrics()
+    }
+
+    /// Reads a whole object of at most `bytes_max`.
+    pub async fn get(&self, key: &str, bytes_max: u64) -> Result<Object, StoreError> {
+        let request = Request::new(Operation::Get, Lane::Read, key).of_at_most(bytes_max);
+        let object = self.send(request, || self.store.get(key, bytes_max)).await?;
+        self.requests.count_read(object.bytes.len());
+        Ok(object)
+    }
+
+    /// Reads exactly the bytes of a range that is not empty.
+    pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        let request = Request::new(Operation::Get, Lane::Read, key).of(range.end.saturating_sub(range.start));
+        let read = self.send(request, || self.store.get_range(key, range.clone())).await;
+        // A volume that was unmounted looks like this.
+        if read.as_ref().is_err_and(|error| error.kind == StoreErrorKind::NotFound) {
+            self.verification.suspect();
+        }
+        read.inspect(|bytes| self.requests.count_read(bytes.len()))
+    }
+
+    /// Writes an object. A conditional write is sent once, because its repetition would fail on its own success.
+    pub async fn put(&self, key: &str, bytes: Bytes, condition: Condition) -> Result<Version, StoreError> {
+        let request = match condition {
+            Condition::None => Request::new(Operation::Put, Lane::Upload, key),
+            _ => Request::new(Operation::Put, Lane::Commit, key).once(),
+        };
+        let put = || self.store.put(key, bytes.clone(), condition.clone());
+        let written = self.send(request.of(bytes.len() as u64), put).await;
+        written.inspect(|_| self.requests.count_written(bytes.len()))
+    }
+
+    /// Begins a multipart upload, and returns its id.
+    pub async fn begin_upload(&self, key: &str) -> Result<String, StoreError> {
+        self.send(Request::new(Operation::Put, Lane::Upload, key), || self.store.begin_upload(key)).await
+    }
+
+    /// Writes the part with an index from 0, and returns its tag.
+    pub async fn put_part(
+        &self,
+        key: &str,
+        upload: &str,
+        index: usize,
+        bytes: Bytes,
+    ) -> Result<String, StoreError> {
+        let request = Request::new(Operation::Put, Lane::Upload, key).of(bytes.len() as u64);
+        let written = self.send(request, || self.store.put_part(key, upload, index, bytes.clone())).await;
+        written.inspect(|_| self.requests.count_written(bytes.len()))
+    }
+
+    /// Creates the object from its parts. No other upload may ever have this key.
+    pub async fn complete_upload(
+        &self,
+        key: &str,
+        upload: &str,
+        parts: Vec<String>,
+    ) -> Result<(), StoreError> {
+        // Some stores copy the parts. This gives them 4 s for each.
+        let request = Request::new(Operation::Put, Lane::Upload, key).of((parts.len() as u64) << 20);
+        match self.send(request, || self.store.complete_upload(key, upload, parts.clone())).await {
+            // An attempt whose response was lost may have ended the upload.
+            Err(error) if error.kind == StoreErrorKind::NotFound => {
+                self.get_range(key, 0..1).await.map(drop).map_err(|_| error)
+            }
+            completed => completed,
+        }
+    }
+
+    /// Discards the parts of an upload. A missing one is no error.
+    pub async fn abort_upload(&self, key: &str, upload: &str) -> Result<(), StoreError> {
+        let request = Request::new(Operation::Delete, Lane::Cleanup, key);
+        match self.send(request, || self.store.abort_upload(key, upload)).await {
+            Err(error) if error.kind == StoreErrorKind::NotFound => Ok(()),
+            aborted => aborted,
+        }
+    }
+
+    /// Deletes an object. A missing one is no error.
+    pub async fn delete(&self, key: &str) -> Result<(), StoreError> {
+        self.send(Request::new(Operation::Delete, Lane::Cleanup, key), || self.store.delete(key)).await
+    }
+
+    /// Lists one page of the names below `prefix`.
+    pub async fn list(&self, prefix: &str, depth: Depth, token: Option<&str>) -> Result<Listing, StoreError> {
+        let request = Request::new(Operation::List, Lane::Cleanup, prefix);
+        self.send(request, || self.store.list(prefix, depth, token)).await
+    }
+
+    /// Lists all names below `prefix`. More than two million are [`StoreErrorKind::Invalid`].
+    pub async fn list_all(&self, prefix: &str, depth: Depth) -> Result<Listing, StoreError> {
+        let mut all = Listing::default();
+        for _ in 0..LISTED_PAGES_MAX {
+            let page = self.list(prefix, depth, all.next.as_deref()).await?;
+            all.keys.extend(page.keys);
+            all.prefixes.extend(page.prefixes);
+            all.next = page.next;
+            if all.next.is_none() {
+                return Ok(all);
+            }
+            if all.keys.len() + all.prefixes.len() >= LISTED_NAMES_MAX {
+                break;
+            }
+        }
+        Err(StoreError::new(StoreErrorKind::Invalid, format!("the listing of '{prefix}' is too long")))
+    }
+
+    /// Sends a request. Its failure starts a verification, which alone reports outages.
+    async fn send<T, F>(&self, request: Request<'_>, attempt: impl Fn() -> F) -> Result<T, StoreError>
+    where
+        F: Future<Output = Result<T, StoreError>>,
+    {
+        self.requests.send(request, attempt, || self.verification.suspect()).await
+    }
+}
