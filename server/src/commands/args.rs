@@ -82,6 +82,9 @@ pub(crate) struct DevArgs {
     /// [default: as the data directory]
     #[arg(long)]
     pub(crate) secure: bool,
+    /// Turn tiered storage on, with the directory 'bucket' in the data directory [default: as the data directory]
+    #[arg(long)]
+    pub(crate) tiered: bool,
     /// The cluster that 'quorate migrate source' copies: its addresses, or a client's properties file with
     /// bootstrap.servers and a login [default: as the data directory]
     #[arg(long, value_name = "HOST:PORT|FILE")]

@@ -16,6 +16,7 @@ pub(crate) mod security;
 mod security_keys;
 mod server_config;
 pub(crate) mod settings;
+mod tiered;
 mod values;
 pub(crate) mod variables;
 

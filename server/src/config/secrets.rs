@@ -7,7 +7,7 @@ use super::properties::Property;
 /// The ends of the keys whose values are secret.
 fn secret_keys() -> impl Iterator<Item = &'static str> {
     let keys = configs::security_keys().filter(|key| key.is_sensitive());
-    keys.map(|key| key.name).chain([".password"])
+    keys.map(|key| key.name).chain([".password", configs::keys::QUORATE_TIERED_S3_SECRET_ACCESS_KEY.name])
 }
 
 /// Returns whether the value of a key is secret.

@@ -14,6 +14,7 @@ use quorate_core::{
         image::{Configs, ProcessRoles},
     },
 };
+use quorate_store::StoreConfig;
 
 use super::{
     consensus::ConsensusConfig,
@@ -22,6 +23,7 @@ use super::{
     origin::{ConfigError, ConfigErrors, Origin},
     security::SecurityConfig,
     settings::Settings,
+    tiered,
 };
 
 const VOTERS: &Key = &keys::CONTROLLER_QUORUM_VOTERS.key;
@@ -58,6 +60,8 @@ pub(crate) struct ServerConfig {
     /// `quorate.log.format` is `json`: the format of the messages on standard error.
     pub(crate) json_logs: bool,
     pub(crate) security: SecurityConfig,
+    /// `quorate.tiered.url`, and the access to it.
+    pub(crate) store: Option<StoreConfig>,
     /// All configured broker and topic configs. The values of secrets are empty.
     pub(crate) file: Configs,
 }
@@ -129,6 +133,7 @@ impl Reader<'_> {
         ServerConfig {
             node,
             security,
+            store: tiered::store(self.settings, &file, &mut self.errors),
             roles,
             listeners,
             inter_broker_listener,

@@ -27,7 +27,7 @@ use super::{
     keys,
     origin::{Assignment, ConfigError, ConfigErrors, Origin},
     properties::{self, Property},
-    secret_files, secrets, security_keys,
+    secret_files, secrets, security_keys, tiered,
     values::{self, Accepted},
     variables,
 };
@@ -77,6 +77,8 @@ pub(crate) struct Settings {
     pub(super) jaas_file: Option<JaasFile>,
     /// The SCRAM users that variables define, in the syntax of `quorate.first.users.file`.
     pub(super) first_users: Option<Secret>,
+    /// The variables that the credentials of the object store may come from.
+    pub(super) store_variables: BTreeMap<String, Secret>,
 }
 
 impl Settings {
@@ -90,7 +92,7 @@ impl Settings {
 
     /// As [`Settings::gather`], with the volumes and files of a container below `root`.
     pub(super) fn gather_below(sources: &Sources<'_>, root: &Path) -> Result<Self, ConfigErrors> {
-        let mut gathered = Self { jaas_file: JaasFile::of(&sources.environment), ..Self::default() };
+        let mut gathered = Self::of_environment(&sources.environment);
         let mut errors = Vec::new();
         let mut assignments = gathered.read_file(sources, &mut errors);
         for (variable, file) in &sources.environment {
@@ -139,6 +141,7 @@ impl Settings {
                 &mut errors,
             ));
         }
+        errors.extend(tiered::complete_switch(&mut gathered, roles));
         gathered.set_default_listeners();
         gathered.set_default_session_timeout();
         gathered.limit_heartbeat_interval();
@@ -149,6 +152,13 @@ impl Settings {
         gathered.note_overridden_broker_id();
         errors.sort_by(|one, other| one.origin.cmp(&other.origin));
         if errors.is_empty() { Ok(gathered) } else { Err(ConfigErrors(errors)) }
+    }
+
+    fn of_environment(environment: &[(String, String)]) -> Self {
+        let of_store =
+            environment.iter().filter(|(name, _)| name.starts_with(quorate_store::VARIABLE_PREFIX));
+        let store_variables = of_store.map(|(name, value)| (name.clone(), Secret::new(value))).collect();
+        Self { jaas_file: JaasFile::of(environment), store_variables, ..Self::default() }
     }
 
     fn read_file(&mut self, sources: &Sources<'_>, errors: &mut Vec<ConfigError>) -> Vec<Assignment> {

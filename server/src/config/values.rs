@@ -36,8 +36,17 @@ const DYNAMIC_IN_KAFKA: [&str; 3] = [
 ];
 
 /// The prefixes of keys that earlier releases ignored, so that their files may have any value.
-const FORMERLY_IGNORED: [&str; 5] =
-    ["errors.deadletterqueue.", "group.share.", "group.streams.", "share.coordinator.", "transaction"];
+const FORMERLY_IGNORED: [&str; 9] = [
+    "errors.deadletterqueue.",
+    "follower.fetch.last.tiered.",
+    "group.share.",
+    "group.streams.",
+    "log.local.retention.",
+    "log.remote.copy.",
+    "remote.",
+    "share.coordinator.",
+    "transaction",
+];
 
 /// Protections that only controllers apply.
 const CONTROLLER_PROTECTIONS: [&str; 2] =

@@ -29,6 +29,7 @@ use quorate_core::{
     handler::Handlers,
     log::wal::WalError,
     metadata::configs::keys,
+    tiered::store::ObjectStore,
 };
 use tracing::{info, warn};
 
@@ -61,16 +62,26 @@ pub(crate) enum Mode {
     Recovery,
 }
 
-/// Loads the certificates and constructs the consensus backend, to validate their configuration. Returns the warnings.
+/// Loads the certificates, and constructs the object store and the consensus backend, to validate their configuration. Returns
+/// the warnings.
 ///
 /// # Errors
-/// If either rejects it.
+/// If one of them rejects it.
 pub(crate) fn check(config: &ServerConfig) -> Result<Vec<String>, Failure> {
     let (_, warnings) = read_security(config)?;
+    object_store(config).map_err(Failure::Config)?;
     let tokio_runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
     let _entered = tokio_runtime.enter();
     Ok([warnings, generation::check(config, &Runtime::real())?].concat())
+}
+
+/// Opens the store of `quorate.tiered.url`, without a request to it.
+///
+/// # Errors
+/// If its credentials or certificates cannot be read.
+pub(crate) fn object_store(config: &ServerConfig) -> Result<Option<Arc<dyn ObjectStore>>, String> {
+    config.store.as_ref().map(quorate_store::open).transpose()
 }
 
 fn read_security(config: &ServerConfig) -> Result<(NodeSecurity, Vec<String>), Failure> {
@@ -94,6 +105,7 @@ pub(crate) fn run(
     for warning in warnings {
         warn!("{warning}");
     }
+    let store = object_store(config).map_err(Failure::Config)?;
     // An unknown backend leaves no directories behind.
     let backend = match generation::record(config)? {
         Some(record) => record.backend,
@@ -123,6 +135,9 @@ pub(crate) fn run(
     if let Some(dir) = mirror_sources::directory(config) {
         let sources = SourceFiles::new(dir, node.broker().runtime.tasks.clone());
         node = node.with_mirror_sources(Arc::new(sources));
+    }
+    if let Some(store) = store {
+        node = node.with_object_store(store);
     }
     let node =
         if mode == Mode::Recovery { node.for_recovery() } else { node }.bound(sockets.advertised(config));

@@ -24,6 +24,10 @@ pub(crate) fn started(plan: &Plan, program: &Path, pid: impl Fn(ProcessRole) -> 
     let _ = writeln!(text, "Quorate {}: local cluster of {nodes}, loopback only", env!("CARGO_PKG_VERSION"));
     let _ = writeln!(text, "  bootstrap   {}", plan.bootstrap());
     let _ = writeln!(text, "  data        {}", plan.dir.display());
+    if let Some(bucket) = &plan.bucket {
+        let _ =
+            writeln!(text, "  bucket      {}, for topics with remote.storage.enable=true", bucket.display());
+    }
     let consensus = plan.nodes.first().map_or("", |node| plan.consensus_of(node));
     let _ = writeln!(text, "  consensus   {consensus}{}", etcd_note(plan, consensus));
     let _ = writeln!(text, "  durability  {}", durability(plan));
@@ -62,9 +66,18 @@ pub(crate) fn ready(plan: &Plan, program: &Path, command_config: Option<&Path>, 
         format!("  move in from {servers}:\n    {export}{program} migrate {name}{bootstrap}\n")
     });
     let migrate = migrate.unwrap_or_default();
+    let tiered = plan.bucket.as_ref().map(|_| {
+        format!(
+            "  see a record move to the bucket:\n    \
+             {export}{program} topic create history --config remote.storage.enable=true --config local.retention.ms=1000\
+             {bootstrap}\n    \
+             echo hello | {program} produce history{bootstrap} && sleep 15 && {program} topic describe history{bootstrap}\n"
+        )
+    });
+    let tiered = tiered.unwrap_or_default();
     format!(
         "ready in {} ms\n{console}  write and read a record, in another terminal:\n    \
-         {export}echo hello | {program} produce demo{bootstrap} && {program} consume demo{bootstrap}\n{migrate}  \
+         {export}echo hello | {program} produce demo{bootstrap} && {program} consume demo{bootstrap}\n{tiered}{migrate}  \
          Ctrl-C stops the cluster\n",
         took.as_millis()
     )

@@ -1,6 +1,7 @@
 //! `quorate dev`: a local cluster for development, with a process for each node.
 
 mod banner;
+mod bucket;
 mod children;
 mod cluster_events;
 mod data_dir;
@@ -61,10 +62,12 @@ pub(crate) fn run(args: &DevArgs) -> Result<(), Failure> {
         plan.secure(secrets.token_secret.clone()).map_err(Failure::Config)?;
     }
     let source = mirror_source::plan(&mut plan, args.mirror.as_deref()).map_err(Failure::Config)?;
+    bucket::plan(&mut plan, args.tiered).map_err(Failure::Config)?;
     validate_configs(&plan)?;
     check_ports(&plan)?;
     let system = |error| Failure::new(format!("{}: {error}", data_dir.path.display()));
     data_dir.save().map_err(system)?;
+    plan.bucket.iter().try_for_each(fs::create_dir_all).map_err(system)?;
     if let Some(source) = source {
         mirror_source::write(&plan, &source).map_err(Failure::Failed)?;
     }

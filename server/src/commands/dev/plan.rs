@@ -55,6 +55,8 @@ pub(crate) struct Plan {
     pub(crate) extra: Vec<(String, String)>,
     /// The addresses of the source of `--mirror`.
     pub(crate) mirror_source: Option<String>,
+    /// The directory of `--tiered`.
+    pub(crate) bucket: Option<PathBuf>,
     /// The keys `consensus.backend.NAME` that define plugins.
     named_plugins: Vec<String>,
     /// `delegation.token.secret.key`; `None` for an open cluster.
@@ -163,6 +165,7 @@ impl Plan {
             etcd: None,
             extra,
             mirror_source: None,
+            bucket: None,
             named_plugins,
             token_secret: None,
         })
