@@ -22,3 +22,4 @@ pub use quorate_metadata as metadata;
 pub use quorate_metrics as metrics;
 pub use quorate_security as security;
 pub use quorate_telemetry as telemetry;
+pub use quorate_tiered as tiered;

@@ -18,15 +18,16 @@ use imports::{Uses, module_path};
 use test_code::is_test;
 
 /// The modules and crates of `core` from the bottom up with their permitted imports. Each module may also import `ids`.
-const MODULES: [(&str, &[&str]); 16] = [
+const MODULES: [(&str, &[&str]); 17] = [
     ("protocol", &["quorate_consensus"]),
-    ("log", &["runtime", "protocol"]),
+    ("tiered", &["quorate_consensus", "protocol"]),
+    ("log", &["runtime", "protocol", "tiered"]),
     ("metadata", &["quorate_consensus"]),
     ("metrics", &["quorate_consensus", "protocol"]),
     ("telemetry", &["quorate_consensus", "protocol", "metadata", "metrics"]),
     ("security", &["quorate_consensus", "protocol", "metadata"]),
     ("controller", &["quorate_consensus", "protocol", "metadata", "security", "telemetry"]),
-    ("partition", &["runtime", "protocol", "log", "metadata"]),
+    ("partition", &["runtime", "protocol", "log", "metadata", "tiered"]),
     ("coordinator", &["quorate_consensus", "protocol", "metadata", "metrics"]),
     (
         "broker",
@@ -41,6 +42,7 @@ const MODULES: [(&str, &[&str]); 16] = [
             "coordinator",
             "metrics",
             "security",
+            "tiered",
         ],
     ),
     (
@@ -58,12 +60,22 @@ const MODULES: [(&str, &[&str]); 16] = [
             "metrics",
             "security",
             "telemetry",
+            "tiered",
         ],
     ),
     (PROTOCOL_EXPORTS, &["protocol", "handler"]),
     (
         "lib",
-        &["quorate_consensus", "metadata", "metrics", "telemetry", "security", "controller", "coordinator"],
+        &[
+            "quorate_consensus",
+            "metadata",
+            "metrics",
+            "telemetry",
+            "security",
+            "controller",
+            "coordinator",
+            "tiered",
+        ],
     ),
     // Re-exported from the consensus port, which has no other dependency in the workspace.
     ("consensus", &["quorate_consensus"]),
