@@ -37,6 +37,9 @@ pub fn violation(image: &Image) -> Option<String> {
             return Some(format!("mirrored topic {id}: {violation}"));
         }
     }
+    if let Some(violation) = tiered_violation(image) {
+        return Some(violation.to_owned());
+    }
     for topic in image.topics.values() {
         if image.names.get(&topic.name) != Some(&topic.id) {
             return Some(format!("the name of topic '{}' does not map to its id", topic.name));
@@ -65,6 +68,21 @@ fn generation_violation(image: &Image) -> Option<&'static str> {
         (
             image.barrier().is_none_or(Generation::is_decided),
             "the generation after the barrier has no origin",
+        ),
+    ];
+    rules.into_iter().find(|(holds, _)| !holds).map(|(_, violation)| violation)
+}
+
+fn tiered_violation(image: &Image) -> Option<&'static str> {
+    let tiered = &image.tiered;
+    let rules = [
+        (
+            tiered.topics.keys().chain(tiered.restores.keys()).all(|id| image.topics.contains_key(id)),
+            "a tiered or restored topic does not exist",
+        ),
+        (
+            tiered.enabled().all(|key| !tiered.retired.contains_key(&key)),
+            "the prefix of a tiered topic is retired",
         ),
     ];
     rules.into_iter().find(|(holds, _)| !holds).map(|(_, violation)| violation)

@@ -17,6 +17,7 @@ pub use super::{
     reassignment::{ReassignPartitions, TargetAssignment},
     security::{AclList, AlterQuotas, AlterToken, AlterUsers, DelegationToken, RemoveExpiredTokens},
     security_protocol::SecurityProtocol,
+    tiered::command::AlterTiered,
 };
 
 /// Format version that this build writes, and the highest that it reads.
@@ -127,6 +128,9 @@ pub enum Command {
     /// Changes a mirror, its topics, or the ACLs and quotas that it copies.
     #[prost(message, tag = "49")]
     AlterMirror(AlterMirror),
+    /// Claims the bucket, or removes or restores the objects of a topic.
+    #[prost(message, tag = "50")]
+    AlterTiered(AlterTiered),
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -139,7 +143,7 @@ struct Entry {
     #[prost(
         oneof = "Command",
         tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, \
-                42, 43, 44, 45, 46, 47, 48, 49"
+                42, 43, 44, 45, 46, 47, 48, 49, 50"
     )]
     command: Option<Command>,
 }
@@ -239,6 +243,7 @@ impl Command {
             Self::Adoption(_) => "Adoption",
             Self::AdoptPartitions(_) => "AdoptPartitions",
             Self::AlterMirror(_) => "AlterMirror",
+            Self::AlterTiered(_) => "AlterTiered",
         }
     }
 }

@@ -23,6 +23,7 @@ use super::{
     mirror::MirrorMetadata,
     reassignment::Reassignment,
     security::SecurityMetadata,
+    tiered::TieredMetadata,
 };
 
 /// State of the cluster after the entry at [`Image::index`].
@@ -63,6 +64,8 @@ pub struct Image {
     pub security: Arc<SecurityMetadata>,
     /// Mirrors of other clusters, and their topics.
     pub mirrors: Arc<MirrorMetadata>,
+    /// The bucket, and the topics that have objects in it.
+    pub tiered: Arc<TieredMetadata>,
     /// Finalized features with a level above 0.
     pub features: OrdMap<Arc<str>, u32>,
     /// First producer id that is not allocated.

@@ -37,6 +37,7 @@ pub mod settings;
 pub mod share;
 pub mod snapshot;
 pub mod switch;
+pub mod tiered;
 pub mod version;
 
 #[cfg(test)]

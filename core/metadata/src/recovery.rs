@@ -16,7 +16,7 @@ use super::{
 
 /// Generations that may have begun since a backup, without a trace on the nodes that restore it. Each takes a gap of leader
 /// epochs, whose range is enough for 200 restores.
-const GENERATIONS_SINCE_BACKUP: u64 = 9;
+pub(crate) const GENERATIONS_SINCE_BACKUP: u64 = 9;
 
 /// The backend of the new generation.
 #[derive(Clone, Debug, Default)]

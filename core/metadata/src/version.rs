@@ -89,11 +89,13 @@ pub enum MetadataVersion {
     Mirrors = 16,
     /// The cluster has share groups and streams groups. An older release would skip their records, and reuse their ids.
     ShareGroups = 17,
+    /// Topics can be tiered. An older release would delete records that are not uploaded, and serve none from the bucket.
+    TieredStorage = 18,
 }
 
 impl MetadataVersion {
     /// The highest level that this build supports. A new cluster starts with it.
-    pub const LATEST: Self = Self::ShareGroups;
+    pub const LATEST: Self = Self::TieredStorage;
 
     #[must_use]
     pub fn level(self) -> u32 {
@@ -123,7 +125,8 @@ pub fn of(image: &Image) -> MetadataVersion {
         14 => MetadataVersion::Generations,
         15 => MetadataVersion::Adoptions,
         16 => MetadataVersion::Mirrors,
-        _ => MetadataVersion::ShareGroups,
+        17 => MetadataVersion::ShareGroups,
+        _ => MetadataVersion::TieredStorage,
     }
 }
 

@@ -12,6 +12,7 @@ use super::{
     draft::current_broker,
     outcome::{CommandOutput, Rejection},
     partitions::{change_all, change_in, unchanged},
+    tiered_draft,
 };
 use crate::{
     command::{
@@ -117,6 +118,7 @@ pub(super) fn set_configs(draft: &mut Image, command: SetConfigs) -> Result<Comm
                 Arc::make_mut(topic).configs = Arc::new(configs);
             }
             record_synced(draft, replicated);
+            tiered_draft::follow_configs(draft, id)?;
             change_in(draft, id..=id, |_, _, _, partition| Some(unchanged(partition)))?;
         }
         Some(ConfigTarget::Broker(node)) => {

@@ -55,9 +55,19 @@ pub(super) fn before_deletion(draft: &mut Image, id: TopicId) -> Result<(), Reje
 /// Keeps an earlier halt.
 pub(super) fn halt(draft: &mut Image, id: PartitionId, mut halt: Halt) {
     halt.text.truncate(halt.text.floor_char_boundary(Halt::TEXT_BYTES_MAX));
+    halt.common_end = halt.common_end.filter(|_| draft.tiered.epoch(id.topic).is_none());
     edit_partition(draft, id, |partition| {
         partition.halt.get_or_insert(halt);
     });
+}
+
+/// Makes the resync of a tiered copy replace the topic, because a manifest is never truncated.
+pub(super) fn forget_common_ends(draft: &mut Image, id: TopicId) {
+    if draft.mirrors.topics.contains_key(&id) {
+        let halts =
+            topic_mut(draft, id).partitions.values_mut().filter_map(|partition| partition.halt.as_mut());
+        halts.for_each(|halt| halt.common_end = None);
+    }
 }
 
 /// Halts a partition of a copy that was adopted after a loss of metadata.

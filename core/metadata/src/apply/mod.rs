@@ -15,6 +15,8 @@ mod partitions;
 mod reassignments;
 mod security;
 mod switch;
+mod tiered;
+mod tiered_draft;
 mod topics;
 
 pub use outcome::{AlterPartitionError, ApplyError, ApplyResult, CommandOutput, ElectionError, Rejection};
@@ -109,6 +111,7 @@ fn run(draft: &mut Image, command: Command) -> Result<CommandOutput, Rejection> 
         Command::AdoptPartitions(command) => topics::adopt(draft, &command),
         Command::ReassignPartitions(command) => reassignments::alter(draft, &command),
         Command::AlterMirror(command) => mirrors::alter(draft, command),
+        Command::AlterTiered(command) => tiered::alter(draft, command),
         Command::CreateAcls(command) => {
             mirrors::release_acls(draft, &command);
             security::create_acls(security::of(draft)?, command)

@@ -7,6 +7,7 @@ use quorate_consensus::ids::{LeaderEpoch, NodeId, PartitionEpoch, PartitionId, T
 use super::{
     mirror_draft,
     outcome::{CommandOutput, Rejection},
+    tiered_draft,
 };
 use crate::{
     after_loss,
@@ -27,6 +28,7 @@ pub(super) fn create(draft: &mut Image, command: CreateTopic) -> Result<CommandO
     }
     draft.names.insert(topic.name.clone(), id);
     draft.topics.insert(id, Arc::new(topic));
+    tiered_draft::follow_configs(draft, id)?;
     Ok(CommandOutput::Done)
 }
 
@@ -75,7 +77,7 @@ fn adopted_epoch(draft: &Image, in_logs: i32) -> Option<i32> {
 }
 
 /// Returns a topic without its partitions, if its name and its id are free.
-fn new_topic(
+pub(super) fn new_topic(
     draft: &Image,
     id: TopicId,
     name: &str,
@@ -123,6 +125,7 @@ pub(super) fn remove(draft: &mut Image, id: TopicId) -> Result<CommandOutput, Re
         Arc::make_mut(&mut draft.mirrors).topics.remove(&id);
     }
     draft.names.remove(&topic.name);
+    tiered_draft::retire(draft, &topic);
     for index in (0..).take(topic.partitions.len()) {
         draft.reassignments.remove(&PartitionId { topic: topic.id, index });
     }
@@ -152,7 +155,7 @@ pub(super) fn append(draft: &mut Image, command: &CreatePartitions) -> Result<Co
     Ok(CommandOutput::Done)
 }
 
-fn partition(draft: &Image, index: i32, assignment: &Assignment) -> Result<Partition, Rejection> {
+pub(super) fn partition(draft: &Image, index: i32, assignment: &Assignment) -> Result<Partition, Rejection> {
     let replicas = replicas(draft, index, assignment)?;
     // The command was planned before the cordon: a drain may have missed its replicas.
     if version::of(draft) >= MetadataVersion::Mirrors

@@ -118,8 +118,6 @@ const UNSAFE_TO_IGNORE: &[(&str, &str)] = &[
     ("alter.config.policy.class.name", "config changes would not be checked by the policy"),
     ("create.topic.policy.class.name", "new topics would not be checked by the policy"),
     ("max.decompressed.message.bytes", "larger records would still be accepted"),
-    ("remote.log.storage.system.enable", "tiered storage is not supported yet: local disks would fill up"),
-    ("remote.storage.enable", "tiered storage is not supported yet: local disks would fill up"),
 ];
 
 /// Topic keys that would have an effect in Kafka. They are rejected, because a client does not see a broker's warnings.

@@ -38,6 +38,9 @@ pub struct MirrorSpec {
     /// 0 selects `default.replication.factor`.
     #[prost(int32, tag = "8")]
     pub replication_factor: i32,
+    /// New copies are tiered unless they are compacted. Without it, those are whose source is.
+    #[prost(bool, tag = "9")]
+    pub is_tiered: bool,
 }
 
 impl MirrorSpec {

@@ -12,6 +12,7 @@ mod mirrors;
 mod reader;
 mod record;
 mod security;
+mod tiered;
 mod writer;
 
 pub use quorate_consensus::SNAPSHOT_CHUNK_BYTES;

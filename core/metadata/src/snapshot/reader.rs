@@ -146,9 +146,12 @@ impl Reader {
                 added.ok_or_else(|| damaged("an ACL, a user, a token or a quota is invalid"))?;
             }
             Body::Mirror(record) => {
-                record
-                    .add_to(Arc::make_mut(&mut image.mirrors))
-                    .ok_or_else(|| damaged("an invalid mirror"))?;
+                let added = record.add_to(Arc::make_mut(&mut image.mirrors));
+                added.ok_or_else(|| damaged("an invalid mirror"))?;
+            }
+            Body::Tiered(record) => {
+                let added = record.add_to(Arc::make_mut(&mut image.tiered));
+                added.ok_or_else(|| damaged("an invalid state of tiered storage"))?;
             }
             Body::Generation(record) => image.generation = Some(Arc::new(Generation::decode(&record)?)),
             Body::Switch(record) => image.switch = Some(Arc::new(Switch::decode(&record)?)),

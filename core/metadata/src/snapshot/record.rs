@@ -3,7 +3,7 @@
 use prost::{Message, Oneof};
 use quorate_consensus::ids::{BrokerEpoch, DirectoryId, LeaderEpoch, NodeId, PartitionEpoch};
 
-use super::{mirrors::MirrorRecord, security::SecurityRecord};
+use super::{mirrors::MirrorRecord, security::SecurityRecord, tiered::TieredRecord};
 use crate::{
     command::{ConfigEntry, FeatureRange, Id, ListenerEndpoint, uuid},
     image::{BrokerRegistration, Endpoint, Nodes, Partition, ProcessRoles},
@@ -12,7 +12,7 @@ use crate::{
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Record {
-    #[prost(oneof = "Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub(super) body: Option<Body>,
 }
 
@@ -52,6 +52,9 @@ pub(super) enum Body {
     /// Follows the security records.
     #[prost(message, tag = "12")]
     Mirror(MirrorRecord),
+    /// Follows the mirrors.
+    #[prost(message, tag = "13")]
+    Tiered(TieredRecord),
 }
 
 #[derive(Clone, PartialEq, Message)]

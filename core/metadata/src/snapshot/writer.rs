@@ -15,6 +15,7 @@ use super::{
         IsolatedControllerRecord, PartitionsRecord, ReassignmentRecord, Record, TopicRecord, Trailer,
     },
     security::{self, SecurityRecords},
+    tiered::{self, TieredRecords},
 };
 use crate::{
     command::ConfigEntry,
@@ -28,6 +29,7 @@ pub struct Chunks {
     next: Stage,
     security: SecurityRecords,
     mirrors: MirrorRecords,
+    tiered: TieredRecords,
     pending: BytesMut,
     records: u64,
     hash: Sha256,
@@ -43,6 +45,7 @@ enum Stage {
     Reassignment(Bound<PartitionId>),
     Security,
     Mirrors,
+    Tiered,
     Trailer,
     End,
 }
@@ -52,11 +55,13 @@ impl Chunks {
     pub fn of(image: Arc<Image>) -> Self {
         let security = security::records(&image.security);
         let mirrors = mirrors::records(&image.mirrors);
+        let tiered = tiered::records(&image.tiered);
         let mut chunks = Self {
             image,
             next: Stage::Header,
             security,
             mirrors,
+            tiered,
             pending: BytesMut::new(),
             records: 0,
             hash: Sha256::new(),
@@ -122,6 +127,7 @@ impl Chunks {
             Stage::Reassignment(after) => self.push_reassignment(&image, *after),
             Stage::Security => self.push_security(),
             Stage::Mirrors => self.push_mirror(),
+            Stage::Tiered => self.push_tiered(),
             Stage::Trailer => {
                 let sha256 = self.hash.clone().finalize().to_vec();
                 self.push(Body::Trailer(Trailer { records: self.records, sha256 }));
@@ -165,9 +171,15 @@ impl Chunks {
     }
 
     fn push_mirror(&mut self) -> Stage {
-        let Some(record) = self.mirrors.next() else { return Stage::Trailer };
+        let Some(record) = self.mirrors.next() else { return Stage::Tiered };
         self.push(Body::Mirror(record));
         Stage::Mirrors
+    }
+
+    fn push_tiered(&mut self) -> Stage {
+        let Some(record) = self.tiered.next() else { return Stage::Trailer };
+        self.push(Body::Tiered(record));
+        Stage::Tiered
     }
 
     fn push_configs(&mut self, of: ConfigsOf, configs: &Configs) {

@@ -8,7 +8,7 @@ mod storage;
 
 use super::{
     ConfigScope, Key,
-    Kind::{self, Boolean, Double, Int, Long},
+    Kind::{self, Double, Int, Long},
 };
 
 const DECOMPRESSION: &str = "the limit is 64 MiB plus 100 times the compressed size of a batch";
@@ -17,7 +17,6 @@ const FLUSHING: &str = "quorate.durability and a topic's flush.messages control 
 const JAVA: &str = "Java classes are not loaded";
 const LZ4: &str = "the LZ4 encoder has one level";
 const PREALLOCATION: &str = "a segment has the length of its batches";
-const TIERS: &str = "tiered storage is not supported yet";
 
 const MAX: i64 = i32::MAX as i64;
 const SHORT_MAX: i64 = i16::MAX as i64;
@@ -44,15 +43,8 @@ pub(super) const TOPIC_KEYS: &[Key] = &[
         ConfigScope::TopicOnly,
         "segment.bytes sets the size of segments",
     ),
-    topic("local.retention.bytes", "log.local.retention.bytes"),
-    topic("local.retention.ms", "log.local.retention.ms"),
     topic("max.decompressed.message.bytes", "max.decompressed.message.bytes"),
     topic("preallocate", "log.preallocate"),
-    topic("remote.copy.lag.bytes", "log.remote.copy.lag.bytes"),
-    topic("remote.copy.lag.ms", "log.remote.copy.lag.ms"),
-    key("remote.log.copy.disable", Boolean, Some("false"), ConfigScope::TopicOnly, TIERS),
-    key("remote.log.delete.on.disable", Boolean, Some("false"), ConfigScope::TopicOnly, TIERS),
-    key("remote.storage.enable", Boolean, Some("false"), ConfigScope::TopicOnly, TIERS),
 ];
 
 const fn key(

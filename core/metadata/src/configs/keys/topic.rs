@@ -53,6 +53,12 @@ keys! {
     LEADER_REPLICATION_THROTTLED_REPLICAS: String =
         key("leader.replication.throttled.replicas", Replicas, Some(""), TopicOnly);
 
+    /// Size of a tiered partition's local log above which uploaded segments are deleted from the disk; -2 is retention.bytes.
+    LOCAL_RETENTION_BYTES: i64 = topic_override("local.retention.bytes", super::LOG_LOCAL_RETENTION_BYTES);
+
+    /// Age after which uploaded segments are deleted from the disk, in milliseconds; -2 is retention.ms.
+    LOCAL_RETENTION_MS: i64 = topic_override("local.retention.ms", super::LOG_LOCAL_RETENTION_MS);
+
     /// Age of a record above which its log is cleaned whatever its dirty ratio is, in milliseconds.
     MAX_COMPACTION_LAG_MS: i64 =
         topic_override("max.compaction.lag.ms", super::LOG_CLEANER_MAX_COMPACTION_LAG_MS);
@@ -82,6 +88,22 @@ keys! {
 
     /// Minimum size of the ISR for writes with acks=all.
     MIN_INSYNC_REPLICAS: usize = topic_override("min.insync.replicas", super::MIN_INSYNC_REPLICAS);
+
+    /// Size of the later local records at which a closed segment is uploaded, unless remote.copy.lag.ms comes first; -1 is the
+    /// local retention.
+    REMOTE_COPY_LAG_BYTES: i64 = topic_override("remote.copy.lag.bytes", super::LOG_REMOTE_COPY_LAG_BYTES);
+
+    /// Age at which a closed segment is uploaded, in milliseconds; -1 is the local retention.
+    REMOTE_COPY_LAG_MS: i64 = topic_override("remote.copy.lag.ms", super::LOG_REMOTE_COPY_LAG_MS);
+
+    /// Stops the uploads of a tiered topic. Its records in the bucket stay readable until they expire.
+    REMOTE_LOG_COPY_DISABLE: bool = key("remote.log.copy.disable", Boolean, Some("false"), TopicOnly);
+
+    /// Permits remote.storage.enable=false on a tiered topic, which deletes its records from the bucket.
+    REMOTE_LOG_DELETE_ON_DISABLE: bool = key("remote.log.delete.on.disable", Boolean, Some("false"), TopicOnly);
+
+    /// Uploads closed segments to the bucket of quorate.tiered.url. retention.ms and retention.bytes then cover both tiers.
+    REMOTE_STORAGE_ENABLE: bool = key("remote.storage.enable", Boolean, Some("false"), TopicOnly);
 
     /// Size of a partition above which old segments are deleted, in bytes; a negative value disables it.
     RETENTION_BYTES: i64 = topic_override("retention.bytes", super::LOG_RETENTION_BYTES);

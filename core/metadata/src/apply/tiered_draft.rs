@@ -1,0 +1,67 @@
+//! Writes the state of tiered storage for the commands of topics and configs.
+
+use std::sync::Arc;
+
+use quorate_consensus::ids::{LeaderEpoch, TopicId};
+
+use super::{mirror_draft, outcome::Rejection};
+use crate::{
+    image::{Image, Topic},
+    tiered::{self, DeletedTopic, RetiredPrefix, TieredTopic},
+    version::{self, MetadataVersion},
+};
+
+/// Limits the memory of prefixes that stay because the bucket is down.
+const RETIRED_MAX: usize = 100_000;
+
+/// Begins or ends the tiering of a topic whose configs may have changed.
+pub(super) fn follow_configs(draft: &mut Image, id: TopicId) -> Result<(), Rejection> {
+    let Some(topic) = draft.topics.get(&id).cloned() else { return Ok(()) };
+    match (tiered::is_requested(&topic.name, &topic.configs), draft.tiered.epoch(id)) {
+        // Earlier releases would store the config, and not tier the topic.
+        (true, None) if version::of(draft) >= MetadataVersion::TieredStorage => enable(draft, id),
+        (false, Some(epoch)) => {
+            let state = Arc::make_mut(&mut draft.tiered);
+            state.topics.insert(id, TieredTopic { epoch, is_enabled: false });
+            let retired = RetiredPrefix { name: topic.name.clone(), ..RetiredPrefix::default() };
+            state.retired.insert((id, epoch), Arc::new(retired));
+            Ok(())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn enable(draft: &mut Image, id: TopicId) -> Result<(), Rejection> {
+    let state = Arc::make_mut(&mut draft.tiered);
+    if state.retired.len() >= RETIRED_MAX {
+        return Err(Rejection::Limit { max: RETIRED_MAX, unit: "deleted topics in the bucket" });
+    }
+    // An adopted topic has lost its entry.
+    let retired = state.retired.range((id, 0)..=(id, u32::MAX)).map(|((_, epoch), _)| *epoch);
+    let last = retired.chain(state.topics.get(&id).map(|topic| topic.epoch)).max().unwrap_or(0);
+    let epoch = last.checked_add(1).ok_or(Rejection::Exhausted)?;
+    state.topics.insert(id, TieredTopic { epoch, is_enabled: true });
+    mirror_draft::forget_common_ends(draft, id);
+    Ok(())
+}
+
+/// Keeps what a restore needs of a topic that is deleted.
+pub(super) fn retire(draft: &mut Image, topic: &Topic) {
+    if !draft.tiered.topics.contains_key(&topic.id) && !draft.tiered.restores.contains_key(&topic.id) {
+        return;
+    }
+    let state = Arc::make_mut(&mut draft.tiered);
+    state.restores.remove(&topic.id);
+    let Some(tiered) = state.topics.remove(&topic.id).filter(|tiered| tiered.is_enabled) else { return };
+    let epochs = topic.partitions.iter().map(|one| one.leader_epoch.0.max(one.partition_epoch.0));
+    let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+    let deleted = DeletedTopic {
+        configs: topic.configs.clone(),
+        partitions: count(topic.partitions.len()),
+        replication_factor: count(topic.partition(0).map_or(1, |first| first.replication_factor())),
+        epoch: LeaderEpoch(epochs.max().unwrap_or(0)),
+    };
+    let retired =
+        RetiredPrefix { name: topic.name.clone(), deleted: Some(deleted), ..RetiredPrefix::default() };
+    state.retired.insert((topic.id, tiered.epoch), Arc::new(retired));
+}
