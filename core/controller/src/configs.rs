@@ -17,7 +17,7 @@ use quorate_metadata::{
 };
 use quorate_protocol::errors::ErrorCode;
 
-use super::{RequestError, client_metrics, cordons, duplicates};
+use super::{RequestError, client_metrics, cordons, duplicates, tiered};
 
 /// The changes of one resource in a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -151,6 +151,9 @@ impl ConfigPlanner<'_> {
         let checks_flushes = changes.iter().any(|change| affects_flushes(&change.name));
         if self.becomes_synced(target, &configs) {
             self.require(MetadataVersion::DurabilityChanges)?;
+        }
+        if let (ConfigTarget::Topic(_), Some(before)) = (target, self.overrides(target)) {
+            tiered::check_configs((self.image, self.node, self.file), before, &configs)?;
         }
         let problem = match target {
             ConfigTarget::Group(_) => group_conflict(&configs, &broker),

@@ -16,6 +16,7 @@ mod registration;
 mod request_error;
 mod shutdown;
 pub mod switch;
+pub mod tiered;
 mod topics;
 mod upgrade;
 

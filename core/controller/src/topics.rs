@@ -18,7 +18,7 @@ use quorate_metadata::{
 };
 use quorate_protocol::{errors::ErrorCode, topics::NAME_LENGTH_MAX};
 
-use super::{PlacementError, RequestError, check_uncordoned, place};
+use super::{PlacementError, RequestError, check_uncordoned, place, tiered};
 
 /// Kafka's name of the metadata log. No topic may have it.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -197,6 +197,7 @@ impl TopicPlanner<'_> {
         check_name(&request.name)?;
         self.check_free(&request.name)?;
         let configs = topic_configs(self.image, &request.configs)?;
+        tiered::check_configs((self.image, self.node, self.file), &Configs::new(), &configs)?;
         let assignments = if request.assignments.is_empty() {
             self.place(request, partitions_left)?
         } else {
@@ -226,7 +227,7 @@ impl TopicPlanner<'_> {
     }
 
     /// Checks that no topic has this name, or one that collides with it.
-    fn check_free(&self, name: &str) -> Result<(), RequestError> {
+    pub(super) fn check_free(&self, name: &str) -> Result<(), RequestError> {
         if self.image.names.contains_key(name) {
             let message = format!("Topic '{name}' already exists.");
             return Err(RequestError::new(ErrorCode::TOPIC_ALREADY_EXISTS, message));
@@ -265,7 +266,11 @@ impl TopicPlanner<'_> {
         self.place_replicas(partitions, replicas)
     }
 
-    fn place_replicas(&self, partitions: usize, replicas: usize) -> Result<Vec<Nodes>, RequestError> {
+    pub(super) fn place_replicas(
+        &self,
+        partitions: usize,
+        replicas: usize,
+    ) -> Result<Vec<Nodes>, RequestError> {
         place(self.image, partitions, replicas, self.rng).map_err(|error| {
             let mut message = format!("Unable to replicate the partition {replicas} time(s): {error}");
             if self.image.brokers.keys().any(|node| is_cordoned(self.image, *node)) {

@@ -5,8 +5,11 @@ use std::sync::Arc;
 use quorate_consensus::ids::TopicId;
 use quorate_metadata::{
     command::{ConfigChange, ConfigOperation},
-    configs::{Configs, Key, keys::topic, topic_key, topic_setting},
+    configs::{Configs, Key, items, keys::topic, topic_key, topic_setting},
     image::{Partitions, Topic},
+    mirror::MirrorSpec,
+    tiered,
+    version::{self, MetadataVersion},
 };
 
 use crate::TopicPlanner;
@@ -48,13 +51,45 @@ pub fn copied_configs(
     let inherited = |key: &'static Key| {
         is_broker.then(|| topic_setting(planner.image, &plain, planner.node, planner.file, key).value)?
     };
+    let is_refused = is_tiered(present) && is_compacted(source);
     for (name, value) in translated(source) {
+        if is_refused && name == topic::CLEANUP_POLICY.name {
+            rejected.push((
+                name.to_owned(),
+                "the copy is tiered, and a tiered topic is not compacted".to_owned(),
+            ));
+            continue;
+        }
         match topic_key(name).and_then(|key| Ok((key, key.read(value)?))) {
             Ok((key, value)) => changes.extend(change(key, present.get(name), inherited(key), value)),
             Err(error) => rejected.push((name.to_owned(), error.to_string())),
         }
     }
     (changes, rejected)
+}
+
+/// Returns the configs that make a new copy tiered; none if it stays on the disks. `source` has the effective values there.
+#[must_use]
+pub fn tiering_configs(planner: &TopicPlanner<'_>, spec: &MirrorSpec, source: &Configs) -> Configs {
+    let is_possible =
+        tiered::is_configured(planner.file) && version::of(planner.image) >= MetadataVersion::TieredStorage;
+    if !is_possible || is_compacted(source) || !(spec.is_tiered || is_tiered(source)) {
+        return Configs::new();
+    }
+    // The local retention of a tiered source is the best estimate of what these disks can hold.
+    let local = [topic::LOCAL_RETENTION_BYTES, topic::LOCAL_RETENTION_MS].into_iter().filter_map(|key| {
+        let value = key.set_in(source).filter(|value| *value >= 0 && is_tiered(source))?;
+        Some((key.name.to_owned(), value.to_string()))
+    });
+    local.chain([(topic::REMOTE_STORAGE_ENABLE.name.to_owned(), true.to_string())]).collect()
+}
+
+fn is_tiered(configs: &Configs) -> bool {
+    topic::REMOTE_STORAGE_ENABLE.set_in(configs) == Some(true)
+}
+
+fn is_compacted(configs: &Configs) -> bool {
+    configs.get(topic::CLEANUP_POLICY.name).is_some_and(|policy| items(policy).contains(&"compact"))
 }
 
 fn change(

@@ -8,5 +8,5 @@ mod topics;
 mod plans_test;
 
 pub use access::{copies_access, plan_acls, plan_quotas};
-pub use configs::copied_configs;
+pub use configs::{copied_configs, tiering_configs};
 pub use topics::{SourceTopic, TopicPlan, conflict, plan_copy, plan_update};

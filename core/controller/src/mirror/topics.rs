@@ -15,7 +15,7 @@ use quorate_metadata::{
     settings,
 };
 
-use super::copied_configs;
+use super::{copied_configs, tiering_configs};
 use crate::{
     TopicPlanner, TopicRequest,
     topics::{PARTITIONS_MAX, assignment, check_name},
@@ -111,7 +111,10 @@ pub fn plan_copy(
         }
     };
     let partitions = assignments.map_err(|error| error.message)?.iter().map(assignment).collect();
-    let mut configs = replaced.map(|old| Configs::clone(&old.configs)).unwrap_or_default();
+    let mut configs = match replaced {
+        Some(old) => Configs::clone(&old.configs),
+        None => tiering_configs(planner, spec, &source.configs),
+    };
     let (changes, rejected) = copied_configs(planner, &configs, &source.configs);
     for change in changes {
         match change.operation() {

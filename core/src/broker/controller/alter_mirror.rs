@@ -15,7 +15,7 @@ use super::{
     request::{ControllerResponse, not_controller},
 };
 use crate::{
-    controller::RequestError,
+    controller::{RequestError, tiered},
     ids::{LogIndex, TopicId},
     metadata::{
         Command,
@@ -104,6 +104,8 @@ fn unknown_action() -> RequestError {
 async fn put(client: &ClientRequest<'_>, name: &str, spec: MirrorSpec) -> Result<LogIndex, RequestError> {
     spec.check().map_err(MirrorError::InvalidSpec)?;
     let node = &client.context.server.node;
+    tiered::check_mirror(&client.context.image, &node.config.file, &spec)
+        .map_err(MirrorError::InvalidSpec)?;
     let is_new = !client.context.image.mirrors.mirrors.contains_key(name);
     let cluster = if is_new { read_source(client, name, Job::Identify).await?.0 } else { String::new() };
     let gaps = u32::try_from(1 + node.runtime.rng.below(PRODUCER_ID_GAPS_MAX)).unwrap_or(1);

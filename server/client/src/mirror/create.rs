@@ -28,6 +28,7 @@ pub struct Changes {
     pub throttle: Option<u64>,
     pub from_ms: Option<i64>,
     pub replication_factor: Option<i32>,
+    pub is_tiered: Option<bool>,
 }
 
 impl Changes {
@@ -52,6 +53,7 @@ impl Changes {
         spec.throttle = self.throttle.unwrap_or(spec.throttle);
         spec.from_ms = self.from_ms.unwrap_or(spec.from_ms);
         spec.replication_factor = self.replication_factor.unwrap_or(spec.replication_factor);
+        spec.is_tiered = self.is_tiered.unwrap_or(spec.is_tiered);
         if let Some(status) = existing {
             exclude_promoted(&mut spec, status);
         }

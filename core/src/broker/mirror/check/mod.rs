@@ -17,6 +17,7 @@ use crate::{
         mirror_source::{SourceClient, SourceError, SourceMetadata},
         node::NodeContext,
     },
+    controller::tiered,
     ids::{NodeId, base64_id},
     metadata::{
         Image,
@@ -80,6 +81,9 @@ async fn examine(
         findings
             .error("", "the metadata version of this cluster lacks mirrors: upgrade all nodes, then run 'quorate feature upgrade'");
     }
+    if let Err(reason) = tiered::check_mirror(&image, &node.config.file, spec) {
+        findings.error("", reason);
+    }
     let brokers = brokers::connect(node.id(), &source, &metadata, findings).await;
     report.source_version = brokers::check_versions(&brokers, findings);
     if !includes_topics {
@@ -89,9 +93,9 @@ async fn examine(
     topics::select(&source, spec, &mut metadata, findings).await?;
     let clusters = Clusters { node, image: &image, spec, source: &source, metadata, brokers };
     report.topics = space::sizes(&clusters, findings).await;
-    space::check(&clusters, &report.topics, findings).await;
     topics::check_names(&clusters, findings);
-    topics::check_configs(&clusters, findings).await?;
+    let tiered = topics::check_configs(&clusters, findings).await?;
+    space::check(&clusters, (&report.topics, &tiered), findings).await;
     report.groups = groups::check(&clusters, findings).await?;
     access::check_users(&clusters, findings).await?;
     if spec.copies_access {

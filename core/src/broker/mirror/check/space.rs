@@ -1,6 +1,6 @@
 //! Compares the size of the selected topics with the brokers and the free space here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use quorate_protocol::bodies::{
@@ -76,8 +76,12 @@ async fn sizes_at<'a>(clusters: &'a Clusters<'_>, broker: NodeId) -> BTreeMap<(&
     sizes
 }
 
-/// Assumes that the replicas are spread evenly, and that this node's disks are typical.
-pub(super) async fn check(clusters: &Clusters<'_>, topics: &[SourceTopic], findings: &mut Findings) {
+/// Assumes that the replicas are spread evenly, and that this node's disks are typical. The `tiered` topics need no space.
+pub(super) async fn check(
+    clusters: &Clusters<'_>,
+    (topics, tiered): (&[SourceTopic], &BTreeSet<String>),
+    findings: &mut Findings,
+) {
     let Clusters { node, image, spec, .. } = clusters;
     let requested = usize::try_from(spec.replication_factor).ok().filter(|factor| *factor > 0);
     let replicas = requested.unwrap_or_else(|| node.value(keys::DEFAULT_REPLICATION_FACTOR));
@@ -89,13 +93,13 @@ pub(super) async fn check(clusters: &Clusters<'_>, topics: &[SourceTopic], findi
         );
         return findings.error("", text);
     }
-    let new = topics.iter().filter(|topic| !clusters.has_copy(&topic.name));
+    let new = topics.iter().filter(|topic| !clusters.has_copy(&topic.name) && !tiered.contains(&topic.name));
     let bytes = new.filter_map(|topic| topic.bytes).fold(0, u64::saturating_add);
     let needed = bytes.saturating_mul(replicas as u64) / brokers.max(1) as u64;
     let Some(free) = free_bytes(clusters).await.filter(|free| *free < needed) else { return };
     let text = format!(
         "the topics need {} MB on each broker with replication factor {replicas}, and node {} has {} MB free: add disks \
-         or brokers, select fewer topics, or begin later with --from",
+         or brokers, select fewer topics, begin later with --from, or use --tiered",
         needed.div_ceil(MB),
         node.id(),
         free / MB

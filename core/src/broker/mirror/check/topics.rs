@@ -1,6 +1,6 @@
 //! Checks the names, ids and configs of the selected topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::errors::ErrorCode;
 
@@ -9,13 +9,16 @@ use crate::{
     broker::mirror_source::{SourceClient, SourceError, SourceMetadata},
     controller::{
         TopicPlanner,
-        mirror::{conflict, copied_configs},
+        mirror::{conflict, copied_configs, tiering_configs},
     },
-    metadata::{configs::Configs, mirror::MirrorSpec},
+    metadata::{configs::keys::topic::REMOTE_STORAGE_ENABLE, mirror::MirrorSpec},
 };
 
 /// Limits the configs in memory, and the work between two requests.
 const CONFIGS_AT_ONCE: usize = 250;
+
+const UNTIERED_COPY: &str = "it is tiered in the source, and its copy keeps all records on the disks, which may be far more than \
+                             the reported size: set quorate.tiered.url on all nodes here";
 
 /// Reduces `metadata`, which has all topics, to the selected ones without an error.
 pub(super) async fn select(
@@ -77,17 +80,23 @@ pub(super) fn check_names(clusters: &Clusters<'_>, findings: &mut Findings) {
     }
 }
 
+/// Returns the topics whose new copies are tiered.
 pub(super) async fn check_configs(
     clusters: &Clusters<'_>,
     findings: &mut Findings,
-) -> Result<(), SourceError> {
-    let Clusters { node, image, .. } = clusters;
+) -> Result<BTreeSet<String>, SourceError> {
+    let (Clusters { node, image, spec, .. }, mut tiered) = (clusters, BTreeSet::new());
     let planner = TopicPlanner { image, node: node.id(), file: &node.config.file, rng: &node.runtime.rng };
     for names in Vec::from_iter(clusters.metadata.topics.keys().cloned()).chunks(CONFIGS_AT_ONCE) {
         for (name, configs) in clusters.source.topic_configs(names).await? {
             match configs {
                 Ok(configs) => {
-                    for (key, reason) in copied_configs(&planner, &Configs::new(), &configs).1 {
+                    let own = tiering_configs(&planner, spec, &configs);
+                    tiered.extend((!own.is_empty()).then(|| name.clone()));
+                    if own.is_empty() && REMOTE_STORAGE_ENABLE.set_in(&configs) == Some(true) {
+                        findings.warning(&name, UNTIERED_COPY);
+                    }
+                    for (key, reason) in copied_configs(&planner, &own, &configs).1 {
                         findings.warning(&name, format!("{key} is not copied: {reason}"));
                     }
                 }
@@ -100,5 +109,5 @@ pub(super) async fn check_configs(
             }
         }
     }
-    Ok(())
+    Ok(tiered)
 }

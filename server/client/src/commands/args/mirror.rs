@@ -136,6 +136,9 @@ pub struct SpecArgs {
     /// The replicas of each new copy [default: default.replication.factor]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=32767))]
     pub(crate) replication_factor: Option<i32>,
+    /// Tier each new copy that is not compacted [default: those whose source is tiered]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) tiered: Option<bool>,
 }
 
 #[derive(Args, Debug)]

@@ -35,6 +35,7 @@ fn mirror(mirror: &MirrorStatus) -> Value {
             "throttle": spec.throttle,
             "from_ms": spec.from_ms,
             "replication_factor": spec.replication_factor,
+            "tiered": spec.is_tiered,
         },
         "lag": mirror.is_lag_known().then(|| mirror.lag()),
         "bytes_per_second": mirror.byte_rate,

@@ -93,6 +93,7 @@ fn changes(args: &SpecArgs, now_ms: i64) -> Changes {
     Changes {
         throttle: args.throttle,
         replication_factor: args.replication_factor,
+        is_tiered: args.tiered,
         ..selected(&args.selection, now_ms)
     }
 }
