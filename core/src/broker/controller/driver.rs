@@ -11,7 +11,7 @@ use quorate_consensus::{
 
 use super::{
     ControllerServer, active_controller::ActiveController, expired_tokens, first_users, mirrors,
-    offline_partitions, switch_driver, upgrade,
+    offline_partitions, switch_driver, tiering, upgrade,
 };
 use crate::{
     broker::node::{ControllerLocation, NodeContext},
@@ -79,6 +79,7 @@ pub(crate) async fn lead(server: &Arc<ControllerServer>, leading: Leading) {
         () = switch_driver::run(server, &controller) => {}
         () = expired_tokens::remove(server, epoch) => {}
         () = mirrors::run(server, &controller) => {}
+        () = tiering::run(server, epoch) => {}
         () = offline_partitions::log_changes(server) => {}
     }
 }

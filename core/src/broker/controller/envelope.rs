@@ -53,6 +53,7 @@ pub(crate) const FORWARDED_APIS: &[Declaration<ForwardedHandler>] = &[
     super::import_users::API,
     super::list_partition_reassignments::API,
     super::switch_backend::API,
+    super::tiering::restore_topic::API,
     super::unregister_broker::API,
     super::update_features::API,
     super::voters::ADD_API,

@@ -44,6 +44,7 @@ pub(crate) mod roles;
 pub mod service;
 mod switch_backend;
 mod switch_driver;
+pub(crate) mod tiering;
 mod unregister_broker;
 mod update_features;
 mod upgrade;

@@ -12,6 +12,7 @@ use crate::{
         reassignment::TargetAssignment,
         security::QuotaEntity,
         switch,
+        tiered::TieredAction,
     },
 };
 
@@ -84,6 +85,16 @@ fn describe(before: &Image, after: &Image, command: &Command, output: &CommandOu
         }
         (Command::AlterQuotas(altered), _) => quotas(after, &altered.entity()),
         (Command::AlterMirror(altered), _) => return altered.describe(before),
+        (Command::AlterTiered(altered), _) => match &altered.action {
+            Some(TieredAction::RestoreTopic(restored)) => {
+                format!(
+                    "restored topic {} with id {} from the bucket",
+                    restored.name,
+                    restored.prefix.key().0
+                )
+            }
+            _ => return Vec::new(),
+        },
         (Command::NoOp(_), _) => return Vec::new(),
         (other, _) => switch::describe_request(other).unwrap_or_else(|| format!("applied {other:?}")),
     };

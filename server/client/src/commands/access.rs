@@ -57,6 +57,7 @@ impl<'a> Access<'a> {
                 Self::to(&args.cluster).on("Delete", Topic, [&args.topic])
             }
             C::Topic(TopicCommand::Adopt(args)) => Self::to(&args.cluster).on_all("Alter", Cluster),
+            C::Topic(TopicCommand::Restore(args)) => Self::to(&args.cluster).on_all("Alter", Cluster),
             C::Produce(args) => Self::to(&args.cluster).on("Write,Create", Topic, [&args.topic]),
             C::Consume(args) => Self::to(&args.cluster).on("Read", Topic, [&args.topic]).on(
                 "Read",

@@ -33,6 +33,7 @@ pub use self::{
     reassign::{BrokerCommand, CordonArgs, DrainArgs, ReassignArgs, RebalanceArgs, UnregisterArgs},
     topic::{
         TopicAdoptArgs, TopicAlterArgs, TopicCommand, TopicCreateArgs, TopicDeleteArgs, TopicDescribeArgs,
+        TopicRestoreArgs,
     },
     transaction::{TransactionArgs, TransactionCommand},
     user::{PasswordArgs, UserCommand},

@@ -25,6 +25,26 @@ pub enum TopicCommand {
     Delete(TopicDeleteArgs),
     /// Add topics and partitions to the metadata whose logs have survived its loss. No record is deleted.
     Adopt(TopicAdoptArgs),
+    /// Restore a deleted tiered topic from the bucket, or list those that can be restored.
+    Restore(TopicRestoreArgs),
+}
+
+#[derive(Args, Debug)]
+pub struct TopicRestoreArgs {
+    /// The name of the topic, or its id if the name is ambiguous [default: list the deleted topics]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) topic: Option<String>,
+    /// Give the topic another name, because its own is in use again
+    #[arg(long = "as", value_name = "NAME", requires = "topic", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) new_name: Option<String>,
+    /// List what would be lost, and change nothing
+    #[arg(long, requires = "topic")]
+    pub(crate) dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long, requires = "topic")]
+    pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
 }
 
 #[derive(Args, Debug)]

@@ -1,0 +1,121 @@
+//! `quorate topic restore`.
+
+use std::time::Duration;
+
+use quorate_metadata::version::MetadataVersion;
+use quorate_protocol::{
+    errors::ErrorCode,
+    restore_topic::{DeletedTopic, RestoreTopicRequest, RestoredPartition},
+};
+
+use super::args::TopicRestoreArgs;
+use crate::{
+    cluster::{AttemptError, ClusterClient},
+    terminal::{
+        confirmation::confirm,
+        plural::plural,
+        table::table,
+        units::{duration, number},
+    },
+};
+
+/// The controller reads the manifest of each partition.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const LISTED_PARTITIONS_MAX: usize = 50;
+
+pub(super) async fn run(args: &TopicRestoreArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    let mut request = RestoreTopicRequest::default();
+    request.topic = args.topic.clone().unwrap_or_default();
+    request.new_name = args.new_name.clone().unwrap_or_default();
+    request.validate_only = true;
+    let topics = send(&mut cluster, &request).await?;
+    let Some(topic) = topics.first().filter(|_| !request.topic.is_empty()) else {
+        output!("{}", listing(&topics));
+        return Ok(());
+    };
+    let name = args.new_name.as_ref().unwrap_or(&topic.name);
+    output!("{}", losses(topic, name));
+    if args.dry_run {
+        return Ok(());
+    }
+    if !args.yes {
+        confirm()?;
+    }
+    // By now the name may be that of another deleted topic too.
+    (request.topic, request.validate_only) = (topic.id.clone(), false);
+    send(&mut cluster, &request).await?;
+    outputln!("restored topic '{name}'");
+    Ok(())
+}
+
+async fn send(
+    cluster: &mut ClusterClient,
+    request: &RestoreTopicRequest,
+) -> Result<Vec<DeletedTopic>, String> {
+    let attempt = async |cluster: &mut ClusterClient| {
+        let response = cluster.send_own(request, MetadataVersion::TieredStorage, TIMEOUT).await?;
+        match (response.error, response.message) {
+            (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::KAFKA_STORAGE_ERROR, Some(message)) => {
+                Err(AttemptError::Fatal(format!("the restore: {message}")))
+            }
+            (error, message) => AttemptError::check(error, "the restore", message.as_deref()),
+        }?;
+        Ok(response.topics)
+    };
+    cluster.retry(attempt).await
+}
+
+fn listing(topics: &[DeletedTopic]) -> String {
+    if topics.is_empty() {
+        return "the bucket has no deleted topic\n".to_owned();
+    }
+    let rows = topics.iter().map(|topic| {
+        let [age, left] = [topic.age_ms, topic.left_ms].map(|ms| duration(Duration::from_millis(ms)));
+        [topic.name.clone(), topic.id.clone(), topic.partition_count.to_string(), format!("{age} ago"), left]
+    });
+    table(["TOPIC", "ID", "PARTITIONS", "DELETED", "TIME LEFT"], &Vec::from_iter(rows))
+}
+
+fn losses(topic: &DeletedTopic, name: &str) -> String {
+    let row = |(index, partition): (usize, &RestoredPartition)| {
+        let newest =
+            chrono::DateTime::from_timestamp_millis(partition.newest_ms).filter(|_| partition.newest_ms >= 0);
+        let newest = newest.map_or_else(|| "-".to_owned(), |time| time.to_string());
+        [index.to_string(), partition.log_start.to_string(), partition.end.to_string(), newest]
+    };
+    let rows: Vec<_> = topic.partitions.iter().enumerate().take(LISTED_PARTITIONS_MAX).map(row).collect();
+    let offsets =
+        topic.partitions.iter().map(|one| i128::from(one.end) - i128::from(one.log_start)).sum::<i128>();
+    let mut text = format!(
+        "Topic '{}' with id {} was deleted {} ago.\nIt returns as '{name}', with its configs, {} and replication factor {}. \
+         The bucket has {} of its offsets:\n{}",
+        topic.name,
+        topic.id,
+        duration(Duration::from_millis(topic.age_ms)),
+        plural(topic.partition_count, "partition"),
+        topic.replication_factor,
+        number(offsets),
+        table(["PARTITION", "START", "END", "NEWEST RECORD"], &rows)
+    );
+    if topic.partitions.len() > rows.len() {
+        text += &format!("and {}\n", plural(topic.partitions.len() - rows.len(), "further partition"));
+    }
+    text + "Lost: the records from these end offsets on, which were not uploaded, and commits of groups since their last backup.\n\
+            A transaction that spans an end offset returns in part. New records reuse the lost offsets.\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_losses_name_the_end_of_each_partition_up_to_a_limit() {
+        let (mut topic, mut partition) = (DeletedTopic::default(), RestoredPartition::default());
+        (partition.log_start, partition.end, partition.newest_ms) = (5, 77, 86_400_000);
+        (topic.partition_count, topic.partitions) = (52, vec![partition; 52]);
+        let text = losses(&topic, "again");
+        assert!(text.contains("as 'again'") && text.contains("and 2 further partitions"), "{text}");
+        let is_row = |line: &&str| line.contains(" 77 ") && line.contains("1970-01-02");
+        assert_eq!(text.lines().filter(is_row).count(), LISTED_PARTITIONS_MAX, "{text}");
+    }
+}
