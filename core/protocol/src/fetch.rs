@@ -29,6 +29,9 @@ const TAG_THROTTLED: u32 = 10_003;
 /// Quorate's tag in a follower's partition: see [`FetchPartition::committed_end`].
 const TAG_COMMITTED_END: u32 = 10_004;
 
+/// Quorate's tag in a follower's partition: see [`FetchPartition::local_start`].
+const TAG_LOCAL_START: u32 = 10_005;
+
 /// Quorate's tag in a follower's request: the number of responses in flight.
 const TAG_IN_FLIGHT: u32 = 10_000;
 
@@ -119,6 +122,8 @@ pub struct FetchPartition {
     pub is_throttled: bool,
     /// The end of the records that the follower does not truncate.
     pub committed_end: Option<EpochEndOffset>,
+    /// The local log start offset of a follower whose topic is tiered.
+    pub local_start: Option<Offset>,
 }
 
 impl FetchPartition {
@@ -140,6 +145,7 @@ impl FetchPartition {
             is_disk_full: false,
             is_throttled: false,
             committed_end: None,
+            local_start: None,
         }
     }
 }
@@ -273,6 +279,7 @@ fn read_partition(
             }
             TAG_CLEANED_END => partition.cleaned_end = read_epoch_end(&mut value)?,
             TAG_COMMITTED_END => partition.committed_end = read_epoch_end(&mut value)?,
+            TAG_LOCAL_START => partition.local_start = Some(Offset(value.i64()?)),
             TAG_DISK_FULL => partition.is_disk_full = true,
             TAG_THROTTLED => partition.is_throttled = true,
             TAG_SYNCED_END => partition.synced_end = Some(Offset(value.i64()?)),
@@ -310,6 +317,7 @@ fn write_partition(buffer: &mut BytesMut, partition: &FetchPartition, version: i
         partition.is_disk_full,
         partition.is_throttled,
         partition.committed_end.is_some(),
+        partition.local_start.is_some(),
     ];
     buffer.unsigned_varint(present.iter().map(|present| u32::from(*present)).sum());
     if let Some(directory) = directory {
@@ -332,6 +340,9 @@ fn write_partition(buffer: &mut BytesMut, partition: &FetchPartition, version: i
     }
     if let Some(committed_end) = partition.committed_end {
         write_epoch_end(buffer, TAG_COMMITTED_END, committed_end);
+    }
+    if let Some(Offset(offset)) = partition.local_start {
+        buffer.tag(TAG_LOCAL_START, &offset.to_be_bytes());
     }
 }
 #[cfg(test)]

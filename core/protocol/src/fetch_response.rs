@@ -17,6 +17,8 @@ use super::{
 const TAG_REMOVED_TOMBSTONES_END: u32 = 10_000;
 /// Quorate's tag in a partition of a follower's request and response.
 pub(super) const TAG_CLEANED_END: u32 = 10_001;
+/// Quorate's tag in a partition of a follower's response: see [`LeaderTiers`].
+const TAG_TIERS: u32 = 10_002;
 /// Quorate's tag in a follower's response: an array of topic id and partition index.
 const TAG_ANNOUNCED: u32 = 10_000;
 const ANNOUNCEMENT_BYTES: usize = 20;
@@ -55,6 +57,8 @@ pub struct FetchedPartition {
     pub removed_tombstones_end: Option<Offset>,
     /// For followers that copy a compacted log: the cleaned end of the copy with these records (version 12).
     pub cleaned_end: Option<EpochEndOffset>,
+    /// For followers of a tiered topic (version 12).
+    pub tiers: Option<LeaderTiers>,
     /// The current leader (KIP-951, version 12).
     pub leader: Option<CurrentLeader>,
     /// For read_committed: the aborted transactions in the records. `None` where Kafka returns null.
@@ -71,6 +75,42 @@ pub struct EpochEndOffset {
     pub epoch: LeaderEpoch,
     /// The first offset after the epoch.
     pub end: Offset,
+}
+
+/// The offsets of a leader whose topic is tiered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LeaderTiers {
+    pub tiered_epoch: u32,
+    /// The local log start offset.
+    pub local_start: Offset,
+    /// The end of the committed uploads; `None` if the leader has not learned it yet.
+    pub tiered_end: Option<Offset>,
+}
+
+impl LeaderTiers {
+    #[must_use]
+    pub fn new(tiered_epoch: u32, local_start: Offset, tiered_end: Option<Offset>) -> Self {
+        Self { tiered_epoch, local_start, tiered_end }
+    }
+
+    fn write(self, buffer: &mut BytesMut) {
+        let mut bytes = [0; 20];
+        let mut into = &mut bytes[..];
+        into.put_u32(self.tiered_epoch);
+        into.put_i64(self.local_start.0);
+        into.put_i64(self.tiered_end.map_or(-1, |end| end.0));
+        buffer.tag(TAG_TIERS, &bytes);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let (tiered_epoch, local_start, tiered_end) = (reader.i32()?, reader.i64()?, reader.i64()?);
+        Ok(Self::new(
+            tiered_epoch.cast_unsigned(),
+            Offset(local_start),
+            (tiered_end >= 0).then_some(Offset(tiered_end)),
+        ))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,6 +133,7 @@ impl FetchedPartition {
             diverging: None,
             removed_tombstones_end: None,
             cleaned_end: None,
+            tiers: None,
             leader: None,
             aborted: Some(Vec::new()),
             preferred_replica: NodeId::NONE,
@@ -129,6 +170,7 @@ impl FetchedPartition {
                 self.leader,
                 self.removed_tombstones_end,
                 self.cleaned_end,
+                self.tiers,
             );
         }
     }
@@ -175,6 +217,7 @@ impl FetchedPartition {
                     partition.leader = Some(hint).filter(|hint| hint.epoch != LeaderEpoch::NONE);
                 }
                 TAG_CLEANED_END => partition.cleaned_end = read_epoch_end(&mut value)?,
+                TAG_TIERS => partition.tiers = Some(LeaderTiers::read(&mut value)?),
                 TAG_REMOVED_TOMBSTONES_END => partition.removed_tombstones_end = Some(Offset(value.i64()?)),
                 _ => {}
             }
@@ -274,9 +317,15 @@ fn write_partition_tags(
     leader: Option<CurrentLeader>,
     removed_tombstones_end: Option<Offset>,
     cleaned_end: Option<EpochEndOffset>,
+    tiers: Option<LeaderTiers>,
 ) {
-    let present =
-        [diverging.is_some(), leader.is_some(), removed_tombstones_end.is_some(), cleaned_end.is_some()];
+    let present = [
+        diverging.is_some(),
+        leader.is_some(),
+        removed_tombstones_end.is_some(),
+        cleaned_end.is_some(),
+        tiers.is_some(),
+    ];
     buffer.unsigned_varint(present.into_iter().map(u32::from).sum());
     if let Some(diverging) = diverging {
         write_epoch_end(buffer, 0, diverging);
@@ -289,6 +338,9 @@ fn write_partition_tags(
     }
     if let Some(cleaned_end) = cleaned_end {
         write_epoch_end(buffer, TAG_CLEANED_END, cleaned_end);
+    }
+    if let Some(tiers) = tiers {
+        tiers.write(buffer);
     }
 }
 

@@ -37,6 +37,7 @@ fn request(version: i16) -> FetchRequest {
         partition.synced_end = Some(Offset(40));
         partition.is_disk_full = true;
         partition.is_throttled = true;
+        partition.local_start = Some(Offset(3));
         partition.committed_end = Some(EpochEndOffset { epoch: LeaderEpoch(2), end: Offset(5) });
         partition.cleaned_end = Some(EpochEndOffset { epoch: LeaderEpoch(5), end: Offset(90) });
     }
@@ -140,6 +141,8 @@ fn response(version: i16) -> FetchResponse {
             vec![quorate_consensus::ids::PartitionId { topic: TopicId::default(), index: 8 }];
         full.diverging = Some(EpochEndOffset { epoch: LeaderEpoch(2), end: Offset(30) });
         full.cleaned_end = Some(EpochEndOffset { epoch: LeaderEpoch(1), end: Offset(20) });
+        full.tiers = Some(crate::fetch_response::LeaderTiers::new(2, Offset(10), Some(Offset(15))));
+        moved.tiers = Some(crate::fetch_response::LeaderTiers::new(u32::MAX, Offset(0), None));
         moved.leader = Some(CurrentLeader { leader: NodeId(1), epoch: LeaderEpoch(9) });
     }
     if version >= 16 {

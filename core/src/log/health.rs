@@ -20,6 +20,7 @@ pub struct DiskHealth {
     full_for_cleanup: AtomicBool,
     full_for_internal_topics: AtomicBool,
     full_for_internal_cleanup: AtomicBool,
+    short_of_space: AtomicBool,
     spare_bytes: AtomicU64,
     cleanup_floor: AtomicU64,
     /// True if the failure may have been a failed sync.
@@ -109,6 +110,15 @@ impl DiskHealth {
     /// Sets [`DiskHealth::is_full_for_internal_topics`]; returns true if it changed.
     pub fn set_full_for_internal_topics(&self, full: bool) -> bool {
         self.full_for_internal_topics.swap(full, Ordering::Relaxed) != full
+    }
+
+    /// True while the segments of tiered topics are uploaded and deleted early, before the disk is full.
+    pub(crate) fn is_short_of_space(&self) -> bool {
+        self.short_of_space.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_short_of_space(&self, is_short: bool) {
+        self.short_of_space.store(is_short, Ordering::Relaxed);
     }
 
     pub(crate) fn is_full_for(&self, class: AppendClass) -> bool {

@@ -28,6 +28,7 @@ use super::{
         Availability, CacheEstimate, Checkpointed, Compaction, Durability, FailedRead, Gaps, NewestSnapshot,
         WalState,
     },
+    tiers::LogTiers,
     transactions::AbortedTransactions,
     wal::WalReleases,
     writer::LogWriter,
@@ -62,6 +63,8 @@ pub struct Log {
     pub(super) files: Files,
     pub(super) config: LogConfig,
     pub(super) mirror: MirrorConfig,
+    /// `None` unless the topic is tiered.
+    pub(super) tiers: Option<Box<LogTiers>>,
     pub(super) clock: Clock,
     pub(super) shared: Arc<LogDirState>,
     /// The log is a copy that is deleted after any failure.
@@ -97,7 +100,7 @@ impl Log {
         &self.files.dir
     }
 
-    /// The first readable offset.
+    /// The first readable offset. In a tiered log it is the local log start offset.
     #[must_use]
     pub fn start_offset(&self) -> Offset {
         self.start
@@ -270,6 +273,7 @@ impl Log {
     /// long as the log is referenced, for example by an abandoned fetch session.
     pub fn close_files(&mut self) {
         self.recent.free_copy();
+        self.tiers.iter().for_each(|tiers| tiers.close());
         // A sync in flight must not write them later, when the files may belong to another `Log`. The disk records an error.
         let _ = self.writer.move_to_page_cache();
         for segment in &mut self.segments {

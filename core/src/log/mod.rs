@@ -71,6 +71,7 @@ mod stray;
 mod sync;
 #[cfg(test)]
 mod testing;
+mod tiers;
 mod transactions;
 mod truncate;
 mod unchecked_fields;
@@ -110,6 +111,7 @@ pub use recovery_report::{OpenError, PageCache, RecoveryOptions, RecoveryReport,
 pub use retention::{DeletedSegments, DirSync};
 pub use state::{SyncPoint, SyncScope};
 pub use sync::SyncJob;
+pub(crate) use tiers::{CopyLag, RemoteRange, Retention, SegmentUpload, UploadBacklog};
 pub use transactions::{AbortedReader, AbortedTransaction};
 pub use truncate::TruncateError;
 pub(crate) use writer::DirectBuffers;

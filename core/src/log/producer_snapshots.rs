@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The maximum size of a snapshot: more than a million producers.
-const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
+pub(super) const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
 impl Log {
     /// Returns whether a snapshot should be written: recovery would read many batches, or need deleted ones.

@@ -99,6 +99,7 @@ impl Log {
             files,
             config,
             mirror: MirrorConfig::default(),
+            tiers: None,
             clock: context.clock.clone(),
             shared: context.shared.clone(),
             is_future: false,
@@ -199,6 +200,7 @@ impl LogLoader {
         let known = recovery_point < first || self.read_epochs(&found, resume, trusted)?;
         let whole = known && self.check_all(&found, resume, trusted)?;
         self.finish(resume, trusted, whole)?;
+        self.log.load_tiers(&names)?;
         self.rebuild_missing_indexes(&unindexed);
         let Log { aborted, files, segments, durability, .. } = &mut self.log;
         let bases: Vec<_> = segments.iter().map(Segment::base).collect();

@@ -235,7 +235,7 @@ impl Log {
             return;
         }
         self.start = offset;
-        self.epochs.delete_before(offset);
+        self.epochs.delete_before(self.log_start());
         // The synced end and the recovery point stay: they also cover the position of the log end.
     }
 }

@@ -347,6 +347,11 @@ impl Segment {
         }
     }
 
+    /// As [`Segment::newest_record_ms`], without a read; `None` if the largest timestamp is not loaded.
+    pub(super) fn known_newest_ms(&self) -> Option<i64> {
+        self.max_timestamp.map(|largest| largest.map_or(self.last_modified_ms, |largest| largest.timestamp))
+    }
+
     /// The time of the first batch: its timestamp, or without one the earliest known write.
     pub(super) fn oldest_record_ms(&mut self, files: &Files) -> Result<i64, ScanError> {
         match self.first_timestamp(files)? {

@@ -11,7 +11,7 @@ use super::{
     log::Log,
     segment::Segment,
 };
-use crate::ids::Offset;
+use crate::{ids::Offset, runtime::replace_file};
 
 #[derive(Debug, Error)]
 pub enum TruncateError {
@@ -74,6 +74,15 @@ impl Log {
     /// # Errors
     /// [`TruncateError`].
     pub fn truncate_fully_and_start_at(&mut self, start: Offset) -> Result<(), TruncateError> {
+        self.restart_at(start, None)
+    }
+
+    /// As [`Log::truncate_fully_and_start_at`]. `producers` is the snapshot at `start`.
+    pub(super) fn restart_at(
+        &mut self,
+        start: Offset,
+        producers: Option<&[u8]>,
+    ) -> Result<(), TruncateError> {
         self.check_usable()?;
         self.create_dir().map_err(|source| self.failure(source))?;
         let is_kept = self.has_kept_segments() && start < self.end;
@@ -84,7 +93,7 @@ impl Log {
         if let Some(id) = kept {
             self.keep_segments(id, Offset(0)).map_err(|source| self.fail_log(source))?;
         }
-        self.recreate_files(start, &snapshots).map_err(|source| self.fail_log(source))?;
+        self.recreate_files(start, &snapshots, producers).map_err(|source| self.fail_log(source))?;
         Ok(())
     }
 
@@ -158,18 +167,30 @@ impl Log {
         Ok(())
     }
 
-    fn recreate_files(&mut self, start: Offset, snapshots: &[Offset]) -> io::Result<()> {
+    fn recreate_files(
+        &mut self,
+        start: Offset,
+        snapshots: &[Offset],
+        producers: Option<&[u8]>,
+    ) -> io::Result<()> {
         self.remove_segments_from(0)?;
         // After the segments, so that a log that survives a crash in between still knows its producers.
         snapshots.iter().try_for_each(|at| self.files.remove(*at, FileKind::Snapshot))?;
         self.compaction.reset_removed_tombstones(&self.files)?;
+        // Before the segment, so that no crash leaves the log without it.
+        if let Some(producers) = producers {
+            replace_file(&*self.files.disk, &self.files.path(start, FileKind::Snapshot), producers)?;
+        }
         let mut first = Segment::empty(start, self.clock.wall_ms());
         // The file name defines the log start offset.
         first.create(&self.files)?;
         self.segments.push(first);
         self.files.disk.sync_dir(&self.files.dir)?;
-        self.epochs.truncate_to(Offset(0));
+        if !self.tiers.as_ref().is_some_and(|tiers| tiers.covers(start)) {
+            self.epochs.truncate_to(Offset(0));
+        }
         self.after_truncation(start);
+        self.tiers.iter_mut().for_each(|tiers| tiers.restarted(start));
         self.start = start;
         self.durability.restarted(start);
         Ok(())
@@ -203,6 +224,7 @@ impl Log {
         self.durability.truncated(end);
         self.compaction.truncated(end);
         self.aborted.truncated(end);
+        self.tiers.iter_mut().for_each(|tiers| tiers.truncated(end));
         self.epochs.truncate_to(end);
         self.recent.clear();
         self.writer.restart();

@@ -161,6 +161,11 @@ impl InSync {
         true
     }
 
+    /// Cancels a change that has not been sent.
+    pub(crate) fn cancel_unsent(&mut self) {
+        self.change.take_if(|change| !change.sent);
+    }
+
     /// Returns whether a request must be sent.
     #[must_use]
     pub fn has_alter_partition(&self) -> bool {

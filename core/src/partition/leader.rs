@@ -35,6 +35,8 @@ pub struct LeaderState {
     in_sync: InSync,
     limits: LeaderLimits,
     position_checks: u32,
+    /// The leader serves nothing and does not end its recovery, because the bucket may have records that it lacks.
+    is_held: bool,
 }
 
 /// Configs of a leader.
@@ -55,6 +57,8 @@ struct Follower {
     end: Option<Offset>,
     /// Log start offset at the last fetch.
     log_start: Offset,
+    /// Local log start offset at the last fetch of a tiered partition.
+    local_start: Offset,
     /// The leader's ack end offset at an earlier fetch, and the time of that fetch.
     leader_end: (Offset, Moment),
     fetched_at: Moment,
@@ -117,6 +121,7 @@ impl LeaderState {
             in_sync: InSync::of(state),
             limits,
             position_checks: 0,
+            is_held: false,
         };
         leadership.assign(state, now, active);
         leadership.in_sync.recover();
@@ -132,9 +137,45 @@ impl LeaderState {
     ) {
         if self.in_sync.apply_partition_state(state) {
             self.assign(state, now, &active);
-            self.in_sync.recover();
+            if !self.is_held {
+                self.in_sync.recover();
+            }
         }
         self.brokers_changed(active);
+    }
+
+    /// Follows [`Self::begin`] if the leader must wait for [`Self::release`].
+    pub(crate) fn hold(&mut self) {
+        self.is_held = true;
+        self.in_sync.cancel_unsent();
+    }
+
+    /// Lets a held leader serve, or request the end of its recovery.
+    pub(crate) fn release(&mut self) {
+        if std::mem::take(&mut self.is_held) {
+            self.in_sync.recover();
+        }
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.is_held
+    }
+
+    /// Returns whether the leader serves nothing yet.
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.is_held || self.in_sync.is_recovering()
+    }
+
+    /// Moves the start of the epoch after the log was emptied.
+    pub(crate) fn restart_at(&mut self, epoch_start: Offset) {
+        self.epoch_start = epoch_start;
+    }
+
+    /// Records the offset below which a follower cannot serve consumers.
+    pub(crate) fn record_local_start(&mut self, node: NodeId, local_start: Offset) {
+        if let Some(follower) = self.followers.iter_mut().find(|follower| follower.node == node) {
+            follower.local_start = local_start;
+        }
     }
 
     /// Updates the brokers that may be in an ISR.
@@ -160,6 +201,7 @@ impl LeaderState {
                 node,
                 end: None,
                 log_start: Offset(0),
+                local_start: Offset(0),
                 leader_end: (Offset(0), Moment::default()),
                 fetched_at: Moment::default(),
                 last_request: None,
@@ -246,7 +288,7 @@ impl LeaderState {
     /// never join the ISR of a single leader.
     #[must_use]
     pub fn high_watermark(&self, current: Offset, ack_end: Offset, now: Moment) -> Offset {
-        if !self.has_min_isr() || self.in_sync.is_recovering() {
+        if !self.has_min_isr() || self.is_recovering() {
             return current;
         }
         let counts = |follower: &&Follower| self.counts(follower, ack_end, now);
@@ -463,6 +505,7 @@ impl LeaderState {
             self.in_sync.current().contains(&follower.node)
                 && follower.is_eligible()
                 && follower.end.is_some_and(|end| (follower.log_start..=end).contains(&from))
+                && follower.local_start <= from
                 && is_candidate(follower.node, follower.last_contact())
         });
         candidates.max_by_key(|follower| follower.end).map(|follower| follower.node)

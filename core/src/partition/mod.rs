@@ -27,6 +27,7 @@ pub mod removed_tombstones;
 pub mod replica;
 pub mod settings;
 pub(crate) mod share;
+pub(crate) mod tier_settings;
 pub mod traffic;
 pub mod transactions;
 pub mod unknown_producers;

@@ -80,6 +80,10 @@ impl Settings {
             local.log = LogConfig { retention_ms, retention_bytes, compaction, deletes: true, ..local.log };
             local.compacted = false;
         }
+        // The bucket keeps the batches as they are, whichever `cleanup.policy` the topic inherits later.
+        if image.tiered.epoch(topic.id).is_some() {
+            (local.log.compaction, local.compacted) = (None, false);
+        }
         // All nodes must agree on these, so they come from the image alone.
         Self {
             durability: settings::durability(image, topic),

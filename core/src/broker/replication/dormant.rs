@@ -25,6 +25,7 @@ use crate::{
     partition::{
         replica::{MirrorPosition, PartitionMirror, Replica},
         settings::Settings,
+        tier_settings::TierSettings,
     },
 };
 
@@ -93,6 +94,12 @@ impl DormantReplicas {
         let settings = self.settings.entry(topic.id).or_insert_with(of_topic).clone();
         let load = Load { partition, topic: topic.name.clone(), settings };
         let replica = loader::create_in(replication, &directory, &load)?;
+        replica.set_tiering(TierSettings::of(
+            image,
+            topic,
+            replication.node.id(),
+            &replication.node.config.file,
+        ));
         replica.apply_with_mirror(state, PartitionMirror::of(image, partition), active(image));
         replication.partitions.insert(replica.clone());
         self.remove(partition);

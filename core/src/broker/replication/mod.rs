@@ -30,8 +30,12 @@ mod reassignment_test;
 pub(crate) mod replication_test;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tiered_test;
 
 use std::sync::Arc;
+
+use tokio::sync::Semaphore;
 
 use self::{partitions::Partitions, quota::ReplicationQuota};
 use crate::broker::{
@@ -47,6 +51,8 @@ pub(crate) struct Replication {
     pub(super) controller: Arc<ControllerClient>,
     pub(super) partitions: Arc<Partitions>,
     follower_quota: ReplicationQuota,
+    /// Limits the followers that load their start from the bucket.
+    tiered_starts: Semaphore,
 }
 
 impl Replication {
@@ -61,6 +67,7 @@ impl Replication {
             controller: controller.clone(),
             partitions: partitions.clone(),
             follower_quota: ReplicationQuota::of_followers(),
+            tiered_starts: Semaphore::new(fetcher::TIERED_STARTS_MAX),
         })
     }
 

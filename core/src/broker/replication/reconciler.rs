@@ -38,6 +38,7 @@ use crate::{
     partition::{
         replica::{PartitionMirror, Replica},
         settings::Settings,
+        tier_settings::TierSettings,
     },
 };
 
@@ -162,7 +163,7 @@ impl Reconciler {
             image.topics.values().for_each(|topic| self.reconfigure(topic));
         }
         // Deletions first: a topic that was created again uses the directory names of the deleted one.
-        for change in diff::topics(before, image) {
+        for change in topic_changes(before, image) {
             if let TopicChange::Deleted(topic) = change {
                 for (id, _) in partitions(topic) {
                     self.handle(&(topic.name.clone(), id.index), Event::Unplaced(id));
@@ -176,14 +177,15 @@ impl Reconciler {
             let is_copy = |image: &Image| image.mirrors.state(id).is_some_and(MirrorState::is_copy);
             is_copy(before) && !is_copy(image)
         };
-        for change in diff::topics(before, image) {
+        let is_retiered = |id| before.tiered.epoch(id) != image.tiered.epoch(id);
+        for change in topic_changes(before, image) {
             match change {
                 TopicChange::Deleted(_) => {}
                 TopicChange::Created(topic) => {
                     partitions(topic).for_each(|(id, partition)| self.update(image, topic, id, partition));
                 }
                 TopicChange::Changed { before, after } => {
-                    if before.configs != after.configs || is_promoted(after.id) {
+                    if before.configs != after.configs || is_promoted(after.id) || is_retiered(after.id) {
                         self.configs_index = image.index;
                         self.reconfigure(after);
                     }
@@ -411,6 +413,7 @@ impl Reconciler {
     }
 
     fn add(&mut self, replica: &Arc<Replica>, placed: Placement<'_>) {
+        replica.set_tiering(self.tier_settings(placed.topic));
         self.replication.partitions.insert(replica.clone());
         self.apply_state(replica, placed);
     }
@@ -462,11 +465,20 @@ impl Reconciler {
 
     fn reconfigure(&mut self, topic: &Topic) {
         self.settings.remove(&topic.id);
+        let tier_settings = self.tier_settings(topic);
         for (partition, wanted) in partitions(topic) {
+            if tier_settings.is_some() && self.replication.partitions.is_dormant(partition) {
+                drop(self.replication.replica(partition));
+            }
             if let Some(replica) = self.replication.partitions.get(partition) {
                 replica.reconfigure(self.settings(topic), wanted.partition_epoch);
+                replica.set_tiering(tier_settings);
             }
         }
+    }
+
+    fn tier_settings(&self, topic: &Topic) -> Option<TierSettings> {
+        TierSettings::of(&self.applied, topic, self.node.id(), &self.node.config.file)
     }
 
     fn apply_durable_configs(&mut self) {
@@ -487,6 +499,17 @@ impl Reconciler {
         };
         self.settings.entry(topic.id).or_insert_with(of_topic).clone()
     }
+}
+
+/// A deleted topic may be restored with its id under another name, which its directories must have.
+fn topic_changes<'a>(before: &'a Image, image: &'a Image) -> impl Iterator<Item = TopicChange<'a>> {
+    let split = |change: TopicChange<'a>| match change {
+        TopicChange::Changed { before, after } if before.name != after.name => {
+            [Some(TopicChange::Deleted(before)), Some(TopicChange::Created(after))]
+        }
+        change => [Some(change), None],
+    };
+    diff::topics(before, image).flat_map(split).flatten()
 }
 
 fn partitions(topic: &Topic) -> impl Iterator<Item = (PartitionId, &Partition)> {

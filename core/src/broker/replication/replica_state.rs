@@ -207,9 +207,12 @@ impl<'a> Placement<'a> {
         self.partition.is_isr_unknown && !self.partition.has_lost_log(self.node)
     }
 
-    /// Leaders of older releases announce nothing, and coordinators hold the replicas of their topics.
+    /// Leaders of older releases announce nothing, and coordinators hold the replicas of their topics. The bucket may have
+    /// records of an empty tiered replica.
     pub(super) fn may_be_dormant(&self) -> bool {
-        version::of(self.image) >= MetadataVersion::DormantReplicas && !is_internal(&self.topic.name)
+        version::of(self.image) >= MetadataVersion::DormantReplicas
+            && !is_internal(&self.topic.name)
+            && self.image.tiered.epoch(self.topic.id).is_none()
     }
 
     fn priority(&self) -> Priority {

@@ -136,6 +136,12 @@ impl Drop for ReadAhead {
 }
 
 impl Storage {
+    /// Returns the pace at which the disk of `replica` may be read now.
+    pub(crate) fn read_pace_of(&self, replica: &Replica) -> ReadPace {
+        let now = self.node.runtime.clock.now();
+        self.log_directory_of(replica).map_or(ReadPace::Full, |directory| read_pace(directory, now))
+    }
+
     /// Waits until the batches of a client's `reads` are in the page cache, or the first `bytes_max` of them and at least one.
     /// Returns the number of reads at the end that the limit has excluded. Cancel safe.
     pub(crate) async fn prefetch(&self, reads: Vec<ColdRead>, bytes_max: usize) -> usize {

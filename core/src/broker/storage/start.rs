@@ -12,7 +12,7 @@ use super::{
         partition_dirs::PartitionDirs,
     },
     maintenance::{
-        file_deletion,
+        file_deletion, local_retention,
         log_cleaner::{self, LogCleaner},
         log_maintenance,
     },
@@ -139,7 +139,10 @@ impl Storage {
             let checkpoints = log_maintenance::write_checkpoints(self.clone(), directory.clone(), requests);
             node.spawn_disk_thread(&name("checkpoint"), checkpoints);
             let retention = log_maintenance::apply_retention(self.clone(), directory.clone());
-            node.spawn_disk_thread(&name("retention"), retention);
+            let local_retention = local_retention::run(self.clone(), directory.clone());
+            node.spawn_disk_thread(&name("retention"), async {
+                _ = tokio::join!(retention, local_retention)
+            });
             let deletion = file_deletion::delete_files(node.clone(), directory.clone());
             node.spawn_disk_thread(&name("delete"), deletion);
             node.spawn_disk_thread(&name("monitor"), log_maintenance::monitor_disk(node.clone(), directory));

@@ -102,6 +102,9 @@ impl Log {
     pub fn begin_prefetch(&mut self, target: PrefetchTarget) -> Option<Prefetch> {
         let (segments, lists_aborted) = match target {
             _ if !self.is_usable() || self.start == self.end => return None,
+            PrefetchTarget::Batches { from, .. } if (self.log_start()..self.start).contains(&from) => {
+                return None;
+            }
             PrefetchTarget::Batches { from, .. } => {
                 (self.segments_to_read(from), self.has_aborted_transactions(from..self.end))
             }

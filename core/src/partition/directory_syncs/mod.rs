@@ -63,6 +63,8 @@ pub(crate) struct DirectorySyncs {
     pub(crate) direct_buffers: Option<Arc<DirectBuffers>>,
     /// The replicas with a backlog to write.
     pub(crate) flush_queue: WorkQueue<Arc<Replica>>,
+    /// The tiered replicas that may have segments to delete, or a checkpoint to write.
+    pub(crate) retention_queue: WorkQueue<Arc<Replica>>,
     /// The replicas whose segments are being synced for acknowledgements, or are queued for that.
     segment_syncs: AtomicUsize,
     wal_bytes: u64,
@@ -75,6 +77,7 @@ impl DirectorySyncs {
             budget: UnsyncedBudget::new(limits.unsynced_bytes),
             direct_buffers: limits.direct_block_bytes.map(DirectBuffers::new),
             flush_queue: WorkQueue::default(),
+            retention_queue: WorkQueue::default(),
             segment_syncs: AtomicUsize::new(0),
             wal_bytes: limits.wal_bytes,
         }

@@ -92,7 +92,12 @@ impl Model {
 
 /// The source has leader epoch 7. `change` also gets its high watermark.
 fn verdict(own: &'static str, source: &'static str, change: fn(&mut Facts, &mut Offset)) -> String {
-    let (own, source) = (Model::new(own), Model::new(source));
+    compare(&Model::new(own), source, true, change)
+}
+
+/// Without `is_local`, only the bucket has the batches of `own`.
+fn compare(own: &Model, source: &'static str, is_local: bool, change: fn(&mut Facts, &mut Offset)) -> String {
+    let source = Model::new(source);
     let (source_epoch, mut high_watermark) = (LeaderEpoch(7), source.end);
     let (log_start, log_end, epochs) = (own.start, own.end, own.epochs());
     let mut facts =
@@ -101,8 +106,9 @@ fn verdict(own: &'static str, source: &'static str, change: fn(&mut Facts, &mut 
     let (mut verification, mut step) = Verification::begin(facts);
     loop {
         step = match step {
+            Step::Ask(Query::OwnBatch(_)) if !is_local => verification.advance(Answer::OwnBatch(None)),
             Step::Ask(query) => {
-                let log = if matches!(query, Query::OwnBatch(_)) { &own } else { &source };
+                let log = if matches!(query, Query::OwnBatch(_)) { own } else { &source };
                 verification.advance(log.answer(query, source_epoch, high_watermark))
             }
             Step::Done(Verdict::Continue { offset, omits_epoch }) => {
@@ -147,6 +153,15 @@ fn a_log_continues_or_diverges_at_the_confirmed_common_end() {
     assert_eq!(verdict("1111", "aaaaa", |facts, _| facts.has_topic_id = false), "TopicRecreated None");
     assert_eq!(verdict("1111", "", |facts, _| facts.has_topic_id = false), "TopicRecreated None");
     assert_eq!(verdict("1122", "1122", |_, high_watermark| *high_watermark = Offset(2)), "retry");
+}
+
+#[test]
+fn a_log_whose_batches_are_in_the_bucket_is_compared_by_its_epochs() {
+    for (source, expected) in
+        [("112233", "from 4"), ("....33", "from 4"), (".....3", "skips 4..5"), ("112333", "Diverged None")]
+    {
+        assert_eq!(compare(&Model::new("1122"), source, false, |_, _| {}), expected, "{source}");
+    }
 }
 
 #[test]

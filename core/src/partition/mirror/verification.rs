@@ -99,6 +99,8 @@ enum Stage {
     Compare(BatchHeader),
     /// The source lacks our epochs from this offset on: finds out whether it has other batches there.
     MissingEpochs(Offset),
+    /// Only the bucket has our last batch: checks that the source has not deleted the next one.
+    Uploaded,
     /// Checks that the source has the end of our empty log.
     Empty,
     /// Looks up the offset of `from_ms`, which is at most this high watermark.
@@ -160,6 +162,10 @@ impl Verification {
                 self.stage = Stage::Compare(own);
                 self.fetch(own.last_offset(), own.size_bytes, false)
             }
+            (Query::OwnBatch(_), Answer::OwnBatch(None)) if self.end == self.facts.log_end => {
+                self.stage = Stage::Uploaded;
+                self.ask(Query::Earliest)
+            }
             (Query::OwnBatch(_), Answer::OwnBatch(_)) => self.cannot_compare("it is not in this log"),
             (Query::SourceBatch { offset, is_alone, .. }, Answer::SourceBatch { first, high_watermark }) => {
                 self.source_has(first, offset < high_watermark, (offset, is_alone))
@@ -167,7 +173,7 @@ impl Verification {
             (Query::SourceBatch { offset, .. }, Answer::OutOfRange) => match self.stage {
                 Stage::Compare(_) | Stage::MissingEpochs(_) => self.ask(Query::Earliest),
                 Stage::Empty => self.diverged(None, &format!("it ends below offset {offset}")),
-                Stage::From(_) | Stage::Size => self.proceed(),
+                Stage::Uploaded | Stage::From(_) | Stage::Size => self.proceed(),
             },
             (Query::SourceBatch { offset, is_alone: true, .. }, Answer::Oversized(bytes)) => {
                 Step::Done(Verdict::Halt(batches::oversized(offset, bytes)))
@@ -222,7 +228,7 @@ impl Verification {
             (Stage::Empty, None) if has_more && may_skip_old && !is_alone => self.fetch(offset, 0, true),
             (Stage::Empty, _) if is_old && may_skip_old => self.ask(Query::Latest),
             (Stage::Empty, _) => self.finish(),
-            (Stage::From(_) | Stage::Size, _) => self.proceed(),
+            (Stage::Uploaded | Stage::From(_) | Stage::Size, _) => self.proceed(),
             (_, None) if !has_more => Step::Done(Verdict::Retry(format!(
                 "the high watermark of the source's leader has not passed offset {offset} yet"
             ))),
@@ -270,6 +276,7 @@ impl Verification {
                 self.diverged(None, &format!("it starts at offset {start}, so the logs cannot be compared"))
             }
             _ if self.end == log_end && start > log_end => self.skip_to(start),
+            Stage::Uploaded => self.finish(),
             Stage::Empty if start == log_end && self.facts.from_ms <= 0 => self.finish(),
             Stage::Empty if self.facts.followed_ms.is_some() && self.facts.from_ms <= 0 => {
                 self.diverged(None, &format!("it has records from offset {start} on, and this log has none"))

@@ -53,13 +53,13 @@ impl State {
 
     /// Adds the leader epoch of the record before `end`; `None` if the log has no such record.
     pub(super) fn with_epoch(&self, end: Offset) -> Option<EpochEndOffset> {
-        let last = Some(Offset(end.0 - 1)).filter(|last| *last >= self.log.start_offset())?;
+        let last = Some(Offset(end.0 - 1)).filter(|last| *last >= self.log.log_start())?;
         Some(EpochEndOffset { epoch: self.log.epochs().epoch_for_offset(last)?, end })
     }
 
     /// Returns whether this leader lacks committed records of a follower, and has committed no others in their place.
     pub(super) fn must_yield_to(&self, committed: EpochEndOffset) -> bool {
-        committed.end > self.log.start_offset()
+        committed.end > self.log.log_start()
             && self.common_end(committed.epoch).is_some_and(|own| {
                 (own.epoch < committed.epoch || own.end < committed.end) && self.high_watermark <= own.end
             })

@@ -52,8 +52,8 @@ impl Replica {
         if before < Offset(0) || before > high_watermark {
             return Err(DeleteRecordsError::OutOfRange { requested: before, high_watermark });
         }
-        let start = guard.log.start_offset();
-        guard.log.raise_start(before);
+        let start = guard.log.log_start();
+        guard.log.raise_log_start(before);
         self.advance_and_notify(guard, self.clock.now());
         if before > start {
             let (topic, index) = (&self.topic, self.partition.index);

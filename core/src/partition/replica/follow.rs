@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_protocol::{
     batch::{BatchHeader, MemoryRecords},
-    fetch_response::{EpochEndOffset, FetchedPartition},
+    fetch_response::{EpochEndOffset, FetchedPartition, LeaderTiers},
 };
 use thiserror::Error;
 
@@ -93,7 +93,8 @@ impl Replica {
     pub fn position(&self) -> Option<Position> {
         let state = self.state.lock();
         let Role::Follower(following) = state.role else { return None };
-        if following.leader == NodeId::NONE || state.log.unusable().is_some() {
+        let is_starting = state.tiers.as_ref().is_some_and(|tiers| tiers.is_starting);
+        if following.leader == NodeId::NONE || state.log.unusable().is_some() || is_starting {
             return None;
         }
         Some(Position {
@@ -101,7 +102,7 @@ impl Replica {
             leader_epoch: following.epoch,
             offset: state.log.end_offset(),
             last_epoch: state.log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
-            log_start: state.log.start_offset(),
+            log_start: state.log.log_start(),
             synced_end: state.log.synced_end(),
             // Another leader may have removed the marker of a transaction that is open here.
             cleaned_end: state.cleaned_end.filter(|_| state.producers.open_transaction_count() == 0),
@@ -124,6 +125,16 @@ impl Replica {
         self: &Arc<Self>,
         position: &Position,
         response: &FetchedData<'_>,
+    ) -> Result<(), FollowError> {
+        self.append_with_tiers(position, response, None)
+    }
+
+    /// As [`Replica::append_as_follower`], for any topic.
+    pub(crate) fn append_with_tiers(
+        self: &Arc<Self>,
+        position: &Position,
+        response: &FetchedData<'_>,
+        tiers: Option<LeaderTiers>,
     ) -> Result<(), FollowError> {
         let first = response.batch_around(position.offset);
         let from = first.map_or(position.offset, |first| first.base_offset);
@@ -148,7 +159,7 @@ impl Replica {
         if bytes == 0 && !records.headers().is_empty() {
             self.traffic.set_follower_lag(lag(state));
             // A higher log start offset lets retention free space.
-            state.follow_offsets(response);
+            state.follow_offsets(response, tiers);
             self.advance_and_notify(guard, self.clock.now());
             return Err(FollowError::DiskFull);
         }
@@ -172,7 +183,7 @@ impl Replica {
             self.traffic.replicated(response.records.len());
         }
         self.traffic.set_follower_lag(lag(state));
-        state.follow_offsets(response);
+        state.follow_offsets(response, tiers);
         self.advance_and_notify(guard, self.clock.now());
         Ok(())
     }
@@ -202,7 +213,7 @@ impl State {
     /// The leader's log starts inside of its first batch, because the first records were deleted. The response has the
     /// whole batch: an empty log starts at its base offset.
     fn begin_inside_batch(&mut self, first: &BatchHeader) -> Result<(), FollowError> {
-        if self.log.start_offset() == self.log.end_offset() {
+        if self.log.log_start() == self.log.end_offset() {
             self.log.truncate_fully_and_start_at(first.base_offset)?;
             self.high_watermark = self.high_watermark.min(first.base_offset);
             return Ok(());
@@ -211,10 +222,10 @@ impl State {
         Err(gap.into())
     }
 
-    fn follow_offsets(&mut self, response: &FetchedData<'_>) {
+    fn follow_offsets(&mut self, response: &FetchedData<'_>, tiers: Option<LeaderTiers>) {
         // Many followers share this thread, so retention deletes the files.
         if self.log.unusable().is_none() {
-            self.log.raise_start(response.log_start);
+            self.follow_log_start(response.log_start, tiers);
         }
         let (start, end) = (self.log.start_offset(), self.log.end_offset());
         self.high_watermark = high_watermark(self.high_watermark, response.high_watermark, end).max(start);

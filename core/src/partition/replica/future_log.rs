@@ -101,12 +101,23 @@ impl FutureLog {
             let base = records.headers().first().map_or(start, |first| first.base_offset.min(start));
             self.log.truncate_fully_and_start_at(base)?;
             self.producers = ProducerStates::default();
+            self.inherit_producers(base)?;
         }
         self.truncations = truncations;
         self.log.set_mirror(self.source.with_log(|log, _| log.mirror()));
         self.append(&records)?;
         self.log.delete_before(start)?;
         Ok(CopiedChunk { bytes: records.bytes().len(), has_more })
+    }
+
+    /// The snapshots of a tiered log are uploaded, so they must include the producers of the records in the bucket.
+    fn inherit_producers(&mut self, base: Offset) -> Result<(), CopyError> {
+        let producers = self.source.with_log(|log, _| log.is_tiered().then(|| log.producers_before(base)));
+        if let Some(producers) = producers.transpose()?.filter(|producers| !producers.is_empty()) {
+            self.log.write_producer_snapshot(&producers, base)?;
+            self.producers = producers;
+        }
+        Ok(())
     }
 
     fn is_prefix_of(&self, source: &Log) -> bool {
@@ -160,7 +171,12 @@ impl FutureLog {
             return Err(CopyError::Incomplete { copy: self.log.end_offset(), source_end });
         }
         self.log.raise_removed_tombstones_end(removed_end)?;
-        Ok(self.log.write_producer_snapshot(&producers, source_end)?)
+        self.log.write_producer_snapshot(&producers, source_end)?;
+        if let Some(write) = self.source.with_log(|log, _| log.tiers_write_for(&self.log)) {
+            let synced = self.log.begin_snapshot_sync(self.log.start_offset()).run();
+            self.log.finish_snapshot_sync(synced.and_then(|()| write.run()))?;
+        }
+        Ok(())
     }
 
     /// Raises the recovery point to the end of the copy.

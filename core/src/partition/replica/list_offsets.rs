@@ -20,7 +20,7 @@ use super::{Isolation, NotServed, Replica};
 pub enum OffsetSpec {
     /// −1: the end of the visible records.
     Latest,
-    /// −2: the log start offset. Also −4, the local log start offset, which is the same without tiered storage.
+    /// −2: the log start offset of both tiers. Also −4, the local log start offset, unless the topic is tiered.
     Earliest,
     /// −3: the record with the highest timestamp (KIP-734).
     MaxTimestamp,
@@ -108,6 +108,7 @@ impl Replica {
                 return Ok(Some(found));
             }
             OffsetSpec::Earliest => {
+                let start = state.log.log_start();
                 let leader_epoch = state.log.epochs().epoch_for_offset(start).unwrap_or(LeaderEpoch::NONE);
                 return Ok(Some(FoundOffset { offset: start, timestamp: NO_TIMESTAMP, leader_epoch }));
             }
@@ -160,7 +161,7 @@ fn search(
     found: &StoredBatch,
     wanted: OffsetSpec,
     start: Offset,
-    mut best: Option<FoundOffset>,
+    best: Option<FoundOffset>,
 ) -> Result<Option<FoundOffset>, SearchError> {
     if best.is_some() && wanted != OffsetSpec::MaxTimestamp {
         return Ok(best);
@@ -170,7 +171,17 @@ fn search(
         SearchError::Disk(ReadError::Disk(crate::log::DiskFailure { path, source }))
     })?;
     let (batch, _) = Batch::split_first(&bytes).map_err(|_| MalformedRecord::Truncated)?;
-    let header = batch.header();
+    let later = search_batch(&batch, wanted, start)?;
+    Ok(later.filter(|later| best.is_none_or(|best| later.timestamp > best.timestamp)).or(best))
+}
+
+/// Returns the wanted record of a batch: the first that is late enough, or the latest; at or after `start`.
+pub(crate) fn search_batch(
+    batch: &Batch<'_>,
+    wanted: OffsetSpec,
+    start: Offset,
+) -> Result<Option<FoundOffset>, MalformedRecord> {
+    let (header, mut best) = (batch.header(), None::<FoundOffset>);
     let visit = |delta: i32, timestamp_delta: i64| {
         let offset = header.base_offset.plus(i64::from(delta));
         let timestamp = match header.attributes.is_log_append_time() {
@@ -193,9 +204,9 @@ fn search(
         }
         Ok(())
     };
-    match visit_records(&batch, visit) {
-        Ok(()) | Err(SearchError::Found) => Ok(best),
-        Err(error) => Err(error),
+    match visit_records(batch, visit) {
+        Err(SearchError::Records(error)) => Err(error),
+        _ => Ok(best),
     }
 }
 

@@ -181,7 +181,7 @@ impl Replica {
         records: &MemoryRecords<'_>,
     ) -> Result<(u64, usize), MirrorError> {
         let Some(first) = records.headers().first() else { return Ok((0, 0)) };
-        let (start, end) = (state.log.start_offset(), state.log.end_offset());
+        let (start, end) = (state.log.log_start(), state.log.end_offset());
         if first.base_offset < end && start < end {
             return Err(MirrorError::Diverged(ReplicationError::Gap {
                 sent: first.base_offset,
@@ -198,7 +198,7 @@ impl Replica {
             self.restart_log(state, first.base_offset)?;
         }
         state.append_records(records)?;
-        state.log.raise_start(start);
+        state.log.raise_log_start(start);
         state.high_watermark = state.high_watermark.max(start);
         self.expire_producers_before_gap(&mut state.producers);
         let count = records.headers().iter().map(|header| u64::try_from(header.count).unwrap_or(0)).sum();
@@ -208,6 +208,7 @@ impl Replica {
     fn restart_log(&self, state: &mut State, offset: Offset) -> Result<(), MirrorError> {
         let _truncating = Truncating::begin(self);
         state.log.truncate_fully_and_start_at(offset)?;
+        state.log.raise_log_start(offset);
         state.high_watermark = offset;
         Ok(self.reload_producers(state)?)
     }
@@ -218,7 +219,7 @@ impl State {
         let leader = self.leading(LeaderEpoch::NONE).ok().filter(|_| self.mirror.is_mirroring())?;
         Some(MirrorPosition {
             leader_epoch: leader.epoch(),
-            log_start: self.log.start_offset(),
+            log_start: self.log.log_start(),
             log_end: self.log.end_offset(),
             last_epoch: self.log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
             high_watermark: self.high_watermark,
@@ -227,8 +228,8 @@ impl State {
 
     /// Raises a leader's log start offset to that of the source. As with DeleteRecords, it does not pass the high watermark.
     pub(super) fn follow_source_start(&mut self) {
-        if self.mirror.source_start > self.log.start_offset() && self.mirror_position().is_some() {
-            self.log.raise_start(self.mirror.source_start.min(self.high_watermark));
+        if self.mirror.source_start > self.log.log_start() && self.mirror_position().is_some() {
+            self.log.raise_log_start(self.mirror.source_start.min(self.high_watermark));
         }
     }
 }

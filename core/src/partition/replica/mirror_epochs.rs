@@ -43,7 +43,7 @@ impl State {
     /// old message format.
     pub(super) fn divergence_without_epochs(&self, query: &FetchQuery) -> Option<EpochEndOffset> {
         let Reader::Replica { log_start, .. } = query.reader else { return None };
-        if self.mirror.state.is_none() || query.from <= log_start || query.from < self.log.start_offset() {
+        if self.mirror.state.is_none() || query.from <= log_start || query.from < self.log.log_start() {
             return None;
         }
         let end = self.log.epochs().entries().first().map_or(self.log.end_offset(), |first| first.start);

@@ -113,6 +113,7 @@ impl Replica {
             let epoch = state.log.epochs().epoch_for_offset(open.first);
             is_failover || epoch.zip(promotion).is_some_and(|(epoch, promotion)| epoch < promotion.epoch)
         };
+        let abort = |open| marker_of(open, TransactionResult::Abort);
         let markers: Vec<_> = state.producers.open_transactions(now).filter(is_copied).map(abort).collect();
         let has_offsets = written.end.0.checked_add_unsigned(markers.len() as u64).is_some();
         if markers.is_empty() || !has_offsets || state.log.health().is_full_for(AppendClass::InternalCleanup)
@@ -136,7 +137,9 @@ impl Replica {
     }
 }
 
-fn abort(OpenTransaction { producer, producer_epoch, coordinator_epoch, .. }: OpenTransaction) -> Marker {
-    let (result, version) = (TransactionResult::Abort, TransactionVersion::V0);
+/// Returns the marker with which a leader ends a transaction in place of its coordinator.
+pub(super) fn marker_of(open: OpenTransaction, result: TransactionResult) -> Marker {
+    let (OpenTransaction { producer, producer_epoch, coordinator_epoch, .. }, version) =
+        (open, TransactionVersion::V0);
     Marker { producer, producer_epoch, coordinator_epoch: coordinator_epoch.max(0), result, version }
 }

@@ -1,6 +1,7 @@
 //! A replica of a partition on this node: its log, its role and its producer states under one lock. Watchers follow its
 //! progress. A replica has no task: the node's tasks take long work from the [`WorkQueues`].
 
+mod attach;
 mod clean;
 mod close;
 mod committed;
@@ -10,6 +11,7 @@ mod evict;
 mod fetch_watchers;
 mod flush;
 mod follow;
+mod follow_tiers;
 mod future_log;
 mod isolation;
 mod last_copy;
@@ -29,8 +31,11 @@ mod resync;
 mod retention;
 mod sync;
 mod sync_state;
+mod tiered_retention;
+mod tiers;
 mod transactions;
 mod truncate;
+mod upload;
 mod waiters;
 
 use std::sync::{
@@ -50,14 +55,17 @@ use crate::{
     runtime::{Clock, Moment},
 };
 
+pub(crate) use attach::AttachError;
 use damage::DamageRecovery;
 pub use delete_records::DeleteRecordsError;
 pub(crate) use fetch_watchers::FetchWatch;
 use fetch_watchers::FetchWatchers;
 pub(crate) use flush::Flush;
 pub use follow::{FetchedData, FollowError, Position};
+pub(crate) use follow_tiers::TieredStart;
 pub use future_log::{CopiedChunk, CopyError, FutureLog};
 pub use isolation::Isolation;
+pub(crate) use list_offsets::search_batch;
 pub use list_offsets::{FoundOffset, ListError, OffsetSpec};
 pub use local_read::LocalRead;
 pub(crate) use mirror::{MirrorError, MirrorPosition};
@@ -70,7 +78,11 @@ pub(crate) use repair::RepairStep;
 use reserve::ReserveUse;
 pub use sync::FullSync;
 use sync_state::SyncState;
+pub(crate) use tiered_retention::Trigger;
+pub(crate) use tiers::Tiers;
+use tiers::{NOT_TIERED, ReplicaTiers};
 pub use transactions::AppendedMarkers;
+pub(crate) use upload::{Upload, UploadError};
 pub(crate) use waiters::Interest;
 use waiters::Waiters;
 
@@ -107,6 +119,10 @@ pub struct Replica {
     resumed_end: AtomicI64,
     /// Set while a follower waits for the disk with its lock held, see [`Replica::lock_unless_truncating`].
     is_truncating: AtomicBool,
+    /// See [`Replica::local_start`].
+    local_start: AtomicI64,
+    /// The last result of [`Replica::tiers`].
+    last_tiers: Mutex<Option<Box<Tiers>>>,
     in_alter_partition: AtomicBool,
     in_fetch_updates: AtomicBool,
     in_checkpoint: AtomicBool,
@@ -140,6 +156,7 @@ struct State {
     syncs: SyncState,
     reserve: ReserveUse,
     mirror: ReplicaMirror,
+    tiers: Option<Box<ReplicaTiers>>,
     /// The partition epoch in the image of the settings, see [`Replica::reconfigure`].
     settings_epoch: PartitionEpoch,
 }
@@ -196,6 +213,7 @@ impl Replica {
             syncs: SyncState::default(),
             reserve: ReserveUse::of(&topic),
             mirror: ReplicaMirror::default(),
+            tiers: None,
             settings_epoch: PartitionEpoch(0),
         };
         let progress = watch::Sender::new(state.progress());
@@ -215,6 +233,8 @@ impl Replica {
             is_syncing: AtomicBool::new(false),
             resumed_end: AtomicI64::new(0),
             is_truncating: AtomicBool::new(false),
+            local_start: AtomicI64::new(NOT_TIERED),
+            last_tiers: Mutex::default(),
             in_alter_partition: AtomicBool::new(false),
             in_fetch_updates: AtomicBool::new(false),
             in_checkpoint: AtomicBool::new(false),
@@ -297,6 +317,9 @@ impl Replica {
         let is_repaired = !was_usable && state.log.unusable().is_none();
         let followed = state.following();
         let may_lead = !state.damage_recovery.may_lack_records && !state.awaits_resync();
+        if wanted.leader_epoch > state.leader_epoch() || wanted.leader != self.node {
+            state.tiers.iter_mut().for_each(|tiers| tiers.remote = None);
+        }
         match &mut state.role {
             Role::Leader(leader) if wanted.leader == self.node && leader.epoch() == wanted.leader_epoch => {
                 leader.apply_partition_state(wanted, now, active);
@@ -309,7 +332,10 @@ impl Replica {
                 let start = state.log.end_offset();
                 state.log.assign_epoch_start_offset(wanted.leader_epoch);
                 let limits = self.settings.load().leader;
-                let leader = LeaderState::begin(self.node, wanted, start, limits, now, active);
+                let mut leader = LeaderState::begin(self.node, wanted, start, limits, now, active);
+                if state.awaits_manifest(wanted) {
+                    leader.hold();
+                }
                 tracing::debug!(
                     "{}-{}: leader in epoch {} from offset {start}",
                     self.topic,
@@ -476,6 +502,7 @@ impl Replica {
             self.enqueue(&self.in_checkpoint, &self.queues.checkpoint);
         }
         self.request_sync(&mut guard, &settings);
+        self.request_retention(&mut guard);
         drop(guard); // Before the wake-ups.
     }
 
@@ -489,6 +516,9 @@ impl Replica {
     /// Returns whether the progress has changed.
     fn publish(&self, state: &State) -> bool {
         state.validate();
+        if state.tiers.is_some() {
+            self.local_start.store(state.log.start_offset().0, Ordering::Release);
+        }
         let (now, _wakeups) = (state.progress(), wakeups::defer());
         self.progress.send_if_modified(|before| {
             let is_mirrored = state.mirror.state.is_some();
@@ -527,26 +557,6 @@ impl State {
 
     fn following(&self) -> Option<Following> {
         if let Role::Follower(following) = self.role { Some(following) } else { None }
-    }
-
-    fn progress(&self) -> Progress {
-        let log_start = self.log.start_offset();
-        let leader = if let Role::Leader(leader) = &self.role { Some(leader) } else { None };
-        Progress {
-            leads: leader.is_some_and(|leader| !leader.in_sync().is_recovering()),
-            is_out_of_service: self.log.unusable().is_some(),
-            leader_epoch: self.leader_epoch(),
-            log_start,
-            low_watermark: leader.map_or(log_start, |leader| leader.low_watermark(log_start)),
-            high_watermark: self.high_watermark,
-            last_stable: self.last_stable(),
-            open_transactions: u32::try_from(self.producers.open_transaction_count()).unwrap_or(u32::MAX),
-            log_end: self.log.end_offset(),
-            synced_end: self.log.synced_end(),
-            cached_start: self.log.cached_start(),
-            position_checks: leader.map_or(0, |leader| leader.position_checks()),
-            truncations: self.log.truncations(),
-        }
     }
 
     /// Returns the ack end offset, see [`super`](crate::partition).

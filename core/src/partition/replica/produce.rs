@@ -384,7 +384,7 @@ impl State {
     /// Checks that the replica accepts appends. Returns an empty one at the log end.
     pub(super) fn begin_append(&self, acks: Acks) -> Result<AppendedBatch, ProduceError> {
         let leader_epoch = match &self.role {
-            Role::Leader(leader) if leader.in_sync().is_recovering() => return Err(ProduceError::NotLeader),
+            Role::Leader(leader) if leader.is_recovering() => return Err(ProduceError::NotLeader),
             Role::Leader(leader) if acks == Acks::All && !leader.can_acknowledge() => {
                 return Err(ProduceError::NotEnoughReplicas);
             }
@@ -399,7 +399,7 @@ impl State {
             base_offset: self.log.end_offset(),
             end: self.log.end_offset(),
             append_time_ms: None,
-            log_start: self.log.start_offset(),
+            log_start: self.log.log_start(),
             leader_epoch,
             truncations: self.log.truncations(),
             is_duplicate: false,

@@ -1,5 +1,6 @@
 //! The state of a replica that its watchers read without the lock.
 
+use super::{Role, State};
 use crate::ids::{LeaderEpoch, Offset};
 
 /// Offsets and role of a replica.
@@ -11,6 +12,7 @@ pub struct Progress {
     pub is_out_of_service: bool,
     /// [`LeaderEpoch::NONE`] while the replica is closed, and after its removal.
     pub leader_epoch: LeaderEpoch,
+    /// The start of both tiers, if the topic is tiered.
     pub log_start: Offset,
     /// The smallest log start offset of the live replicas, on a leader.
     pub low_watermark: Offset,
@@ -38,5 +40,27 @@ impl Progress {
         let has_restarted =
             is_mirrored && self.high_watermark == self.log_start && self.low_watermark == Offset(0);
         self.leads && (self.high_watermark == Offset(0) || has_restarted) && self.log_end > Offset(0)
+    }
+}
+
+impl State {
+    pub(super) fn progress(&self) -> Progress {
+        let log_start = self.log.log_start();
+        let leader = if let Role::Leader(leader) = &self.role { Some(leader) } else { None };
+        Progress {
+            leads: leader.is_some_and(|leader| !leader.is_recovering()),
+            is_out_of_service: self.log.unusable().is_some(),
+            leader_epoch: self.leader_epoch(),
+            log_start,
+            low_watermark: leader.map_or(log_start, |leader| leader.low_watermark(log_start)),
+            high_watermark: self.high_watermark,
+            last_stable: self.last_stable(),
+            open_transactions: u32::try_from(self.producers.open_transaction_count()).unwrap_or(u32::MAX),
+            log_end: self.log.end_offset(),
+            synced_end: self.log.synced_end(),
+            cached_start: self.log.cached_start(),
+            position_checks: leader.map_or(0, |leader| leader.position_checks()),
+            truncations: self.log.truncations(),
+        }
     }
 }

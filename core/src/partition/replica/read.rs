@@ -235,7 +235,7 @@ impl Replica {
         if state.is_ahead_of_copy(query) {
             return Err(FetchError::NotAvailable);
         }
-        let log_start = state.log.start_offset();
+        let log_start = state.log.log_start();
         let mut result = LogReadResult {
             region: None,
             has_more: false,
@@ -260,6 +260,10 @@ impl Replica {
         let end = state.log.end_offset();
         if query.from < log_start || query.from > end {
             return Err(FetchError::OutOfRange { requested: query.from, start: log_start, end });
+        }
+        // The caller reads the bucket for a consumer. A follower gets an error from `exchange_tiers`.
+        if query.from < state.log.start_offset() {
+            return Ok((LogReadResult { has_more: true, ..result }, None));
         }
         let mut below = isolation.end(result.high_watermark, result.last_stable);
         if matches!(query.reader, Reader::Replica { .. }) {
@@ -394,10 +398,15 @@ impl State {
                 leader => _ = leader?,
             }
         } else if self.leading_or_following(query.leader_epoch)?.is_none()
-            && query.from >= self.log.start_offset()
-            && !matches!(self.divergence(query), Ok(None))
+            && query.from >= self.log.log_start()
         {
-            return Err(FetchError::NotAvailable);
+            // Only the leader reads the bucket.
+            if query.from < self.log.start_offset() {
+                return Err(NotServed::NotLeader.into());
+            }
+            if !matches!(self.divergence(query), Ok(None)) {
+                return Err(FetchError::NotAvailable);
+            }
         }
         Ok(())
     }
@@ -442,7 +451,7 @@ impl State {
             }
             _ => {}
         }
-        if leader.in_sync().is_recovering() {
+        if leader.is_recovering() {
             return Err(NotServed::NotLeader);
         }
         if self.log.unusable().is_some() {
@@ -484,7 +493,8 @@ impl State {
         let position = (from, cleaned_end >= removed_end);
         let has_all = leader.tombstone_followers_mut().fetched(node, position, removed_end, now);
         // A member of the ISR had the tombstones, and keeps its records.
-        if !has_all && !leader.in_sync().maximal().contains(&node) {
+        // A follower of a tiered topic would start at the tiered end offset again.
+        if !has_all && !leader.in_sync().maximal().contains(&node) && !self.log.is_tiered() {
             let start = self.log.start_offset();
             return Err(FetchError::LacksTombstones { requested: from, start, removed_end });
         }
@@ -498,7 +508,7 @@ impl State {
         else {
             return false;
         };
-        query.from == self.log.start_offset()
+        query.from == self.log.log_start()
             && *log_start < query.from
             && self.log.epochs().entries().first().is_some_and(|first| query.last_epoch < first.epoch)
             && !leader.in_sync().may_contain(*node)
@@ -510,7 +520,7 @@ impl State {
         if query.last_epoch == LeaderEpoch::NONE {
             return Ok(self.divergence_without_epochs(query));
         }
-        let (start, end) = (self.log.start_offset(), self.log.end_offset());
+        let (start, end) = (self.log.log_start(), self.log.end_offset());
         let out_of_range = FetchError::OutOfRange { requested: query.from, start, end };
         let Some(own) = self.common_end(query.last_epoch) else { return Err(out_of_range) };
         if query.from < start || self.is_unverifiable(query) {

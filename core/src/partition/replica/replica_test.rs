@@ -31,6 +31,8 @@ mod read_committed;
 mod read_test;
 #[path = "sync_test.rs"]
 mod sync_test;
+#[path = "tiers_test.rs"]
+mod tiers_test;
 #[path = "transactions_test.rs"]
 mod transactions;
 

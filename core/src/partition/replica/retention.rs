@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::MutexGuard;
 
-use super::{Replica, State};
+use super::{Replica, State, Trigger};
 use crate::log::{DeletedSegments, PrefetchTarget, ReadError, ReadPace};
 
 /// The lock is released after the deletion of as many segments.
@@ -16,6 +16,9 @@ impl Replica {
     /// # Errors
     /// As [`Log::delete_old_segments`](crate::log::Log::delete_old_segments).
     pub fn expire(self: &Arc<Self>) -> Result<DeletedSegments, ReadError> {
+        if self.local_start().is_some() {
+            return self.expire_tiers(Trigger::Interval);
+        }
         let (config, now_ms) = (self.settings.load().log, self.clock.wall_ms());
         if let Some(retention_ms) = config.retention_ms.filter(|_| config.deletes) {
             self.prefetch(PrefetchTarget::MaxTimestamps(now_ms.saturating_sub(retention_ms)), ReadPace::Full);
@@ -36,6 +39,7 @@ fn delete_expired(
 ) -> Result<DeletedSegments, ReadError> {
     let before = state.high_watermark;
     if !state.is_stopped()
+        && !state.log.is_tiered()
         && let Some(sync) = state.log.prepare_deletion(now_ms, before)?
     {
         let result = MutexGuard::unlocked(state, || sync.run());
@@ -55,7 +59,7 @@ fn delete_expired(
     let mut total = DeletedSegments::default();
     let mut has_progress = true;
     // The settings may change between the steps.
-    while !state.is_stopped() && has_durable_settings() {
+    while !state.is_stopped() && has_durable_settings() && !state.log.is_tiered() {
         let limit = before.min(state.high_watermark);
         let step = state.log.end_of_oldest(SEGMENTS_PER_STEP).filter(|end| has_progress && *end < limit);
         let deleted = state.log.delete_old_segments(now_ms, step.unwrap_or(limit))?;

@@ -132,6 +132,7 @@ impl Replica {
             }
         );
         state.log.truncate_fully_and_start_at(leader_start)?;
+        state.log.raise_log_start(leader_start);
         state.high_watermark =
             if lacks_tombstones { leader_start } else { state.high_watermark.max(leader_start) };
         self.after_truncation(state)?;

@@ -11,11 +11,13 @@ mod session;
 mod sync_wait;
 mod task;
 mod throttle;
+mod tiered_start;
 mod truncation;
 
 use std::sync::Arc;
 
 use self::pool::FetcherPool;
+pub(super) use self::tiered_start::TIERED_STARTS_MAX;
 use crate::{
     broker::{node::NodeContext, replication::Replication},
     ids::{BrokerEpoch, NodeId},

@@ -18,8 +18,8 @@ use quorate_protocol::{
 use super::truncation::Truncation;
 use crate::{
     broker::settings::FetcherSettings,
-    ids::{BrokerEpoch, NodeId, PartitionId, TopicId},
-    partition::replica::{FetchedData, FollowError, Position, Replica},
+    ids::{BrokerEpoch, NodeId, Offset, PartitionId, TopicId},
+    partition::replica::{FetchedData, FollowError, Position, Replica, TieredStart},
     runtime::{Backoff, Moment},
 };
 
@@ -40,12 +40,15 @@ pub(super) struct FetchSessionHandler {
     /// Partitions to be removed from the session.
     forgotten: BTreeSet<PartitionId>,
     truncations: Vec<Truncation>,
+    tiered_starts: Vec<TieredStart>,
 }
 
 struct PartitionState {
     replica: Arc<Replica>,
     /// The position that was sent last; `None` if the partition is not in the session.
     sent: Option<Position>,
+    /// The local log start offset that was sent with it.
+    sent_local_start: Option<Offset>,
     /// The position that the leader had when it sent the response that is being applied.
     response_position: Option<Position>,
     /// The position is sent again without delay, even if it is the same: records were dropped, or `is_throttled` or
@@ -85,6 +88,7 @@ impl FetchSessionHandler {
             delayed: BTreeSet::new(),
             forgotten: BTreeSet::new(),
             truncations: Vec::new(),
+            tiered_starts: Vec::new(),
         }
     }
 
@@ -121,6 +125,7 @@ impl FetchSessionHandler {
                 let slot = PartitionState {
                     replica,
                     sent: None,
+                    sent_local_start: None,
                     response_position: None,
                     must_resend: false,
                     is_disk_full: false,
@@ -233,11 +238,13 @@ impl FetchSessionHandler {
             let Some(position) = slot.position(self.leader).filter(|position| !slot.is_sent(position)) else {
                 continue;
             };
-            (slot.sent, slot.must_resend) = (Some(position), false);
+            (slot.sent, slot.sent_local_start, slot.must_resend) =
+                (Some(position), slot.replica.local_start(), false);
             self.forgotten.remove(&partition);
             requested.positions.push((partition, position));
             requested.request.partitions.push(FetchPartition {
                 max_bytes: slot.fetch_size.max(limits.partition_bytes_max),
+                local_start: slot.sent_local_start,
                 is_disk_full: slot.is_disk_full,
                 is_throttled: slot.is_throttled || slot.is_disk_full,
                 ..fetch_partition(partition, &position, limits)
@@ -295,6 +302,11 @@ impl FetchSessionHandler {
     fn apply(&mut self, partition: PartitionId, fetched: &FetchedPartition, now: Moment) {
         let Some(slot) = self.slots.get_mut(&partition) else { return };
         let Some(requested) = slot.response_position else { return };
+        if let Some(start) = slot.replica.begin_tiered_start(&requested, fetched) {
+            self.tiered_starts.push(start);
+            // The partition leaves the session until the start has ended.
+            return self.remove_if_moved(partition);
+        }
         if let Some(truncation) = Truncation::of(&slot.replica, requested, fetched) {
             return self.truncations.push(truncation);
         }
@@ -305,6 +317,10 @@ impl FetchSessionHandler {
     /// Returns the truncations of the last response, which must be completed before the next one is applied.
     pub(super) fn take_truncations(&mut self) -> Vec<Truncation> {
         std::mem::take(&mut self.truncations)
+    }
+
+    pub(super) fn take_tiered_starts(&mut self) -> Vec<TieredStart> {
+        std::mem::take(&mut self.tiered_starts)
     }
 
     pub(super) fn complete_truncation(
@@ -364,7 +380,9 @@ impl PartitionState {
     fn is_sent(&self, position: &Position) -> bool {
         let Position { high_watermark, committed_end, .. } = *position;
         let same = |sent: Position| Position { high_watermark, committed_end, ..sent } == *position;
-        !self.must_resend && self.sent.is_some_and(same)
+        !self.must_resend
+            && self.sent.is_some_and(same)
+            && self.sent_local_start == self.replica.local_start()
     }
 
     /// Updates and returns `is_disk_full`.
@@ -396,7 +414,7 @@ impl PartitionState {
     fn follow(&self, requested: &Position, fetched: &FetchedPartition) -> Result<(), FollowError> {
         // Records from a connection are in memory.
         let records = fetched.records.to_bytes().unwrap_or_default();
-        self.replica.append_as_follower(requested, &FetchedData::of(fetched, &records))
+        self.replica.append_with_tiers(requested, &FetchedData::of(fetched, &records), fetched.tiers)
     }
 }
 

@@ -16,7 +16,7 @@ use quorate_protocol::{
 
 use super::{
     fetch_size::FetchSize, may_announce, session::FetchSessionHandler, sync_wait::SyncWait,
-    throttle::FollowerThrottle, truncation,
+    throttle::FollowerThrottle, tiered_start, truncation,
 };
 use crate::{
     broker::{
@@ -252,6 +252,9 @@ impl Fetcher {
         let (appended, _wakeups) = (record_bytes(&response), wakeups::defer());
         self.set_fetch_sizes(&appended, (sent_at, now));
         self.session.handle_response(positions, response, now).map_err(|lost| lost.0.to_string())?;
+        for start in self.session.take_tiered_starts() {
+            self.tasks.here().spawn(tiered_start::run(self.replication.clone(), self.tasks.clone(), start));
+        }
         let now = self.node.runtime.clock.now();
         let replicas: Vec<_> = appended.into_iter().filter_map(|(id, _)| self.session.replica(id)).collect();
         sync_wait.appended(replicas.iter().cloned(), now);

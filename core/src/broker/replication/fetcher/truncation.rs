@@ -64,7 +64,11 @@ impl Truncation {
             }
             Target::FirstBatch(fetched) => {
                 let records = fetched.records.to_bytes().unwrap_or_default();
-                self.replica.append_as_follower(&self.requested, &FetchedData::of(&fetched, &records))
+                self.replica.append_with_tiers(
+                    &self.requested,
+                    &FetchedData::of(&fetched, &records),
+                    fetched.tiers,
+                )
             }
         };
         (self.replica.partition, result)

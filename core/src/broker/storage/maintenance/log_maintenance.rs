@@ -24,12 +24,12 @@ use crate::{
             sync::full_sync::sync_replicas,
         },
     },
-    log::{AppendClass, DeletedSegments, Log, SyncScope},
+    log::{AppendClass, DeletedSegments, Log, ReadError, SyncScope},
     partition::replica::Replica,
     runtime::{Disk, is_out_of_descriptors, is_path_error, replace_file, watch},
 };
 
-const LOGGER: &str = "quorate_core::broker::storage::log_maintenance";
+pub(super) const LOGGER: &str = "quorate_core::broker::storage::log_maintenance";
 
 /// Bounds the age of the high watermarks that consumers see after a restart.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
@@ -47,7 +47,7 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Applies from [`NEARLY_FULL_BYTES`] above `quorate.log.reserve.bytes` on, as the records of one interval use up the reserve.
 const NEARLY_FULL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-const NEARLY_FULL_BYTES: u64 = 2 << 30;
+pub(super) const NEARLY_FULL_BYTES: u64 = 2 << 30;
 
 /// Internal topics leave a quarter of the reserve for metadata and checkpoints, but not more than this.
 const METADATA_RESERVE_BYTES_MAX: u64 = 64 << 20;
@@ -168,6 +168,10 @@ async fn write_once(
     let due: Vec<_> = changed.iter().filter(|replica| is_due(replica)).cloned().collect();
     // One at a time, so that the disk stays available for the syncs that producers wait for.
     let unsynced = sync_replicas(storage, directory, &due, 1).await.into_iter().next();
+    // The checkpoints of the log directory have only the local start of a tiered log.
+    let unstored =
+        changed.iter().filter_map(|replica| replica.store_tiers().err()).map(|failure| failure.source);
+    let unsynced = unstored.fold(unsynced, |first, error| first.or(Some(error)));
     if storage.node.fatal().borrow().is_some() {
         return CheckpointResult::NodeFailed;
     }
@@ -247,7 +251,7 @@ fn collect_and_write(directory: &LogDirectory, running: &[Arc<Replica>]) -> io::
 }
 
 /// The replicas in service that have a directory in the log directory.
-fn replicas(storage: &Storage, directory: &LogDirectory) -> Vec<Arc<Replica>> {
+pub(super) fn replicas(storage: &Storage, directory: &LogDirectory) -> Vec<Arc<Replica>> {
     let all = storage.replicas.all().into_iter();
     all.filter(|replica| {
         replica.is_synced_by(&directory.sync_queue)
@@ -308,16 +312,24 @@ pub(crate) async fn apply_retention(storage: Arc<Storage>, directory: Arc<LogDir
 
 /// Applies retention to one log. Returns the timestamp in the future that keeps its oldest segment, if any.
 pub(super) fn delete_old_segments(replica: &Arc<Replica>) -> Option<i64> {
+    log_deletion(replica, replica.expire())
+}
+
+/// Logs the result of a retention, and returns its [`DeletedSegments::held_by_timestamp`].
+pub(super) fn log_deletion(replica: &Replica, expired: Result<DeletedSegments, ReadError>) -> Option<i64> {
     let (topic, index) = (&replica.topic, replica.partition.index);
-    let expired = replica
-        .expire()
+    let expired = expired
         .inspect_err(|error| tracing::warn!(target: LOGGER, "{topic}-{index}: retention failed to remove segments: {error}"));
     let DeletedSegments { segments, bytes, held_by_timestamp } = expired.ok()?;
     if segments > 0 {
         let start = replica.progress().log_start;
+        let local = replica
+            .local_start()
+            .map(|start| format!(", local log start offset {start}"))
+            .unwrap_or_default();
         tracing::info!(
             target: LOGGER,
-            "{topic}-{index}: retention removed {segments} segments with {bytes} bytes; log start offset {start}"
+            "{topic}-{index}: retention removed {segments} segments with {bytes} bytes; log start offset {start}{local}"
         );
     }
     held_by_timestamp

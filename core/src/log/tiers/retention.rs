@@ -1,0 +1,124 @@
+//! Finds the segments of a tiered log that have expired, and prepares their deletion from the disk.
+
+use std::{io, path::PathBuf, sync::Arc};
+
+use crate::{
+    ids::Offset,
+    log::{DiskFailure, Log, ReadError, file_names::FileKind},
+    runtime::{Disk, Open},
+};
+
+/// The limits of a retention, for the segments from some offset on.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Retention {
+    pub(crate) now_ms: i64,
+    pub(crate) age_ms_max: Option<i64>,
+    /// Segments of this size together are to be deleted.
+    pub(crate) excess_bytes: u64,
+}
+
+/// The sync of the producer snapshot at the next local start: the batches from which it could be rebuilt are about to be deleted.
+pub(crate) struct SnapshotSync {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+}
+
+impl SnapshotSync {
+    /// Blocks until the snapshot and the names in its directory are durable.
+    pub(crate) fn run(&self) -> io::Result<()> {
+        match self.disk.open(&self.path, Open::Read) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            file => file?.sync_now()?,
+        }
+        self.path.parent().map_or(Ok(()), |dir| self.disk.sync_dir(dir))
+    }
+}
+
+impl Log {
+    /// Returns the end of the oldest segments from `from` on that exceed `retention` and end at or below `limit`; `from` if there
+    /// are none.
+    pub(crate) fn expired_end(
+        &mut self,
+        from: Offset,
+        limit: Offset,
+        retention: Retention,
+    ) -> Result<Offset, ReadError> {
+        self.check_usable()?;
+        let (mut end, mut excess, mut age_ms_max) =
+            (from, Some(retention.excess_bytes), retention.age_ms_max);
+        for at in self.segment_of(from)..self.segments.len() {
+            let size = self.segments.get(at).map_or(0, |segment| u64::from(segment.size()));
+            if self.end_of(at) > limit {
+                break;
+            }
+            if size > 0 && age_ms_max.is_some() {
+                let newest = self.newest_record_ms(at)?;
+                age_ms_max = age_ms_max.filter(|max| retention.now_ms.saturating_sub(newest) > *max);
+            }
+            excess = excess.and_then(|excess| excess.checked_sub(size));
+            if excess.is_none() && age_ms_max.is_none() {
+                break;
+            }
+            end = end.max(self.end_of(at));
+        }
+        Ok(end)
+    }
+
+    /// Returns the size of the batches from the one with `offset` on.
+    pub(crate) fn bytes_from(&mut self, offset: Offset) -> Result<u64, ReadError> {
+        self.check_usable()?;
+        let at = self.segment_of(offset);
+        let skipped = self.with_segment(at, |segment, files, config| match offset > segment.base() {
+            true => Ok(segment.locate(files, config, offset)?.map_or(segment.size(), |found| found.position)),
+            false => Ok(0),
+        })?;
+        let bytes: u64 = self.segments.iter().skip(at).map(|segment| u64::from(segment.size())).sum();
+        Ok(bytes - u64::from(skipped))
+    }
+
+    /// Returns the time of the newest record in the oldest segment, and the offset at which that ends.
+    pub(crate) fn oldest_segment(&mut self) -> Result<(i64, Offset), ReadError> {
+        self.check_usable()?;
+        Ok((self.newest_record_ms(0)?, self.end_of(0)))
+    }
+
+    /// The records below are deleted, or a restart finds them in the bucket.
+    pub(crate) fn stored_tiered_end(&self) -> Offset {
+        self.tiers.as_ref().map_or(self.start, |tiers| tiers.stored_end.max(self.start))
+    }
+
+    /// Returns the end of the last segment that ends at or below `offset`; `None` if there is none.
+    pub(crate) fn whole_segments_end(&self, offset: Offset) -> Option<Offset> {
+        let end =
+            if offset >= self.end { self.end } else { self.segments.get(self.segment_of(offset))?.base() };
+        (end > self.segments.first()?.base()).then_some(end)
+    }
+
+    /// The size of the active segment, and the time of its first write.
+    pub(crate) fn active_extent(&self) -> (u32, i64) {
+        self.segments.last().map_or((0, 0), |active| (active.size(), active.first_modified_ms))
+    }
+
+    /// Seals the active segment. Returns false if it is empty.
+    pub(crate) fn roll_unless_empty(&mut self) -> Result<bool, DiskFailure> {
+        if self.active_extent().0 == 0 || !self.is_usable() {
+            return Ok(false);
+        }
+        self.roll(self.end).map(|_| true)
+    }
+
+    /// Returns the sync of the producer snapshot of the segment with offset `start`.
+    pub(crate) fn begin_snapshot_sync(&self, start: Offset) -> SnapshotSync {
+        let base = self.segments.get(self.segment_of(start)).map_or(start, |segment| segment.base());
+        SnapshotSync { disk: self.files.disk.clone(), path: self.files.path(base, FileKind::Snapshot) }
+    }
+
+    /// Converts the error of a [`SnapshotSync`].
+    pub(crate) fn finish_snapshot_sync(&mut self, result: io::Result<()>) -> Result<(), DiskFailure> {
+        result.map_err(|source| self.failure(source))
+    }
+
+    fn newest_record_ms(&mut self, at: usize) -> Result<i64, ReadError> {
+        Ok(self.with_segment(at, |segment, files, config| segment.newest_record_ms(files, config))?)
+    }
+}

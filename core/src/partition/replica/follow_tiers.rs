@@ -1,0 +1,146 @@
+//! The tiered offsets in Fetch, and the start of a follower at the end of a segment in the bucket.
+//!
+//! A follower must start there if the leader has deleted its next records from the disk. An empty one does so by default, to copy
+//! only the tail, and copies the leader's log if the bucket fails.
+
+use std::sync::Arc;
+
+use quorate_protocol::{
+    errors::ErrorCode,
+    fetch::FetchPartition,
+    fetch_response::{FetchedPartition, LeaderTiers},
+};
+
+use super::{Position, Replica, Role, State};
+use crate::{
+    ids::{NodeId, Offset},
+    log::RemoteRange,
+    tiered::{
+        manifest::{RemoteLog, RemoteSegment},
+        segment::SegmentMeta,
+    },
+};
+
+/// The start of a follower from the bucket. The follower does not fetch until this is dropped.
+pub(crate) struct TieredStart {
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) tiered_epoch: u32,
+    /// The follower can copy the leader's log instead.
+    pub(crate) is_optional: bool,
+    position: Position,
+    /// The log start offset of the leader.
+    log_start: Offset,
+    /// The log starts at the first end of a segment from this offset on.
+    target: Offset,
+}
+
+impl Replica {
+    /// Completes the response to a follower's fetch, and records its local start. Takes no lock unless the topic is tiered.
+    pub(crate) fn exchange_tiers(
+        &self,
+        follower: NodeId,
+        wanted: &FetchPartition,
+        fetched: &mut FetchedPartition,
+    ) {
+        if self.local_start().is_none() || !fetched.error.is_none() || fetched.diverging.is_some() {
+            return;
+        }
+        let Ok(mut guard) = self.lock_unless_truncating() else { return };
+        let state = &mut *guard;
+        let (Role::Leader(leader), Some(tiers)) = (&mut state.role, &state.tiers) else { return };
+        leader.record_local_start(follower, wanted.local_start.unwrap_or_default());
+        let local_start = state.log.start_offset();
+        // A leader that has just been confirmed may have lowered it since the read.
+        fetched.log_start = state.log.log_start();
+        fetched.tiers =
+            Some(LeaderTiers::new(tiers.settings.tiered_epoch, local_start, state.log.tiered_end()));
+        if (fetched.log_start..local_start).contains(&wanted.offset) && fetched.records.is_empty() {
+            fetched.error = ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE;
+        }
+    }
+
+    /// Returns the start from the bucket that the response to a fetch from `position` calls for, in place of its records.
+    pub(crate) fn begin_tiered_start(
+        self: &Arc<Self>,
+        position: &Position,
+        fetched: &FetchedPartition,
+    ) -> Option<TieredStart> {
+        let leader = fetched.tiers?;
+        let tiered_end = leader.tiered_end.filter(|end| position.offset <= *end)?;
+        let mut guard = self.state.lock();
+        let state = &mut *guard;
+        state.check_following(position).ok()?;
+        let tiers =
+            state.tiers.as_mut().filter(|tiers| tiers.settings.tiered_epoch == leader.tiered_epoch)?;
+        let is_required = fetched.error == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE
+            || (state.log.lacks_remote_producers() && fetched.log_start < position.offset);
+        let is_preferred = tiers.settings.starts_at_tiered_end
+            && state.log.start_offset() == position.offset
+            && position.offset < tiered_end
+            && tiers.copies_from != Some(position.offset);
+        if !is_required && !is_preferred {
+            return None;
+        }
+        tiers.is_starting = true;
+        let needed = leader.local_start.max(position.offset);
+        Some(TieredStart {
+            replica: self.clone(),
+            tiered_epoch: leader.tiered_epoch,
+            is_optional: !is_required,
+            position: *position,
+            log_start: fetched.log_start,
+            target: if tiers.settings.starts_at_tiered_end { tiered_end.max(needed) } else { needed },
+        })
+    }
+}
+
+impl TieredStart {
+    /// Returns the segment after which the log starts; `None` if the manifest lacks it.
+    pub(crate) fn last_segment(&self, remote: &RemoteLog) -> Option<RemoteSegment> {
+        remote.segment_of(self.target.plus(-1)).copied()
+    }
+
+    /// Starts the log at `end`, with the leader epochs and the producer states there. The change is synced, so it blocks. Does
+    /// nothing if the follower has another position by now.
+    pub(crate) fn complete(&self, remote: &RemoteLog, end: Offset, last: &SegmentMeta) -> Result<(), String> {
+        let (replica, mut guard) = (&self.replica, self.replica.state.lock());
+        let tiered_epoch = guard.tiers.as_ref().map(|tiers| tiers.settings.tiered_epoch);
+        if guard.check_following(&self.position).is_err() || tiered_epoch != Some(self.tiered_epoch) {
+            return Ok(());
+        }
+        let log_start = self.log_start.max(remote.log_start()).min(end);
+        let restarted = replica.restart_after(
+            &mut guard,
+            RemoteRange { log_start, end, epochs: remote.epochs() },
+            Some(last),
+        );
+        replica.advance_and_notify(guard, replica.clock.now());
+        restarted
+    }
+}
+
+impl Drop for TieredStart {
+    fn drop(&mut self) {
+        let replica = &self.replica;
+        if let Some(tiers) = &mut replica.state.lock().tiers {
+            (tiers.is_starting, tiers.copies_from) = (false, Some(self.position.offset));
+        }
+        replica.enqueue(&replica.in_fetch_updates, &replica.queues.fetch_updates);
+    }
+}
+
+impl State {
+    /// Takes over the log start offset of a leader whose log continues this one, and the tiered end offset if it has one.
+    pub(super) fn follow_log_start(&mut self, log_start: Offset, leader: Option<LeaderTiers>) {
+        let tiered_epoch = self.tiers.as_ref().map(|tiers| tiers.settings.tiered_epoch);
+        match leader
+            .filter(|leader| Some(leader.tiered_epoch) == tiered_epoch)
+            .map(|leader| leader.tiered_end)
+        {
+            Some(Some(end)) => self.log.confirm_tiers(log_start, end.max(log_start)),
+            // The leader may have lost its checkpoint, and take its local start for the log start offset.
+            Some(None) if self.log.tiered_end().is_some() => {}
+            Some(None) | None => self.log.raise_log_start(log_start),
+        }
+    }
+}

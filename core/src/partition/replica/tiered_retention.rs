@@ -1,0 +1,241 @@
+//! Retention of a tiered replica.
+//!
+//! `retention.ms` and `retention.bytes` raise the log start offset on the leader, which has the sizes and ages of both tiers.
+//! Followers and the manifest follow it. Each replica deletes segments from its disk by the local retention, or earlier if the
+//! disk is short of space. It does so only below the log start offset, or below a tiered end offset that its checkpoint has.
+
+use std::sync::Arc;
+
+use parking_lot::MutexGuard;
+
+use super::{Replica, Role, State, tiers::store_tiers};
+use crate::{
+    ids::Offset,
+    log::{DeletedSegments, PrefetchTarget, ReadError, ReadPace, Retention},
+    partition::{settings::Settings, tier_settings::TierSettings},
+};
+
+/// The cause of a retention.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Trigger {
+    /// `log.retention.check.interval.ms`. It also applies the total retention, and rolls an active segment that has expired locally,
+    /// as Kafka does.
+    Interval,
+    /// The tiered end offset or the log start offset has risen. A roll would cause the next upload, and so on.
+    Progress,
+}
+
+impl Replica {
+    /// Applies the retention. Blocks.
+    pub(crate) fn expire_tiers(self: &Arc<Self>, trigger: Trigger) -> Result<DeletedSegments, ReadError> {
+        let (now_ms, mut guard) = (self.clock.wall_ms(), self.state.lock());
+        let (first_pending, settings) = (guard.first_pending(), self.settings.load_full());
+        let Some(tiers) = &mut guard.tiers else { return Ok(DeletedSegments::default()) };
+        tiers.is_retention_queued &= trigger == Trigger::Interval;
+        let (tier_settings, is_total) =
+            (tiers.settings, tiers.remote.is_some() && trigger == Trigger::Interval);
+        MutexGuard::unlocked(&mut guard, || {
+            if let Some(retention_ms) = tier_settings.local_retention_ms.or(settings.log.retention_ms) {
+                self.prefetch(
+                    PrefetchTarget::MaxTimestamps(now_ms.saturating_sub(retention_ms)),
+                    ReadPace::Full,
+                );
+            }
+            if is_total && settings.log.retention_bytes.is_some() {
+                self.prefetch(PrefetchTarget::Batches { from: first_pending, max_bytes: 0 }, ReadPace::Full);
+            }
+        });
+        if !guard.is_served() {
+            return Ok(DeletedSegments::default());
+        }
+        let expired_end = guard.expired_end(&self.settings.load(), trigger, now_ms);
+        let deleted = expired_end.and_then(|end| self.delete_local(&mut guard, end));
+        self.finish_deletion(guard, deleted)
+    }
+
+    /// Returns the time of the newest record in the oldest local segment, if that is uploaded. Blocks.
+    pub(crate) fn oldest_uploaded_ms(&self) -> Option<i64> {
+        self.local_start()?;
+        self.prefetch(PrefetchTarget::MaxTimestamps(i64::MIN), ReadPace::Full);
+        let mut state = self.state.lock();
+        let limit = state.log.tiered_end().filter(|_| state.is_served())?;
+        state.log.whole_segments_end(limit.min(state.high_watermark))?;
+        state.log.oldest_segment().ok().map(|(newest_ms, _)| newest_ms)
+    }
+
+    /// Deletes the oldest local segment if it is uploaded, whatever the local retention is. Blocks.
+    pub(crate) fn delete_oldest_uploaded(self: &Arc<Self>) -> Result<DeletedSegments, ReadError> {
+        let mut guard = self.state.lock();
+        if !guard.is_served() || guard.tiers.is_none() {
+            return Ok(DeletedSegments::default());
+        }
+        let deleted = guard.log.oldest_segment().and_then(|(_, end)| self.delete_local(&mut guard, end));
+        self.finish_deletion(guard, deleted)
+    }
+
+    /// Seals an active segment of at least `bytes`, so that it can be uploaded and deleted.
+    pub(crate) fn roll_to_free_space(&self, bytes: u32) {
+        let mut state = self.state.lock();
+        let uploads = state.tiers.as_ref().is_some_and(|tiers| !tiers.settings.is_copy_disabled);
+        if uploads
+            && state.is_served()
+            && state.log.active_extent().0 >= bytes
+            && let Err(failure) = state.roll_for_upload()
+        {
+            tracing::warn!("the active segment cannot be rolled for its upload: {failure}");
+        }
+    }
+
+    /// Requests [`Replica::expire_tiers`] if more records can be deleted than at the last request.
+    pub(super) fn request_retention(self: &Arc<Self>, state: &mut State) {
+        let Some(tiers) = &mut state.tiers else { return };
+        let tiered_end = state.log.tiered_end().unwrap_or_default();
+        let offsets =
+            Some((state.log.log_start(), tiered_end.min(state.high_watermark).min(state.log.synced_end())));
+        if std::mem::replace(&mut tiers.requested_retention, offsets) != offsets
+            && state.log.has_dir()
+            && let Some(directory) = &state.syncs.directory
+            && !std::mem::replace(&mut tiers.is_retention_queued, true)
+        {
+            directory.retention_queue.push(self.clone());
+        }
+    }
+
+    /// Deletes the segments below `wanted` that are deleted or uploaded. Releases the lock for the syncs that precede that.
+    fn delete_local(
+        self: &Arc<Self>,
+        state: &mut MutexGuard<'_, State>,
+        wanted: Offset,
+    ) -> Result<DeletedSegments, ReadError> {
+        // On a full disk, the previous checkpoint may still permit a deletion.
+        let stored = store_tiers(state);
+        let uploaded = wanted.min(state.log.tiered_end().unwrap_or_default());
+        if let Some(end) = state.log.whole_segments_end(uploaded) {
+            state.syncs.awaited_end = state.syncs.awaited_end.max(end);
+        }
+        let mut total = DeletedSegments::default();
+        while let Some(end) = self.deletable_end(state, wanted) {
+            let deleted = self.delete_first_segment(state, end)?;
+            if deleted.segments == 0 {
+                break;
+            }
+            (total.segments, total.bytes) = (total.segments + deleted.segments, total.bytes + deleted.bytes);
+            self.publish(state);
+        }
+        Ok(stored.map(|()| total)?)
+    }
+
+    /// Deletes the oldest segment, which ends at or below `limit`. The previous deletion is synced first: a power cut that undid
+    /// only that one would leave a gap, which counts as damage.
+    fn delete_first_segment(
+        &self,
+        state: &mut MutexGuard<'_, State>,
+        limit: Offset,
+    ) -> Result<DeletedSegments, ReadError> {
+        if state.log.segment_count() == 1 {
+            state.roll_for_upload()?;
+        }
+        let (end, truncations) = (state.log.end_of_oldest(1).unwrap_or(limit), state.log.truncations());
+        let (snapshot, names) = (state.log.begin_snapshot_sync(end), state.log.begin_dir_sync());
+        let synced = MutexGuard::unlocked(state, || snapshot.run());
+        if state.is_stopped() {
+            return Ok(DeletedSegments::default());
+        }
+        match names {
+            Some(names) => state.log.finish_dir_sync(&names, synced)?,
+            None => state.log.finish_snapshot_sync(synced)?,
+        }
+        match self.deletable_end(state, end) == Some(end) && state.log.truncations() == truncations {
+            true => state.log.delete_before(end),
+            false => Ok(DeletedSegments::default()),
+        }
+    }
+
+    /// Returns the end of the whole segments below `wanted` that may be deleted now. The records before an unsynced log end stay,
+    /// because a power cut would leave an empty log without their producers.
+    fn deletable_end(&self, state: &State, wanted: Offset) -> Option<Offset> {
+        let log = &state.log;
+        let uploaded = match self.settings.load().is_durable {
+            true => log.stored_tiered_end().min(log.synced_end()).min(wanted),
+            false => Offset(0),
+        };
+        let end = uploaded.min(state.high_watermark).max(log.start_offset().min(wanted));
+        log.whole_segments_end(end).filter(|_| state.is_served())
+    }
+
+    fn finish_deletion(
+        self: &Arc<Self>,
+        mut guard: MutexGuard<'_, State>,
+        deleted: Result<DeletedSegments, ReadError>,
+    ) -> Result<DeletedSegments, ReadError> {
+        if guard.is_stopped() {
+            return Ok(DeletedSegments::default());
+        }
+        if deleted.as_ref().is_ok_and(|deleted| deleted.segments > 0) {
+            guard.snapshot_producers_if_due();
+            self.enqueue(&self.in_checkpoint, &self.queues.checkpoint);
+            // The leader redirects no consumer to offsets below the local start.
+            if matches!(guard.role, Role::Follower(_)) {
+                self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
+            }
+        }
+        self.advance_and_notify(guard, self.clock.now());
+        deleted
+    }
+}
+
+impl State {
+    /// Applies the total retention, and returns the offset below which the local segments have expired.
+    fn expired_end(
+        &mut self,
+        settings: &Settings,
+        trigger: Trigger,
+        now_ms: i64,
+    ) -> Result<Offset, ReadError> {
+        let Some(tiers) = self.tiers.as_ref().map(|tiers| tiers.settings).filter(|_| settings.is_durable)
+        else {
+            return Ok(self.log.start_offset());
+        };
+        if trigger == Trigger::Interval {
+            self.apply_total_retention(settings, now_ms)?;
+        }
+        let TierSettings { local_retention_ms: age_ms_max, local_retention_bytes, .. } = tiers;
+        let excess_bytes = local_retention_bytes.map_or(0, |max| self.log.size_bytes().saturating_sub(max));
+        let retention = Retention { now_ms, age_ms_max, excess_bytes };
+        let end = self.log.expired_end(self.log.start_offset(), self.high_watermark, retention)?;
+        let has_expired = end == self.log.end_offset() && self.first_pending() < end;
+        let is_roll_due = (has_expired && trigger == Trigger::Interval) || self.is_roll_due(&tiers, now_ms);
+        if is_roll_due
+            && !tiers.is_copy_disabled
+            && let Err(failure) = self.roll_for_upload()
+        {
+            tracing::warn!("the active segment cannot be rolled for its upload: {failure}");
+        }
+        Ok(end)
+    }
+
+    /// Raises the log start offset of a leader that has the manifest. Records that both tiers have count in the bucket only.
+    fn apply_total_retention(&mut self, settings: &Settings, now_ms: i64) -> Result<(), ReadError> {
+        // The records of a copy expire in its source.
+        let applies = settings.log.deletes && !self.mirror.is_copy();
+        let Some(remote) = self.attached(self.leader_epoch()).filter(|_| applies).cloned() else {
+            return Ok(());
+        };
+        let (pending, age_ms_max) = (remote.end().max(self.log.log_start()), settings.log.retention_ms);
+        let excess_bytes = match settings.log.retention_bytes {
+            Some(max) => (remote.size_bytes() + self.log.bytes_from(pending)?).saturating_sub(max),
+            None => 0,
+        };
+        let mut start = remote.retention_start(now_ms, age_ms_max, excess_bytes).max(self.log.log_start());
+        if start >= remote.end() {
+            let excess_bytes = excess_bytes.saturating_sub(remote.size_bytes());
+            start = self.log.expired_end(
+                pending,
+                self.high_watermark,
+                Retention { now_ms, age_ms_max, excess_bytes },
+            )?;
+        }
+        self.log.raise_log_start(start.min(self.high_watermark));
+        Ok(())
+    }
+}

@@ -1,0 +1,186 @@
+//! The state of a replica whose topic is tiered. The [log](crate::log::Log) has its offsets.
+//!
+//! A leader gets the manifest in [`super::attach`], and provides the segments in [`super::upload`]. Its followers learn the tiered
+//! end offset in [`super::follow_tiers`], and all replicas delete their oldest segments in [`super::tiered_retention`].
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use parking_lot::MutexGuard;
+
+use super::{Replica, Role, State};
+use crate::{
+    ids::{LeaderEpoch, Offset},
+    log::DiskFailure,
+    partition::tier_settings::TierSettings,
+    tiered::manifest::RemoteLog,
+};
+
+/// The published local start of a replica that is not tiered.
+pub(super) const NOT_TIERED: i64 = -1;
+
+/// An append to a hanging disk holds the lock for longer.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(10);
+
+/// The offsets and sizes of a tiered replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Tiers {
+    pub(crate) tiered_epoch: u32,
+    /// `Some` on a leader, also a recovering one.
+    pub(crate) leader_epoch: Option<LeaderEpoch>,
+    /// The leader may lack records that the bucket has, and serves nothing before [`Replica::attach`].
+    pub(crate) is_recovering: bool,
+    pub(crate) log_start: Offset,
+    pub(crate) local_start: Offset,
+    /// `None` unless the bucket is known to have records.
+    pub(crate) tiered_end: Option<Offset>,
+    pub(crate) local_bytes: u64,
+    /// The size of the records that are not uploaded.
+    pub(crate) pending_bytes: u64,
+    /// The size of the closed segments whose upload is due; 0 on a follower.
+    pub(crate) lag_bytes: u64,
+    /// The time since the first of them became due.
+    pub(crate) lag: Duration,
+    /// [`Replica::next_upload`] has a segment to return or to roll.
+    pub(crate) is_upload_due: bool,
+    pub(crate) has_remote_only_records: bool,
+}
+
+#[derive(Clone)]
+pub(super) struct ReplicaTiers {
+    pub(super) settings: TierSettings,
+    /// No upload was due here before this time.
+    pub(super) since_ms: i64,
+    /// The manifest, on a leader that has attached it in its epoch.
+    pub(super) remote: Option<Arc<RemoteLog>>,
+    /// The follower loads its state from the bucket, and does not fetch.
+    pub(super) is_starting: bool,
+    /// The bucket has failed an empty log that ends here, so it copies the leader's.
+    pub(super) copies_from: Option<Offset>,
+    /// The log start offset and the end of the deletable records at the last request of a retention.
+    pub(super) requested_retention: Option<(Offset, Offset)>,
+    pub(super) is_retention_queued: bool,
+}
+
+impl ReplicaTiers {
+    /// Returns the state for the replica that continues this one after a move.
+    pub(super) fn resumed(&self) -> Box<Self> {
+        Box::new(Self {
+            is_starting: false,
+            requested_retention: None,
+            is_retention_queued: false,
+            ..self.clone()
+        })
+    }
+}
+
+impl Replica {
+    /// Applies the settings of a tiered topic, or `None`. It precedes the first role.
+    pub(crate) fn set_tiering(self: &Arc<Self>, settings: Option<TierSettings>) {
+        let mut guard = self.state.lock();
+        let state = &mut *guard;
+        if state.is_stopped() || (settings.is_none() && state.tiers.is_none() && !state.log.is_tiered()) {
+            return;
+        }
+        state.log.set_tiered_epoch(settings.map(|settings| settings.tiered_epoch));
+        match (&mut state.tiers, settings) {
+            (Some(tiers), Some(settings)) if tiers.settings.tiered_epoch == settings.tiered_epoch => {
+                (tiers.settings, tiers.requested_retention) = (settings, None);
+            }
+            (tiers, _) => {
+                *tiers = settings.map(|settings| {
+                    Box::new(ReplicaTiers {
+                        settings,
+                        since_ms: self.clock.wall_ms(),
+                        remote: None,
+                        is_starting: false,
+                        copies_from: None,
+                        requested_retention: None,
+                        is_retention_queued: false,
+                    })
+                });
+                match &mut state.role {
+                    Role::Leader(leader) if settings.is_none() => leader.release(),
+                    Role::Follower(_) => self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates),
+                    _ => {}
+                }
+            }
+        }
+        if settings.is_none() {
+            self.local_start.store(NOT_TIERED, Ordering::Release);
+        }
+        self.advance_and_notify(guard, self.clock.now());
+    }
+
+    /// Returns the local log start offset without the lock; `None` unless the topic is tiered.
+    pub(crate) fn local_start(&self) -> Option<Offset> {
+        Some(self.local_start.load(Ordering::Acquire)).filter(|start| *start != NOT_TIERED).map(Offset)
+    }
+
+    /// Returns `None` unless the topic is tiered. Waits for no disk: while the lock is held, it returns its last result.
+    pub(crate) fn tiers(&self) -> Option<Tiers> {
+        self.local_start()?;
+        let Some(state) = self.state.try_lock_for(LOCK_TIMEOUT) else {
+            return self.last_tiers.lock().as_deref().copied();
+        };
+        let tiers = state.describe_tiers(self.clock.wall_ms())?;
+        **self.last_tiers.lock().get_or_insert_with(|| Box::new(tiers)) = tiers;
+        Some(tiers)
+    }
+
+    /// Returns the manifest of a leader that has attached it in its epoch.
+    pub(crate) fn remote_log(&self) -> Option<Arc<RemoteLog>> {
+        self.lock_unless_truncating().ok()?.tiers.as_ref()?.remote.clone()
+    }
+
+    /// Returns the leader epoch of an offset in either tier; [`LeaderEpoch::NONE`] if it is unknown.
+    pub(crate) fn leader_epoch_of(&self, offset: Offset) -> LeaderEpoch {
+        let epoch = self.inspect_log(|log, _| log.epochs().epoch_for_offset(offset));
+        epoch.ok().flatten().unwrap_or(LeaderEpoch::NONE)
+    }
+
+    /// Makes the log start offset and the tiered end offset of a tiered replica durable. Blocks.
+    pub(crate) fn store_tiers(&self) -> Result<(), DiskFailure> {
+        if self.local_start().is_none() { Ok(()) } else { store_tiers(&mut self.state.lock()) }
+    }
+}
+
+/// As [`Replica::store_tiers`]. Releases the lock meanwhile.
+pub(super) fn store_tiers(state: &mut MutexGuard<'_, State>) -> Result<(), DiskFailure> {
+    let Some(write) = state.log.begin_tiers_write().filter(|_| !state.is_stopped()) else { return Ok(()) };
+    let result = MutexGuard::unlocked(state, || write.run());
+    if state.is_stopped() { Ok(()) } else { state.log.finish_tiers_write(&write, result) }
+}
+
+impl State {
+    fn describe_tiers(&self, now_ms: i64) -> Option<Tiers> {
+        let tiers = self.tiers.as_ref()?;
+        let leader = if let Role::Leader(leader) = &self.role { Some(leader) } else { None };
+        let uploads = leader.is_some() && !tiers.settings.is_copy_disabled;
+        let backlog = self.upload_backlog(&tiers.settings, now_ms);
+        let due_since_ms = backlog.due_since_ms.filter(|_| uploads);
+        let lag_ms = due_since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms.max(tiers.since_ms)));
+        Some(Tiers {
+            tiered_epoch: tiers.settings.tiered_epoch,
+            leader_epoch: leader.map(|leader| leader.epoch()),
+            is_recovering: leader.is_some_and(|leader| leader.is_held()),
+            log_start: self.log.log_start(),
+            local_start: self.log.start_offset(),
+            tiered_end: self.log.tiered_end().filter(|end| *end > self.log.log_start()),
+            local_bytes: self.log.size_bytes(),
+            pending_bytes: backlog.bytes,
+            lag_bytes: due_since_ms.map_or(0, |_| backlog.due_bytes),
+            lag: Duration::from_millis(lag_ms.try_into().unwrap_or(0)),
+            is_upload_due: due_since_ms.is_some() || (uploads && self.is_roll_due(&tiers.settings, now_ms)),
+            has_remote_only_records: self.log.has_remote_only_records(),
+        })
+    }
+
+    /// Returns the manifest if this replica leads in `epoch`, and has attached it.
+    pub(super) fn attached(&self, epoch: LeaderEpoch) -> Option<&Arc<RemoteLog>> {
+        let leads = matches!(&self.role, Role::Leader(leader) if leader.epoch() == epoch);
+        self.tiers.as_ref().filter(|_| leads)?.remote.as_ref()
+    }
+}
