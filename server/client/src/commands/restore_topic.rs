@@ -22,6 +22,13 @@ use crate::{
 /// The controller reads the manifest of each partition.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const LISTED_PARTITIONS_MAX: usize = 50;
+/// The errors whose message has the remedy.
+const EXPLAINED_ERRORS: [ErrorCode; 4] = [
+    ErrorCode::INVALID_REQUEST,
+    ErrorCode::KAFKA_STORAGE_ERROR,
+    ErrorCode::TOPIC_ALREADY_EXISTS,
+    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+];
 
 pub(super) async fn run(args: &TopicRestoreArgs, mut cluster: ClusterClient) -> Result<(), String> {
     let mut request = RestoreTopicRequest::default();
@@ -55,8 +62,8 @@ async fn send(
     let attempt = async |cluster: &mut ClusterClient| {
         let response = cluster.send_own(request, MetadataVersion::TieredStorage, TIMEOUT).await?;
         match (response.error, response.message) {
-            (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::KAFKA_STORAGE_ERROR, Some(message)) => {
-                Err(AttemptError::Fatal(format!("the restore: {message}")))
+            (error, Some(message)) if EXPLAINED_ERRORS.contains(&error) => {
+                Err(AttemptError::Fatal(format!("nothing was restored. {message}")))
             }
             (error, message) => AttemptError::check(error, "the restore", message.as_deref()),
         }?;
