@@ -1,6 +1,9 @@
 //! The interface of a node for request handlers and for the process around it. No part depends on it.
 
+mod backups;
+mod remote_reads;
 mod shares;
+mod tiering;
 
 use std::{
     ops::Deref,
@@ -48,6 +51,7 @@ use super::{
     mirror::check::check,
     mirror::{Mirrors, metrics::MirrorMetrics},
     node::{BoundListeners, HasPart, NodeContext},
+    remote_reads::RemoteReads,
     replication::{Replication, partitions::Partitions, quota::ReplicationQuota},
     security::Security,
     share::SharePartitions,
@@ -58,6 +62,7 @@ use super::{
         maintenance::log_cleaner::CleanerStatus,
         previous_run::{RunFile, StorageState},
     },
+    tiering::Tiering,
     transactions::TransactionClient,
 };
 use crate::{
@@ -105,6 +110,8 @@ pub(super) struct Parts {
     pub(super) controller_server: Arc<ControllerServer>,
     pub(super) controller_client: Arc<ControllerClient>,
     pub(super) replication: Arc<Replication>,
+    pub(super) tiering: Arc<Tiering>,
+    pub(super) remote_reads: Arc<RemoteReads>,
     pub(super) coordinators: Arc<Coordinators>,
     pub(super) share_partitions: Arc<SharePartitions>,
     pub(super) mirrors: Arc<Mirrors>,

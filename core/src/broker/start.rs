@@ -20,6 +20,7 @@ use thiserror::Error;
 
 use crate::{
     broker::{
+        bucket::Bucket,
         config::BrokerConfig,
         controller::{ControllerServer, roles},
         controller_client::{
@@ -38,6 +39,8 @@ use crate::{
         mirror::Mirrors,
         mirror_source::MirrorSources,
         node::{BoundListeners, ControllerLocation, NodeContext},
+        offset_backups,
+        remote_reads::RemoteReads,
         replication::Replication,
         security::Security,
         share::SharePartitions,
@@ -48,11 +51,13 @@ use crate::{
             previous_run::{RunFile, StorageState},
             start::{LogDirectoryError, OpenedDirectories},
         },
+        tiering::Tiering,
     },
     controller::MissingDirectories,
     ids::base64_id,
     metadata::{Image, configs::keys, generation::Generation},
     runtime::{Runtime, create_dir_durably},
+    tiered::store::ObjectStore,
 };
 
 /// Time without contact to a quorum after which a controlled shutdown is given up.
@@ -152,6 +157,13 @@ impl Constructed {
         self
     }
 
+    /// Turns tiered storage on. The node sends no request to the store before its start, and does not wait for one.
+    #[must_use]
+    pub fn with_object_store(self, store: Arc<dyn ObjectStore>) -> Self {
+        self.broker.bucket.get_or_init(|| Arc::new(Bucket::new(store, &self.broker.runtime)));
+        self
+    }
+
     /// The broker, for accept loops.
     #[must_use]
     pub fn broker(&self) -> &Arc<Broker> {
@@ -192,10 +204,12 @@ impl Bound {
         let controller_client =
             ControllerClient::new(&storage, &controller_server, listeners.endpoints, &broker.lifecycle);
         let replication = Replication::new(&storage, &controller_client, &broker.partitions);
+        let tiering = Tiering::new(&replication);
+        let remote_reads = RemoteReads::new(&replication, &tiering);
         let coordinators = Coordinators::new(&replication, &broker.groups, &broker.transaction_shards);
         let (share_state, dead_letters) =
-            (coordinators.share_state.clone(), DeadLetterProducer::new(&replication));
-        let share_partitions = SharePartitions::new(&replication, share_state, dead_letters);
+            (coordinators.share_state.clone(), DeadLetterProducer::new(&replication, &remote_reads));
+        let share_partitions = SharePartitions::new(&replication, &remote_reads, share_state, dead_letters);
         let mirrors = Mirrors::new(&replication, &broker.groups, &coordinators.share_state);
 
         let parts = Parts {
@@ -204,6 +218,8 @@ impl Bound {
             controller_server,
             controller_client,
             replication,
+            tiering,
+            remote_reads,
             coordinators,
             share_partitions,
             mirrors,
@@ -247,6 +263,10 @@ fn spawn(broker: &Broker, parts: &Parts, opened: OpenedDirectories) {
     let tasks = &broker.runtime.tasks;
     broker.spawn_disk_thread("disk-policy", disk_policy::run(parts.storage.clone()));
     parts.metadata_log.spawn();
+    if let Some(bucket) = broker.bucket().cloned() {
+        let node = broker.node.clone();
+        tasks.spawn(async move { bucket.verify(node.id(), &node.runtime).await });
+    }
     tasks.spawn(roles::follow(parts.controller_server.clone()));
     if broker.config.roles.controller && broker.value(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE) {
         tasks.spawn(auto_join::run(parts.controller_client.clone(), parts.metadata_log.clone()));
@@ -255,11 +275,14 @@ fn spawn(broker: &Broker, parts: &Parts, opened: OpenedDirectories) {
         tasks.spawn_thread("heartbeat", heartbeat::run(parts.controller_client.clone()));
         let stored = parts.storage.spawn(opened);
         parts.replication.spawn(stored);
+        parts.tiering.spawn();
+        parts.remote_reads.spawn();
         tasks.spawn(lost_topics::adopt_internal_topics(parts.replication.clone()));
         tasks.spawn(producer_id_blocks::run(parts.controller_client.clone(), broker.producer_ids.clone()));
         parts.coordinators.spawn(broker.producer_ids.clone());
         parts.share_partitions.spawn();
         parts.mirrors.spawn();
+        offset_backups::spawn(&parts.replication, &broker.groups, &parts.coordinators.share_state);
     }
 }
 

@@ -1,12 +1,18 @@
 //! ListOffsets (KIP-79, KIP-207, KIP-734): start and end offsets of partitions, and offsets by timestamp.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
+use futures_util::future::{join, join_all};
 use quorate_protocol::{
     apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
+    batch::NO_TIMESTAMP,
     bodies::{
         ListOffsetsRequest, ListOffsetsResponse,
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+        list_offsets_request::ListOffsetsPartition,
         list_offsets_response::*,
     },
     errors::ErrorCode,
@@ -14,17 +20,17 @@ use quorate_protocol::{
 
 use super::{
     fetch_session::replica_selector::DEBUGGING_REPLICA,
-    handlers::{Handler, Handlers},
+    handlers::{Handler, Handlers, WAIT_MAX},
     partitions::{find_named_topic, find_replica, is_denied},
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
-    broker::ColdRead,
+    broker::{Broker, ColdRead, remote_reads::if_visible},
     controller::duplicates,
-    ids::LeaderEpoch,
+    ids::{LeaderEpoch, Offset, PartitionId},
     log::PrefetchTarget,
-    metadata::image::Topic,
-    partition::replica::{FoundOffset, Isolation, OffsetSpec},
+    metadata::{configs::keys, image::Topic},
+    partition::replica::{FoundOffset, Isolation, OffsetSpec, Replica},
     security::authorizer::{Allowed, Caller, Operation},
 };
 
@@ -50,6 +56,11 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 /// The newest version with its own schema. Version 11 adds only a special timestamp (KIP-1023).
 const SCHEMA_MAX: i16 = 10;
 
+type Listed = Result<Option<FoundOffset>, ErrorCode>;
+
+/// A search by timestamp in a tiered partition.
+type TieredSearch = (Arc<Replica>, OffsetSpec, LeaderEpoch);
+
 fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
@@ -59,45 +70,87 @@ fn begin(
     let mut partitions = requested.topics.iter().flat_map(|topic| &topic.partitions);
     // A search by timestamp reads a batch and may decompress it, which takes longer than a turn.
     if !partitions.any(|partition| partition.timestamp >= 0 || partition.timestamp == MAX_TIMESTAMP) {
-        return Ok(PendingResponse::Ready(respond(handlers, &request, &requested)));
+        return Ok(PendingResponse::Ready(respond(handlers, &request, &requested, &BTreeMap::new())));
     }
-    let cold = cold_reads(handlers, &request.caller.unaudited(), &requested);
+    let (cold, tiered) = searches(&handlers.broker, &request.caller.unaudited(), &requested);
     let (handlers, context) = (handlers.clone(), context.clone());
     Ok(PendingResponse::later(async move {
-        handlers.broker.prefetch(cold, usize::MAX).await;
-        let list = move |handlers: &Arc<Handlers>, request: &Request| respond(handlers, request, &requested);
+        let broker = &handlers.broker;
+        let (_, searched) =
+            join(broker.prefetch(cold, usize::MAX), search_tiered(broker, &requested, tiered)).await;
+        let list = move |handlers: &Arc<Handlers>, request: &Request| {
+            respond(handlers, request, &requested, &searched)
+        };
         handlers.on_other_thread(context, request, list).await
     }))
 }
 
-/// Returns the searches by timestamp in logs whose batches may not be in the page cache.
-fn cold_reads(handlers: &Handlers, caller: &Caller, requested: &ListOffsetsRequest) -> Vec<ColdRead> {
-    let image = handlers.broker.image();
-    let cold_read = |topic: &ListOffsetsTopic, partition: &ListOffsetsPartition| {
-        let target = match partition.timestamp {
-            MAX_TIMESTAMP => PrefetchTarget::MaxTimestampOfLog,
-            time if time >= 0 => PrefetchTarget::Timestamp(time),
-            _ => return None,
+/// Returns the searches by timestamp in logs whose batches may not be in the page cache, and those in tiered partitions.
+fn searches(
+    broker: &Broker,
+    caller: &Caller,
+    requested: &ListOffsetsRequest,
+) -> (Vec<ColdRead>, BTreeMap<PartitionId, TieredSearch>) {
+    let (image, mut cold, mut tiered) = (broker.image(), Vec::new(), BTreeMap::new());
+    let partitions =
+        requested.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)));
+    for (topic, partition) in partitions {
+        let (wanted, target) = match partition.timestamp {
+            MAX_TIMESTAMP => (OffsetSpec::MaxTimestamp, PrefetchTarget::MaxTimestampOfLog),
+            time if time >= 0 => (OffsetSpec::ForTimestamp(time), PrefetchTarget::Timestamp(time)),
+            _ => continue,
         };
-        let topic = find_named_topic(&image, caller, Operation::Describe, &topic.name).ok()?;
-        let replica = find_replica(&handlers.broker, topic, partition.partition_index).ok()?;
+        let topic = find_named_topic(&image, caller, Operation::Describe, &topic.name);
+        let Ok(replica) = topic.and_then(|topic| find_replica(broker, topic, partition.partition_index))
+        else {
+            continue;
+        };
         let progress = replica.progress();
-        (progress.log_start < progress.cached_start).then_some((replica, target))
-    };
-    let topics = requested.topics.iter();
-    topics
-        .flat_map(|topic| topic.partitions.iter().filter_map(|partition| cold_read(topic, partition)))
-        .collect()
+        if replica.local_start().is_some() {
+            tiered.insert(replica.partition, (replica, wanted, LeaderEpoch(partition.current_leader_epoch)));
+        } else if progress.log_start < progress.cached_start {
+            cold.push((replica, target));
+        }
+    }
+    (cold, tiered)
 }
 
-fn respond(handlers: &Handlers, request: &Request, requested: &ListOffsetsRequest) -> Response {
-    let image = handlers.broker.image_arc();
-    let is_consumer = requested.replica_id.0 != DEBUGGING_REPLICA.0;
-    let lister = Lister {
-        handlers,
-        isolation: is_consumer.then_some(Isolation::from_level(requested.isolation_level)),
-        version: request.version,
+/// Runs the searches at the same time, each until the request's timeout (KIP-1075).
+async fn search_tiered(
+    broker: &Broker,
+    requested: &ListOffsetsRequest,
+    searches: BTreeMap<PartitionId, TieredSearch>,
+) -> BTreeMap<PartitionId, Listed> {
+    let Some(reads) = broker.remote_reads().filter(|_| !searches.is_empty()) else { return BTreeMap::new() };
+    let timeout = match u64::try_from(requested.timeout_ms) {
+        Ok(timeout_ms @ 1..) => Duration::from_millis(timeout_ms),
+        _ => broker.value(keys::REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS),
     };
+    let mut running = Vec::new();
+    for (partition, (replica, wanted, epoch)) in searches {
+        running.push(async move {
+            let search = reads.search(&replica, wanted, epoch, isolation(requested));
+            let listed = broker.runtime.clock.timeout(timeout.min(WAIT_MAX), search).await;
+            (partition, listed.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT)))
+        });
+    }
+    join_all(running).await.into_iter().collect()
+}
+
+/// `None` for a tool that compares replicas.
+fn isolation(requested: &ListOffsetsRequest) -> Option<Isolation> {
+    (requested.replica_id.0 != DEBUGGING_REPLICA.0)
+        .then_some(Isolation::from_level(requested.isolation_level))
+}
+
+fn respond(
+    handlers: &Handlers,
+    request: &Request,
+    requested: &ListOffsetsRequest,
+    searched: &BTreeMap<PartitionId, Listed>,
+) -> Response {
+    let image = handlers.broker.image_arc();
+    let lister = Lister { handlers, isolation: isolation(requested), version: request.version, searched };
     let repeated = duplicates(requested.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition_index))
     }));
@@ -129,40 +182,57 @@ struct Lister<'a> {
     /// `None` for a tool that compares replicas.
     isolation: Option<Isolation>,
     version: i16,
+    /// The results of the searches in tiered partitions.
+    searched: &'a BTreeMap<PartitionId, Listed>,
 }
 
 impl Lister<'_> {
-    fn find(
-        &self,
-        topic: Result<Allowed<&Topic>, ErrorCode>,
-        partition: &ListOffsetsPartition,
-    ) -> Result<Option<FoundOffset>, ErrorCode> {
+    fn find(&self, topic: Result<Allowed<&Topic>, ErrorCode>, partition: &ListOffsetsPartition) -> Listed {
         let wanted = match partition.timestamp {
-            LATEST => Some(OffsetSpec::Latest),
-            EARLIEST => Some(OffsetSpec::Earliest),
-            MAX_TIMESTAMP if self.version >= 7 => Some(OffsetSpec::MaxTimestamp),
-            EARLIEST_LOCAL if self.version >= 8 => Some(OffsetSpec::Earliest),
-            // There is no tiered storage.
-            LATEST_TIERED if self.version >= 9 => None,
-            EARLIEST_PENDING_UPLOAD if self.version >= 11 => None,
-            time if time >= 0 => Some(OffsetSpec::ForTimestamp(time)),
+            LATEST => OffsetSpec::Latest,
+            EARLIEST => OffsetSpec::Earliest,
+            MAX_TIMESTAMP if self.version >= 7 => OffsetSpec::MaxTimestamp,
+            EARLIEST_LOCAL if self.version >= 8 => OffsetSpec::Earliest,
+            LATEST_TIERED if self.version >= 9 => OffsetSpec::Earliest,
+            EARLIEST_PENDING_UPLOAD if self.version >= 11 => OffsetSpec::Earliest,
+            time if time >= 0 => OffsetSpec::ForTimestamp(time),
             _ => return Err(ErrorCode::UNSUPPORTED_VERSION),
         };
         let replica = find_replica(&self.handlers.broker, topic?, partition.partition_index)?;
-        let Some(wanted) = wanted else { return Ok(None) };
+        if let Some(listed) = self.searched.get(&replica.partition) {
+            return *listed;
+        }
         // Versions before 4 have no epoch; the codec sets -1.
         let epoch = LeaderEpoch(partition.current_leader_epoch);
-        replica.list_offset_with(wanted, epoch, self.isolation).map_err(|error| {
+        let found = replica.list_offset_with(wanted, epoch, self.isolation).map_err(|error| {
             tracing::debug!("no offset is listed: {error}");
             error.error_code()
-        })
+        })?;
+        let at = |offset: Offset| FoundOffset {
+            offset,
+            timestamp: NO_TIMESTAMP,
+            leader_epoch: replica.leader_epoch_of(offset),
+        };
+        let boundary = match partition.timestamp {
+            LATEST | EARLIEST => return Ok(found),
+            EARLIEST_LOCAL => {
+                return Ok(replica.tiers().map(|tiers| at(tiers.local_start.max(tiers.log_start))).or(found));
+            }
+            LATEST_TIERED => replica.tiers().and_then(|tiers| Some(tiers.tiered_end?.plus(-1))),
+            EARLIEST_PENDING_UPLOAD => replica.tiers().and_then(|tiers| match tiers.tiered_end {
+                Some(end) => Some(end.max(tiers.log_start)),
+                None => (tiers.local_start <= tiers.log_start).then_some(tiers.log_start),
+            }),
+            // The replica was loaded or tiered after the searches began, so this one may have missed records.
+            _ if replica.local_start().is_some_and(|start| replica.progress().log_start < start) => {
+                return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
+            }
+            _ => return Ok(found),
+        };
+        boundary.map_or(Ok(None), |offset| if_visible(&replica, at(offset), epoch, self.isolation))
     }
 
-    fn response(
-        &self,
-        index: i32,
-        found: Result<Option<FoundOffset>, ErrorCode>,
-    ) -> ListOffsetsPartitionResponse {
+    fn response(&self, index: i32, found: Listed) -> ListOffsetsPartitionResponse {
         let response = ListOffsetsPartitionResponse::default().with_partition_index(index);
         match found {
             Ok(Some(found)) => {

@@ -1,6 +1,6 @@
 //! Encodes dead letters, with Kafka's headers.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, ops::ControlFlow, sync::Arc, task::Poll};
 
 use bytes::Bytes;
 use quorate_protocol::{
@@ -77,18 +77,34 @@ pub(super) struct Format {
     pub(super) letter_bytes_max: usize,
 }
 
+/// A batch that is being built.
+pub(super) struct Draft {
+    builder: BatchBuilder,
+    bytes: usize,
+    /// The offsets of the letters whose copies are too large.
+    omitted: Vec<i64>,
+}
+
+impl Default for Draft {
+    fn default() -> Self {
+        Self { builder: BatchBuilder::new(Codec::None.into()), bytes: HEADER_BYTES, omitted: Vec::new() }
+    }
+}
+
 impl Format {
-    /// Takes at least one letter. `copy` returns the record at an offset, if it is to be copied and exists.
+    /// Takes at least one letter. `copy` returns the record at an offset, if it is to be copied and exists. While it is
+    /// pending, the result is the draft, with which a later call continues.
     pub(super) fn build(
         &self,
+        Draft { mut builder, mut bytes, mut omitted }: Draft,
         remaining: &mut Remaining,
         wall_ms: i64,
-        mut copy: impl FnMut(i64) -> Result<Option<Content>, ErrorCode>,
-    ) -> Result<Vec<u8>, ErrorCode> {
-        let (mut builder, mut bytes) = (BatchBuilder::new(Codec::None.into()), HEADER_BYTES);
-        let mut omitted = Vec::new();
+        mut copy: impl FnMut(i64) -> Poll<Result<Option<Content>, ErrorCode>>,
+    ) -> Result<ControlFlow<Vec<u8>, Draft>, ErrorCode> {
         while let Some(letter) = remaining.0.front() {
-            let content = copy(letter.first_offset)?;
+            let Poll::Ready(content) = copy(letter.first_offset)? else {
+                return Ok(ControlFlow::Continue(Draft { builder, bytes, omitted }));
+            };
             let is_copy = content.is_some();
             let mut record = self.record(letter, content.unwrap_or_default(), wall_ms);
             let is_omitted = is_copy && HEADER_BYTES + size_of_record(&record) > self.letter_bytes_max;
@@ -112,7 +128,7 @@ impl Format {
                 omitted.len()
             );
         }
-        Ok(builder.build_uncompressed())
+        Ok(ControlFlow::Break(builder.build_uncompressed()))
     }
 
     fn record(&self, letter: &DeadLetter, content: Content, timestamp: i64) -> NewRecord {

@@ -9,7 +9,7 @@ mod producer_test;
 mod source;
 mod target;
 
-use std::{slice, sync::Arc, time::Duration};
+use std::{ops::ControlFlow, slice, sync::Arc, task::Poll, time::Duration};
 
 use quorate_protocol::{
     batch::BatchHeader,
@@ -21,7 +21,7 @@ use quorate_protocol::{
 use tokio::sync::Semaphore;
 
 use self::{
-    batch::{BATCH_BYTES_MAX, Format, Remaining},
+    batch::{BATCH_BYTES_MAX, Draft, Format, Remaining},
     source::Source,
     target::Target,
 };
@@ -31,13 +31,19 @@ pub(crate) use self::{
 };
 use crate::{
     broker::{
-        inter_broker::connections::Connections, replication::Replication, topic_creation::create_topic,
+        inter_broker::connections::Connections,
+        remote_reads::{RemoteReads, Waiter},
+        replication::Replication,
+        topic_creation::create_topic,
     },
     metadata::{
         configs::{Values, group_value, keys},
         share::dead_letter_topic,
     },
-    partition::replica::{AckError, Acks},
+    partition::{
+        replica::{AckError, Acks},
+        work_queue::WorkQueue,
+    },
 };
 
 /// The time for which a batch waits for the in-sync replicas.
@@ -55,15 +61,17 @@ const BUILDERS_MAX: usize = 2;
 /// Writes the dead letters of the share-partitions that this broker leads.
 pub(crate) struct DeadLetterProducer {
     replication: Arc<Replication>,
+    remote_reads: Arc<RemoteReads>,
     connections: Connections,
     batches: Semaphore,
     builders: Arc<Semaphore>,
 }
 
 impl DeadLetterProducer {
-    pub(super) fn new(replication: &Arc<Replication>) -> Arc<Self> {
+    pub(super) fn new(replication: &Arc<Replication>, remote_reads: &Arc<RemoteReads>) -> Arc<Self> {
         Arc::new(Self {
             replication: replication.clone(),
+            remote_reads: remote_reads.clone(),
             connections: Connections::new(replication, "dead-letters"),
             batches: Semaphore::new(BATCHES_MAX),
             builders: Arc::new(Semaphore::new(BUILDERS_MAX)),
@@ -141,15 +149,28 @@ impl DeadLetterProducer {
         let runtime = &self.replication.node.runtime;
         let not_leader = ErrorCode::NOT_LEADER_OR_FOLLOWER;
         let replica = copies.then(|| self.replication.replica(format.id.partition).ok_or(not_leader));
-        let mut source = replica.transpose().map_err(DeadLetterError::Unreadable)?.map(Source::new);
-        let permit = self.builders.clone().acquire_owned().await;
-        let (format, mut rest, wall_ms) = (format.clone(), remaining.clone(), runtime.clock.wall_ms());
-        let built = runtime.tasks.run_blocking(move || {
-            let _permit = permit;
-            let copy = |offset| source.as_mut().map_or(Ok(None), |source| source.read(offset));
-            format.build(&mut rest, wall_ms, copy).map(|batch| (batch, rest))
-        });
-        built.await.unwrap_or(Err(not_leader)).map_err(DeadLetterError::Unreadable)
+        let (replica, woken) =
+            (replica.transpose().map_err(DeadLetterError::Unreadable)?, Arc::new(WorkQueue::default()));
+        let source =
+            replica.map(|replica| Source::new(replica, self.remote_reads.clone(), Waiter::new(&woken, 0)));
+        let mut state = (Draft::default(), remaining.clone(), source);
+        loop {
+            let permit = self.builders.clone().acquire_owned().await;
+            let (format, wall_ms, (draft, mut rest, mut source)) =
+                (format.clone(), runtime.clock.wall_ms(), state);
+            let built = runtime.tasks.run_blocking(move || {
+                let _permit = permit;
+                let copy =
+                    |offset| source.as_mut().map_or(Poll::Ready(Ok(None)), |source| source.read(offset));
+                let built = format.build(draft, &mut rest, wall_ms, copy)?;
+                Ok((built, rest, source))
+            });
+            state = match built.await.unwrap_or(Err(not_leader)).map_err(DeadLetterError::Unreadable)? {
+                (ControlFlow::Break(batch), rest, _) => return Ok((batch, rest)),
+                (ControlFlow::Continue(draft), rest, source) => (draft, rest, source),
+            };
+            woken.take().await;
+        }
     }
 
     async fn send(&self, target: &Target, batch: Vec<u8>) -> Result<(), ErrorCode> {

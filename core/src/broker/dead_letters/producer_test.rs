@@ -62,7 +62,9 @@ impl Fixture {
     }
 
     async fn produce(&self, letters: &[DeadLetter]) -> Result<(), String> {
-        let producer = DeadLetterProducer::new(&self.cluster.broker(1).parts.get().unwrap().replication);
+        let broker = self.cluster.broker(1);
+        let parts = broker.parts.get().unwrap();
+        let producer = DeadLetterProducer::new(&parts.replication, &parts.remote_reads);
         producer.produce(&self.id, letters).await.map_err(|error| error.to_string())
     }
 

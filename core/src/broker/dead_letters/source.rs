@@ -1,6 +1,11 @@
-//! Reads the records that dead letters copy, one batch at a time. It blocks.
+//! Reads the records that dead letters copy, one batch at a time. It blocks for the disk, but not for the bucket.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    sync::Arc,
+    task::{Poll, ready},
+};
 
 use bytes::Bytes;
 use quorate_protocol::{
@@ -12,8 +17,9 @@ use quorate_protocol::{
 
 use super::batch::Content;
 use crate::{
+    broker::remote_reads::{RemoteReads, Tier, Waiter},
     ids::{LeaderEpoch, Offset},
-    partition::replica::{FetchError, FetchQuery, Reader, Replica},
+    partition::replica::{FetchError, FetchQuery, Isolation, LogReadResult, Reader, Replica},
 };
 
 /// The records of a compressed batch beyond this size are not copied. Producers limit a batch to 1 MiB before compression,
@@ -25,27 +31,31 @@ const LISTED_OFFSETS_MAX: i64 = 10_000;
 
 pub(super) struct Source {
     replica: Arc<Replica>,
+    reads: Arc<RemoteReads>,
+    /// Is woken when a pending read may succeed.
+    waiter: Waiter,
     /// The offsets whose records are listed, if the log has them.
     listed: Range<i64>,
     records: BTreeMap<i64, Content>,
 }
 
 impl Source {
-    pub(super) fn new(replica: Arc<Replica>) -> Self {
-        Self { replica, listed: 0..0, records: BTreeMap::new() }
+    pub(super) fn new(replica: Arc<Replica>, reads: Arc<RemoteReads>, waiter: Waiter) -> Self {
+        Self { replica, reads, waiter, listed: 0..0, records: BTreeMap::new() }
     }
 
     /// Returns `None` for a record that retention or the log cleaner has removed.
-    pub(super) fn read(&mut self, offset: i64) -> Result<Option<Content>, ErrorCode> {
+    pub(super) fn read(&mut self, offset: i64) -> Poll<Result<Option<Content>, ErrorCode>> {
         if !self.listed.contains(&offset) {
             self.records.clear();
-            self.listed = offset..self.list(offset)?.max(offset + 1);
+            self.listed = 0..0;
+            self.listed = offset..ready!(self.list(offset))?.max(offset + 1);
         }
-        Ok(self.records.get(&offset).cloned())
+        Poll::Ready(Ok(self.records.get(&offset).cloned()))
     }
 
     /// Lists the records of the first batch from `offset` on, and returns the end of the listed offsets.
-    fn list(&mut self, offset: i64) -> Result<i64, ErrorCode> {
+    fn list(&mut self, offset: i64) -> Poll<Result<i64, ErrorCode>> {
         let query = FetchQuery {
             reader: Reader::Consumer,
             from: Offset(offset),
@@ -54,15 +64,25 @@ impl Source {
             max_bytes: 1,
             at_least_one: true,
         };
-        let read = match self.replica.read(&query) {
-            Ok(read) => read,
-            Err(FetchError::OutOfRange { start, .. }) => return Ok(start.0),
-            Err(error) => return Err(error.error_code()),
-        };
+        let read = self.reads.read(&self.replica, &query, Isolation::ReadUncommitted, || self.waiter.clone());
+        Poll::Ready(match read {
+            Ok((_, Tier::Loading)) => return Poll::Pending,
+            Ok((_, Tier::Failed)) => Err(ErrorCode::KAFKA_STORAGE_ERROR),
+            Ok((read, _)) => self.list_batch(read, offset),
+            Err(FetchError::OutOfRange { start, .. }) => Ok(start.0),
+            Err(error) => Err(error.error_code()),
+        })
+    }
+
+    fn list_batch(&mut self, read: LogReadResult, offset: i64) -> Result<i64, ErrorCode> {
         let Some(region) = read.region else {
             // The high watermark of a new leader may be below records that were delivered.
             let is_uncommitted = (read.high_watermark.0..self.replica.progress().log_end.0).contains(&offset);
-            return if is_uncommitted { Err(ErrorCode::OFFSET_NOT_AVAILABLE) } else { Ok(offset) };
+            return if is_uncommitted || read.has_more {
+                Err(ErrorCode::OFFSET_NOT_AVAILABLE)
+            } else {
+                Ok(offset)
+            };
         };
         let bytes = region.read().map_err(|_| ErrorCode::KAFKA_STORAGE_ERROR)?;
         let (batch, _) = Batch::split_first(&bytes).map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc, time::Duration}
 
 use parking_lot::Mutex;
 use quorate_protocol::{errors::ErrorCode, share::SharePartitionId};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::{
@@ -15,7 +15,10 @@ use super::{
     sessions::{SessionKey, Sessions},
 };
 use crate::{
-    broker::{dead_letters::DeadLetterProducer, replication::Replication, share_state::ShareStateClient},
+    broker::{
+        dead_letters::DeadLetterProducer, remote_reads::RemoteReads, replication::Replication,
+        share_state::ShareStateClient,
+    },
     ids::{LeaderEpoch, PartitionId, TopicId},
     metadata::{Image, configs::keys},
     metrics::Usage,
@@ -31,8 +34,6 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Limits the passes over all share-partitions while the metadata changes often. Requests do not depend on them.
 const IMAGE_INTERVAL: Duration = Duration::from_millis(100);
 
-const SEARCHES_MAX: usize = 2;
-
 /// Serves the members of share groups for the partitions that this node leads.
 pub(crate) struct SharePartitions {
     pub(super) context: Arc<ShareContext>,
@@ -45,17 +46,18 @@ pub(crate) struct SharePartitions {
 impl SharePartitions {
     pub(in crate::broker) fn new(
         replication: &Arc<Replication>,
+        remote_reads: &Arc<RemoteReads>,
         share_state: Arc<ShareStateClient>,
         dead_letters: Arc<DeadLetterProducer>,
     ) -> Arc<Self> {
         let context = Arc::new(ShareContext {
             node: replication.node.clone(),
             replication: replication.clone(),
+            remote_reads: remote_reads.clone(),
             share_state,
             dead_letters,
             counters: ShareCounters::default(),
             closed: WorkQueue::default(),
-            searches: Semaphore::new(SEARCHES_MAX),
         });
         let sessions = Sessions::new(context.node.value(keys::GROUP_SHARE_MAX_SHARE_SESSIONS));
         Arc::new(Self { context, cached: Mutex::default(), added: Notify::new(), sessions })

@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     ids::PartitionId,
+    metadata::configs::keys,
     partition::{
         replica::Replica,
         share::{AcquiredRange, Demand},
@@ -64,6 +65,8 @@ struct Slot {
     source: Result<Source, ErrorCode>,
     /// This request waits for the load or the check that it has requested.
     is_loading: bool,
+    /// Its next records are on their way from the bucket.
+    is_downloading: bool,
     /// The request could have acquired records, had there been any.
     was_read: bool,
     /// The size of the batches that it could acquire, for `bytes_min`.
@@ -91,6 +94,7 @@ impl ShareFetch {
                 in_session,
                 source,
                 is_loading: false,
+                is_downloading: false,
                 was_read: false,
                 available_bytes: 0,
                 delivery: None,
@@ -121,13 +125,17 @@ impl ShareFetch {
     /// Waits until the request has records or an error, or its time has expired.
     pub(crate) async fn wait(&mut self) {
         let clock = self.cache.context.node.runtime.clock.clone();
-        let load_deadline = clock.now().plus(LOAD_TIMEOUT).max(self.limits.deadline);
+        let begun = clock.now();
         let mut due: BTreeSet<usize> = (0..self.slots.len()).collect();
         while !self.is_complete() {
             self.attempt(due, true).await;
-            let is_loading = self.slots.iter().any(|slot| slot.is_loading);
-            let deadline = if is_loading { load_deadline } else { self.limits.deadline };
-            if self.is_complete() || clock.now() >= deadline || (self.limits.bytes_min == 0 && !is_loading) {
+            let timeout = self.load_timeout();
+            let deadline =
+                timeout.map_or(self.limits.deadline, |timeout| begun.plus(timeout).max(self.limits.deadline));
+            if self.is_complete()
+                || clock.now() >= deadline
+                || (self.limits.bytes_min == 0 && timeout.is_none())
+            {
                 break;
             }
             due = tokio::select! { biased;
@@ -169,6 +177,15 @@ impl ShareFetch {
             self.session.record(id, in_session, has_records);
         }
         fetched
+    }
+
+    /// The time for which the request waits for share-partitions or for the bucket, even beyond its own deadline.
+    fn load_timeout(&self) -> Option<Duration> {
+        if self.slots.iter().any(|slot| slot.is_loading) {
+            return Some(LOAD_TIMEOUT);
+        }
+        let is_downloading = self.slots.iter().any(|slot| slot.is_downloading);
+        is_downloading.then(|| self.cache.context.node.value(keys::REMOTE_FETCH_MAX_WAIT_MS))
     }
 
     fn is_complete(&self) -> bool {
@@ -219,10 +236,19 @@ impl ShareFetch {
         slot.available_bytes = 0;
         let Ok(source) = &slot.source else { return Ok(()) };
         let (isolation, bytes_max) = (self.config.isolation, self.limits.bytes_min);
-        let read = ShareRead { replica: &source.replica, isolation, bytes_max, at_least_one: true };
-        let supply = source.supply(&read, self.limits.demand, &self.config.rules)?;
+        let read = ShareRead {
+            replica: &source.replica,
+            isolation,
+            bytes_max,
+            at_least_one: true,
+            woken: (&self.woken, place),
+        };
+        let mut supply = source.supply(&read, self.limits.demand, &self.config.rules)?;
         if let Supply::Offsets(offsets, _) = &supply {
-            slot.available_bytes = source.subscription.partition.bytes_from(read, offsets.start).await?;
+            match source.subscription.partition.bytes_from(read, offsets.start).await? {
+                Some(bytes) => slot.available_bytes = bytes,
+                None => supply = Supply::Downloading,
+            }
         }
         slot.observe(&supply);
         Ok(())
@@ -236,6 +262,7 @@ impl ShareFetch {
             isolation: self.config.isolation,
             bytes_max: self.limits.bytes_max - self.bytes,
             at_least_one: self.bytes == 0,
+            woken: (&self.woken, place),
         };
         let demand =
             Demand { records_max: self.limits.demand.records_max - self.records, ..self.limits.demand };
@@ -258,7 +285,7 @@ impl ShareFetch {
 
     fn fail(&mut self, place: usize, error: ErrorCode) {
         let Some(slot) = self.slots.get_mut(place) else { return };
-        slot.is_loading = false;
+        (slot.is_loading, slot.is_downloading) = (false, false);
         if let Ok(source) = std::mem::replace(&mut slot.source, Err(error))
             && error == REPLACED
         {
@@ -292,7 +319,8 @@ impl Slot {
 
     fn observe(&mut self, supply: &Supply) {
         self.is_loading &= matches!(supply, Supply::Loading);
-        self.was_read |= matches!(supply, Supply::Empty | Supply::Offsets(..));
+        self.is_downloading = matches!(supply, Supply::Downloading);
+        self.was_read |= matches!(supply, Supply::Empty | Supply::Downloading | Supply::Offsets(..));
     }
 
     /// As in Kafka, the other errors of a partition do not end the wait for the rest, so that a client does not spin.

@@ -14,7 +14,6 @@ use quorate_protocol::{
 use super::partition::{REPLACED, SharePartition, client_error};
 use crate::{
     ids::LeaderEpoch,
-    log::PrefetchTarget,
     metadata::share::OffsetReset,
     partition::{
         replica::{Isolation, OffsetSpec, Replica},
@@ -175,26 +174,17 @@ impl SharePartition {
     /// Applies `share.auto.offset.reset`.
     async fn resolve_start(&self) -> Result<i64, ErrorCode> {
         let (replica, epoch, context) = (self.replica()?, self.leader_epoch, &self.context);
-        let find = move |replica: &Replica, wanted| {
-            let found = replica.list_offset_with(wanted, epoch, Some(Isolation::ReadUncommitted));
-            Ok::<_, ErrorCode>(found.map_err(|error| error.error_code())?.map(|found| found.offset.0))
-        };
+        let isolation = Some(Isolation::ReadUncommitted);
         let reset = OffsetReset::of(&context.node.image(), &self.id.group);
         let bound = if reset == OffsetReset::Earliest { OffsetSpec::Earliest } else { OffsetSpec::Latest };
-        let bound = find(&replica, bound)?.ok_or(ErrorCode::OFFSET_NOT_AVAILABLE)?;
+        let bound = replica.list_offset_with(bound, epoch, isolation).map_err(|error| error.error_code())?;
+        let bound = bound.ok_or(ErrorCode::OFFSET_NOT_AVAILABLE)?.offset.0;
         let OffsetReset::ByDuration(age) = reset else { return Ok(bound) };
         let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
         let since = context.node.runtime.clock.wall_ms().saturating_sub(age_ms).max(0);
-        // The semaphore is never closed.
-        let _permit = context.searches.acquire().await;
-        context
-            .replication
-            .storage
-            .prefetch(vec![(replica.clone(), PrefetchTarget::Timestamp(since))], usize::MAX)
-            .await;
-        let search = move || find(&replica, OffsetSpec::ForTimestamp(since));
-        let found = context.node.runtime.tasks.run_blocking(search).await;
-        Ok(found.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)??.unwrap_or(bound))
+        let found =
+            context.remote_reads.search(&replica, OffsetSpec::ForTimestamp(since), epoch, isolation).await?;
+        Ok(found.map_or(bound, |found| found.offset.0))
     }
 
     /// Returns the replica, if it leads in this epoch and its log is in service: the end of a damaged log is not that of the

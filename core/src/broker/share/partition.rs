@@ -10,16 +10,13 @@ use quorate_protocol::{
     errors::ErrorCode,
     share::{SharePartitionId, StateUpdate},
 };
-use tokio::{
-    runtime::Handle,
-    sync::{Notify, Semaphore},
-};
+use tokio::{runtime::Handle, sync::Notify};
 
 use super::{config::ShareConfig, metrics::ShareCounters, waiters::Waiters};
 use crate::{
     broker::{
-        dead_letters::DeadLetterProducer, node::NodeContext, replication::Replication,
-        share_state::ShareStateClient,
+        dead_letters::DeadLetterProducer, node::NodeContext, remote_reads::RemoteReads,
+        replication::Replication, share_state::ShareStateClient,
     },
     ids::LeaderEpoch,
     partition::{
@@ -37,13 +34,12 @@ pub(super) const REPLACED: ErrorCode = ErrorCode::FENCED_STATE_EPOCH;
 pub(super) struct ShareContext {
     pub(super) node: Arc<NodeContext>,
     pub(super) replication: Arc<Replication>,
+    pub(super) remote_reads: Arc<RemoteReads>,
     pub(super) share_state: Arc<ShareStateClient>,
     pub(super) dead_letters: Arc<DeadLetterProducer>,
     pub(super) counters: ShareCounters,
     /// The share-partitions that the cache must remove.
     pub(super) closed: WorkQueue<SharePartitionId>,
-    /// Limits the threads that search start offsets by timestamp.
-    pub(super) searches: Semaphore,
 }
 
 pub(super) struct SharePartition {

@@ -16,11 +16,13 @@ use quorate_protocol::{
 
 use super::partition::SharePartition;
 use crate::{
+    broker::remote_reads::{Tier, Waiter},
     ids::{LeaderEpoch, Offset},
     log::PrefetchTarget,
     partition::{
         replica::{FetchError, FetchQuery, Isolation, LogReadResult, Progress, Reader, Replica},
         share::{AcquiredRange, LogBatch},
+        work_queue::WorkQueue,
     },
 };
 
@@ -39,6 +41,8 @@ pub(super) struct ShareRead<'a> {
     pub(super) bytes_max: usize,
     /// The first batch may exceed `bytes_max`.
     pub(super) at_least_one: bool,
+    /// The queue that receives this place when records have arrived from the bucket.
+    pub(super) woken: (&'a Arc<WorkQueue<usize>>, usize),
 }
 
 /// Consecutive batches of one segment.
@@ -50,6 +54,8 @@ pub(super) struct FoundBatches {
     region: Option<FileRegion>,
     /// The batches end before the requested offsets, and the log has more.
     pub(super) has_more: bool,
+    /// The batches are on their way from the bucket.
+    pub(super) is_downloading: bool,
 }
 
 impl SharePartition {
@@ -71,8 +77,15 @@ impl SharePartition {
         let estimate = self.read_bytes.load(Relaxed).saturating_mul(2).max(READ_BYTES_MIN) as usize;
         let (mut bytes_max, mut bytes_before) = (estimate.min(read.bytes_max), 0);
         loop {
-            let Some(result) = self.read_log(ShareRead { bytes_max, ..read }, offsets.start).await? else {
-                return Ok(FoundBatches { has_more: true, ..FoundBatches::default() });
+            let result = match self.read_log(ShareRead { bytes_max, ..read }, offsets.start).await? {
+                Some((result, tier)) if tier != Tier::Loading => result,
+                other => {
+                    return Ok(FoundBatches {
+                        has_more: true,
+                        is_downloading: other.is_some(),
+                        ..FoundBatches::default()
+                    });
+                }
             };
             let found = FoundBatches::scan(result, offsets).map_err(|error| {
                 tracing::warn!("{}-{} cannot be read: {error}", read.replica.topic, self.id.partition.index);
@@ -87,17 +100,30 @@ impl SharePartition {
         }
     }
 
-    /// Returns the size of the batches from an offset on; `bytes_max` if there are more.
-    pub(super) async fn bytes_from(&self, read: ShareRead<'_>, from: i64) -> Result<usize, ErrorCode> {
-        Ok(self.read_log(read, from).await?.map_or(0, |result| {
-            if result.has_more { read.bytes_max } else { result.region.map_or(0, |region| region.length) }
-        }))
+    /// Returns the size of the batches from an offset on; `bytes_max` if there are more, and `None` if they are on their way
+    /// from the bucket.
+    pub(super) async fn bytes_from(
+        &self,
+        read: ShareRead<'_>,
+        from: i64,
+    ) -> Result<Option<usize>, ErrorCode> {
+        Ok(match self.read_log(read, from).await? {
+            Some((_, Tier::Loading)) => None,
+            Some((result, _)) if result.has_more => Some(read.bytes_max),
+            other => Some(other.and_then(|(result, _)| result.region).map_or(0, |region| region.length)),
+        })
     }
 
     /// Returns `None` if the log start offset has passed `from`.
-    async fn read_log(&self, read: ShareRead<'_>, from: i64) -> Result<Option<LogReadResult>, ErrorCode> {
+    async fn read_log(
+        &self,
+        read: ShareRead<'_>,
+        from: i64,
+    ) -> Result<Option<(LogReadResult, Tier)>, ErrorCode> {
         let (from, max_bytes) = (Offset(from), u32::try_from(read.bytes_max).unwrap_or(u32::MAX));
-        if from < read.replica.progress().cached_start {
+        if from < read.replica.progress().cached_start
+            && read.replica.local_start().is_none_or(|start| start <= from)
+        {
             let cold = (read.replica.clone(), PrefetchTarget::Batches { from, max_bytes });
             self.context.replication.storage.prefetch(vec![cold], read.bytes_max).await;
         }
@@ -109,7 +135,9 @@ impl SharePartition {
             max_bytes,
             at_least_one: read.at_least_one,
         };
-        match read.replica.read_with(&query, read.isolation) {
+        let waiter = || Waiter::new(read.woken.0, read.woken.1);
+        match self.context.remote_reads.read(read.replica, &query, read.isolation, waiter) {
+            Ok((_, Tier::Failed)) => Err(ErrorCode::KAFKA_STORAGE_ERROR),
             Ok(result) => Ok(Some(result)),
             Err(FetchError::OutOfRange { .. }) => Ok(None),
             Err(error) if error.error_code() == ErrorCode::KAFKA_STORAGE_ERROR => {

@@ -31,6 +31,8 @@ pub(super) enum Supply {
     Full,
     /// The log has no further record.
     Empty,
+    /// The next records are on their way from the bucket.
+    Downloading,
     Offsets(Range<i64>, Progress),
 }
 
@@ -125,6 +127,9 @@ impl Source {
                 other => return Ok(Attempt::Without(other)),
             };
             let found = partition.find_batches(read, &offsets).await?;
+            if found.is_downloading {
+                return Ok(Attempt::Without(Supply::Downloading));
+            }
             if found.batches.is_empty() {
                 // The log cleaner has removed the last records. Only at the log end is it certain that no batch spans the end.
                 let end = read.isolation.end(progress.high_watermark, progress.last_stable);

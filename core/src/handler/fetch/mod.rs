@@ -3,7 +3,7 @@
 //!
 //! A request reads the partitions of its session that are not idle. If there are fewer than `min_bytes`, it waits for
 //! progress of its partitions until `max_wait_ms` expires. Old batches are first loaded by another thread, so that
-//! the network thread waits for no disk.
+//! the network thread waits for no disk. Only a response without records waits for those in the bucket.
 
 #[cfg(test)]
 mod fetch_test;
@@ -13,6 +13,8 @@ mod mirror_test;
 mod model_test;
 #[cfg(test)]
 mod read_committed_test;
+#[cfg(test)]
+mod tiered_test;
 #[cfg(test)]
 mod wait_test;
 
@@ -101,6 +103,7 @@ fn begin(
     let mut fetching = Fetching {
         bytes_max,
         bytes_min: usize::try_from(requested.min_bytes).unwrap_or(0).min(bytes_max),
+        begun: now,
         deadline: now.plus(wait.min(WAIT_MAX)),
         is_incremental: requested.session_epoch > 0,
         quota,
@@ -115,7 +118,7 @@ fn begin(
         // Producers wait for a follower's other partitions: its session loads old batches in the background.
         Fetcher::Replica { .. } => Default::default(),
     };
-    if cold.is_empty() && (fetching.read_enough() || wait.is_zero()) {
+    if cold.is_empty() && (fetching.read_enough() || fetching.deadline() <= now) {
         return Ok(PendingResponse::Ready(respond(&request, fetching.finish())));
     }
     let (complete_early, completed_early) = oneshot::channel();
@@ -193,6 +196,7 @@ struct Fetching {
     bytes_max: usize,
     /// `min_bytes`, limited by the size of the response.
     bytes_min: usize,
+    begun: Moment,
     deadline: Moment,
     version: i16,
 }
@@ -209,8 +213,8 @@ impl Fetching {
     fn read_enough(&mut self) -> bool {
         let (broker, _wakeups) = (&self.handlers.broker, wakeups::defer());
         let progress = self.session.get().read_due_partitions(broker, self.fetcher, self.bytes_max);
-        if progress.bytes >= self.bytes_min || progress.is_limited || progress.is_urgent || progress.is_empty
-        {
+        let has_enough = progress.bytes >= self.bytes_min && !self.session.get().awaits_bucket();
+        if has_enough || progress.is_limited || progress.is_urgent || progress.is_empty {
             return true;
         }
         if !progress.raises_high_watermark {
@@ -221,17 +225,27 @@ impl Fetching {
         broker.settings(|values| values.text(keys::REPLICA_SELECTOR_CLASS).is_some())
     }
 
+    /// As in Kafka, a request waits for the bucket even if it would not wait for new records (KIP-1018).
+    fn deadline(&mut self) -> Moment {
+        if !self.session.get().awaits_bucket() {
+            return self.deadline;
+        }
+        let wait = self.handlers.broker.value(keys::REMOTE_FETCH_MAX_WAIT_MS);
+        self.deadline.max(self.begun.plus(wait.min(WAIT_MAX)))
+    }
+
     /// Waits until there are enough records, the time has expired, or the same replica has sent a newer request.
     async fn wait(&mut self, mut completed_early: oneshot::Receiver<()>) {
         let clock = self.handlers.broker.runtime.clock.clone();
         loop {
+            let deadline = self.deadline();
             tokio::select! { biased;
                 _ = &mut completed_early => return,
                 () = self.session.get().changed() => {}
-                () = clock.sleep_until(self.deadline) => return,
+                () = clock.sleep_until(deadline) => return,
             }
             // A new timer fires at the next tick at the earliest, and a busy partition changes before that.
-            if self.read_enough() || clock.now() >= self.deadline {
+            if self.read_enough() || clock.now() >= self.deadline() {
                 return;
             }
         }

@@ -26,13 +26,14 @@ use super::{
     announcements::Announcements,
     fetcher::Fetcher,
     replica_selector::{ReplicaSelector, Route},
-    slot::{ByteLimit, ReadResult, Slot},
+    slot::{ByteLimit, ReadContext, ReadResult, Slot},
     throttle::Withheld,
 };
 use crate::{
     broker::{Broker, ColdRead},
     ids::{Offset, PartitionId},
     log::PrefetchTarget,
+    metadata::Image,
     partition::{
         last_request::LastRequest,
         replica::{Isolation, Replica},
@@ -58,6 +59,24 @@ pub(crate) struct ReadProgress {
     pub(crate) raises_high_watermark: bool,
     /// The fetch has no partitions, and does not wait for announcements.
     pub(crate) is_empty: bool,
+    /// The partitions whose records are on their way from the bucket.
+    loading: usize,
+    /// The bytes of the bucket's cache that the response keeps.
+    pinned_bytes: usize,
+}
+
+impl ReadProgress {
+    fn add(&mut self, slot: &Slot) {
+        self.bytes += slot.bytes();
+        self.loading += usize::from(slot.is_loading());
+        self.pinned_bytes += slot.pinned_bytes();
+    }
+
+    fn remove(&mut self, slot: &Slot) {
+        self.bytes -= slot.bytes();
+        self.loading -= usize::from(slot.is_loading());
+        self.pinned_bytes -= slot.pinned_bytes();
+    }
 }
 
 /// Partitions and their positions.
@@ -222,7 +241,8 @@ impl FetchSession {
                 self.isolation.end(progress.high_watermark, progress.last_stable)
             };
             let is_cold = (progress.leads || self.selector.permits_followers())
-                && (progress.log_start..end.min(progress.cached_start)).contains(&from);
+                && (progress.log_start..end.min(progress.cached_start)).contains(&from)
+                && !slot.is_remote(&replica);
             let max_bytes = u32::try_from(max_bytes).unwrap_or(0);
             is_cold.then_some((replica, PrefetchTarget::Batches { from, max_bytes }))
         };
@@ -264,15 +284,14 @@ impl FetchSession {
         self.withheld.release(broker, fetcher, &self.slots, &mut self.due);
         let loading = if self.is_replica { self.loading_places(broker, bytes_max) } else { BTreeSet::new() };
         let (image, unloaded) = (broker.image_arc(), std::mem::take(&mut self.unloaded));
-        if let Some(node) = fetcher.announced_to() {
-            self.announcements.collect(&broker.partitions.first_records, |id| {
-                !self.places.contains_key(&(TopicRef::Id(id.topic), id.index))
-                    && image.partition(*id).is_some_and(|partition| partition.has_replica(node))
-            });
-        }
+        self.collect_announcements(broker, &image, fetcher);
         // A follower cannot add partitions before it has the id of its session.
         let is_empty = self.slots.is_empty() && (!self.is_replica || self.request == 1);
         let mut progress = ReadProgress { is_empty, ..self.progress };
+        let (isolation, last_request, progressed) = (self.isolation, &self.last_request, &self.progressed);
+        let context =
+            ReadContext { fetcher, isolation, last_request, remote_reads: broker.remote_reads(), progressed };
+        let pinned_bytes_max = context.remote_reads.map_or(usize::MAX, |reads| reads.response_bytes_max());
         for (turn, place) in std::mem::take(&mut self.due) {
             if loading.contains(&place) {
                 self.due.insert((turn, place));
@@ -281,7 +300,7 @@ impl FetchSession {
             let Some(slot) = self.slots.get_mut(place) else { continue };
             self.read.insert((turn, place));
             let counted = slot.bytes();
-            progress.bytes -= counted;
+            progress.remove(slot);
             slot.outcome = None;
             // A follower may have two requests in flight: the second must not fetch the same records again.
             let is_in_flight = slot.is_in_flight(self.acknowledged);
@@ -302,21 +321,32 @@ impl FetchSession {
                 slot.watch = Some(replica.watch_for_fetch(self.is_replica, &self.progressed, place));
             }
             slot.route = self.selector.route(broker, &image, &replica, slot.wanted.offset);
-            let is_excluded = is_in_flight || unloaded.contains(&place);
+            let is_excluded = is_in_flight
+                || unloaded.contains(&place)
+                || (progress.pinned_bytes >= pinned_bytes_max && slot.is_remote(&replica));
             let limit =
                 if is_excluded { ByteLimit::None } else { ByteLimit::left(bytes_max, progress.bytes) };
             self.withheld.read(broker, fetcher, (place, slot), counted, |slot, is_withheld| {
                 let limit = if is_withheld { ByteLimit::None } else { limit };
-                slot.read(&replica, fetcher, self.isolation, &self.last_request, limit);
+                slot.read(&replica, place, context, limit);
             });
-            progress.bytes += slot.bytes();
-            progress.is_limited |= !is_in_flight && slot.has_more();
+            progress.add(slot);
+            progress.is_limited |= !is_in_flight && slot.is_limited();
             progress.is_urgent |= slot.is_urgent();
             progress.raises_high_watermark |= self.is_replica && slot.raises_high_watermark();
         }
         progress.is_urgent |= !self.announcements.pending.is_empty();
         self.progress = progress;
         progress
+    }
+
+    fn collect_announcements(&mut self, broker: &Broker, image: &Image, fetcher: Fetcher) {
+        if let Some(node) = fetcher.announced_to() {
+            self.announcements.collect(&broker.partitions.first_records, |id| {
+                !self.places.contains_key(&(TopicRef::Id(id.topic), id.index))
+                    && image.partition(*id).is_some_and(|partition| partition.has_replica(node))
+            });
+        }
     }
 
     /// Notifies the replicas that have left the session, and requests the eviction of empty ones.
@@ -378,6 +408,11 @@ impl FetchSession {
     /// The bytes of records that [`FetchSession::take_response`] would return.
     pub(crate) fn response_bytes(&self) -> usize {
         self.progress.bytes
+    }
+
+    /// True if the response has no records, and some are on their way from the bucket.
+    pub(crate) fn awaits_bucket(&self) -> bool {
+        self.progress.loading > 0 && self.progress.bytes == 0
     }
 
     /// Leaves the partitions that were read to the next request.

@@ -5,20 +5,24 @@ use std::sync::Arc;
 use quorate_protocol::{
     errors::ErrorCode,
     fetch::FetchPartition,
-    fetch_response::FetchedPartition,
+    fetch_response::{FetchedPartition, LeaderTiers},
     outgoing::{FramePart, TransferableRecords},
     topics::TopicRef,
 };
 
 use super::{fetcher::Fetcher, replica_selector::Route};
 use crate::{
-    broker::Broker,
+    broker::{
+        Broker,
+        remote_reads::{RemoteReads, Tier, Waiter},
+    },
     handler::partitions::{find_replica, find_topic},
     ids::{NodeId, Offset},
     metadata::Image,
     partition::{
         last_request::LastRequest,
         replica::{FetchError, FetchQuery, FetchWatch, Isolation, LogReadResult, Reader, Replica},
+        work_queue::WorkQueue,
     },
     security::authorizer::{Caller, Operation},
 };
@@ -55,6 +59,7 @@ pub(super) struct Offsets {
     high_watermark: Offset,
     last_stable_offset: Offset,
     log_start: Offset,
+    tiers: Option<LeaderTiers>,
 }
 
 /// The result of reading a partition.
@@ -62,6 +67,19 @@ pub(super) struct ReadResult {
     pub(super) fetched: FetchedPartition,
     /// True if the log has more records than `fetched`.
     has_more: bool,
+    tier: Tier,
+}
+
+/// The facts of a session that its reads need.
+#[derive(Clone, Copy)]
+pub(super) struct ReadContext<'a> {
+    pub(super) fetcher: Fetcher,
+    pub(super) isolation: Isolation,
+    pub(super) last_request: &'a LastRequest,
+    /// `None` before the start of the node.
+    pub(super) remote_reads: Option<&'a Arc<RemoteReads>>,
+    /// Receives the place of a partition whose records have arrived from the bucket.
+    pub(super) progressed: &'a Arc<WorkQueue<usize>>,
 }
 
 /// The bytes that a partition may add to the response (KIP-74).
@@ -81,6 +99,10 @@ impl ByteLimit {
 }
 
 impl ReadResult {
+    fn without_records(fetched: FetchedPartition) -> Self {
+        Self { fetched, has_more: false, tier: Tier::Local }
+    }
+
     /// True if a read at the same position returns nothing until the replica makes progress.
     pub(super) fn is_idle(&self) -> bool {
         !self.needs_action() && self.fetched.records.is_empty() && !self.has_more
@@ -94,8 +116,9 @@ impl ReadResult {
 
     /// Returns the offsets for the client; `None` after an error, so that they are sent again.
     pub(super) fn offsets(&self) -> Option<Offsets> {
-        let FetchedPartition { error, high_watermark, last_stable_offset, log_start, .. } = self.fetched;
-        error.is_none().then_some(Offsets { high_watermark, last_stable_offset, log_start })
+        let FetchedPartition { error, high_watermark, last_stable_offset, log_start, tiers, .. } =
+            self.fetched;
+        error.is_none().then_some(Offsets { high_watermark, last_stable_offset, log_start, tiers })
     }
 }
 
@@ -121,6 +144,7 @@ impl Slot {
         self.known = self.known.zip(stated).map(|(known, (high_watermark, log_start))| Offsets {
             high_watermark: known.high_watermark.min(high_watermark),
             log_start: known.log_start.min(log_start),
+            tiers: None,
             ..known
         });
         if wanted.offset > self.wanted.offset {
@@ -144,15 +168,15 @@ impl Slot {
         )
     }
 
-    /// Reads the partition at its position for the session of `last_request`.
+    /// Reads the partition at its position.
     pub(super) fn read(
         &mut self,
         replica: &Arc<Replica>,
-        fetcher: Fetcher,
-        isolation: Isolation,
-        last_request: &LastRequest,
+        place: usize,
+        context: ReadContext<'_>,
         limit: ByteLimit,
     ) {
+        let ReadContext { fetcher, isolation, last_request, remote_reads, progressed } = context;
         let wanted = &self.wanted;
         let own_max = usize::try_from(wanted.max_bytes).unwrap_or(0);
         let limit = if matches!(self.route, Route::Redirect(_)) { ByteLimit::None } else { limit };
@@ -162,40 +186,22 @@ impl Slot {
             ByteLimit::FirstBatch(bytes) => (bytes.min(own_max), true),
         };
         let query = FetchQuery {
-            reader: match fetcher {
-                Fetcher::Consumer if self.route == Route::AnyReplica => Reader::ConsumerOfAnyReplica,
-                Fetcher::Consumer => Reader::Consumer,
-                Fetcher::Replica { node, broker_epoch, .. } => {
-                    let FetchPartition {
-                        log_start,
-                        synced_end,
-                        cleaned_end,
-                        committed_end,
-                        is_disk_full,
-                        ..
-                    } = *wanted;
-                    let last_request = last_request.clone();
-                    Reader::Replica {
-                        node,
-                        broker_epoch,
-                        log_start,
-                        synced_end,
-                        cleaned_end,
-                        committed_end,
-                        is_disk_full,
-                        last_request,
-                    }
-                }
-            },
+            reader: self.reader(fetcher, last_request),
             from: wanted.offset,
             leader_epoch: wanted.leader_epoch,
             last_epoch: wanted.last_epoch,
             max_bytes: u32::try_from(max_bytes).unwrap_or(u32::MAX),
             at_least_one,
         };
-        let result = replica.read_with(&query, isolation);
+        let result = match remote_reads {
+            Some(reads) => reads.read(replica, &query, isolation, || Waiter::new(progressed, place)),
+            None => replica.read_with(&query, isolation).map(|result| (result, Tier::Local)),
+        };
         self.is_reported = true;
         let mut outcome = outcome(wanted, result, fetcher != Fetcher::Consumer);
+        if let Fetcher::Replica { node, .. } = fetcher {
+            replica.exchange_tiers(node, wanted, &mut outcome.fetched);
+        }
         if let Route::Redirect(follower) = self.route
             && !outcome.needs_action()
         {
@@ -204,11 +210,34 @@ impl Slot {
         self.outcome = Some(outcome);
     }
 
+    fn reader(&self, fetcher: Fetcher, last_request: &LastRequest) -> Reader {
+        match fetcher {
+            Fetcher::Consumer if self.route == Route::AnyReplica => Reader::ConsumerOfAnyReplica,
+            Fetcher::Consumer => Reader::Consumer,
+            Fetcher::Replica { node, broker_epoch, .. } => {
+                let FetchPartition {
+                    log_start, synced_end, cleaned_end, committed_end, is_disk_full, ..
+                } = self.wanted;
+                let last_request = last_request.clone();
+                Reader::Replica {
+                    node,
+                    broker_epoch,
+                    log_start,
+                    synced_end,
+                    cleaned_end,
+                    committed_end,
+                    is_disk_full,
+                    last_request,
+                }
+            }
+        }
+    }
+
     /// Sets an error. The next request looks the partition up again.
     pub(super) fn fail(&mut self, error: ErrorCode) {
         let fetched = FetchedPartition::failed(self.wanted.topic.clone(), self.wanted.index, error);
         (self.replica, self.watch) = (None, None);
-        self.outcome = Some(ReadResult { fetched, has_more: false });
+        self.outcome = Some(ReadResult::without_records(fetched));
     }
 
     /// True if records were sent in the response to a request after `acknowledged`.
@@ -225,9 +254,31 @@ impl Slot {
         self.outcome.as_ref().map_or(0, |outcome| outcome.fetched.records.len())
     }
 
-    /// True if the log has more records than were read.
-    pub(super) fn has_more(&self) -> bool {
-        self.outcome.as_ref().is_some_and(|outcome| outcome.has_more)
+    /// True if waiting would add no records to those that were read. Records from the bucket do not wait in its cache.
+    pub(super) fn is_limited(&self) -> bool {
+        self.outcome.as_ref().is_some_and(|outcome| match outcome.tier {
+            Tier::Local => outcome.has_more,
+            Tier::Remote { .. } => true,
+            Tier::Loading | Tier::Failed => false,
+        })
+    }
+
+    /// True if the records are on their way from the bucket.
+    pub(super) fn is_loading(&self) -> bool {
+        self.outcome.as_ref().is_some_and(|outcome| outcome.tier == Tier::Loading)
+    }
+
+    /// The bytes of the bucket's cache that the records keep.
+    pub(super) fn pinned_bytes(&self) -> usize {
+        match self.outcome {
+            Some(ReadResult { tier: Tier::Remote { pinned_bytes }, .. }) => pinned_bytes,
+            _ => 0,
+        }
+    }
+
+    /// True if only the bucket has the records at the position.
+    pub(super) fn is_remote(&self, replica: &Replica) -> bool {
+        replica.local_start().is_some_and(|start| self.wanted.offset < start)
     }
 
     /// Treats the last read as if the log had no more records.
@@ -264,15 +315,17 @@ impl Slot {
 
 fn outcome(
     wanted: &FetchPartition,
-    result: Result<LogReadResult, FetchError>,
+    result: Result<(LogReadResult, Tier), FetchError>,
     is_replica: bool,
 ) -> ReadResult {
     let (topic, index) = (wanted.topic.clone(), wanted.index);
-    let result = match result {
-        Ok(result) => result,
-        Err(error) => {
-            return ReadResult { fetched: failed(topic, index, &error, is_replica), has_more: false };
+    let (result, tier) = match result {
+        Ok((_, Tier::Failed)) => {
+            let fetched = FetchedPartition::failed(topic, index, ErrorCode::KAFKA_STORAGE_ERROR);
+            return ReadResult::without_records(FetchedPartition { aborted: None, ..fetched });
         }
+        Ok(read) => read,
+        Err(error) => return ReadResult::without_records(failed(topic, index, &error, is_replica)),
     };
     let mut fetched = FetchedPartition::failed(topic, index, ErrorCode::NONE);
     fetched.high_watermark = result.high_watermark;
@@ -285,7 +338,7 @@ fn outcome(
     if let Some(region) = result.region {
         fetched.records = TransferableRecords([FramePart::File(region)].into_iter().collect());
     }
-    ReadResult { fetched, has_more: result.has_more }
+    ReadResult { fetched, has_more: result.has_more, tier }
 }
 
 fn failed(topic: TopicRef, index: i32, error: &FetchError, is_replica: bool) -> FetchedPartition {

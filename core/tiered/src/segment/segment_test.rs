@@ -160,5 +160,8 @@ fn the_stored_bytes_do_not_change() {
     let log = [batch(5, 2, 1000, 100), batch(9, 1, 900, 10), batch(10, 1, 950, 10)].concat();
     let meta = build(&log, 7, vec![AbortedEntry::new(ProducerId(3), Offset(2), Offset(12))]).unwrap();
     let hex: String = meta.encode().iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(hex, "GOLDEN");
+    assert_eq!(
+        hex,
+        "51554f525345474d000000010805120497029c011a0202042208c8ce713a9098bb642a03d00f633201033a010c42010a4a08736e617073686f7441191c3d"
+    );
 }

@@ -3,6 +3,7 @@
 mod delivery;
 mod failover;
 mod sessions;
+mod tiered;
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
