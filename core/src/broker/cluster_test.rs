@@ -42,6 +42,7 @@ use crate::{
         Clock, Listener, Rng, Runtime, TaskScope,
         simulated::{Crash, SimulatedDisk, SimulatedNetwork},
     },
+    tiered::store::ObjectStore,
 };
 
 const ELECTION: Duration = Duration::from_millis(500);
@@ -63,6 +64,8 @@ pub(crate) struct SimulatedCluster {
     pub(crate) security: fn(&BrokerConfig) -> Security,
     /// Replaces the network of each node that starts.
     pub(crate) wrap_network: fn(&mut Runtime),
+    /// The bucket of each node that starts.
+    pub(crate) store: Option<Arc<dyn ObjectStore>>,
     starts: u64,
 }
 
@@ -98,6 +101,7 @@ impl SimulatedCluster {
             configure: |_| {},
             security: |_| Security::default(),
             wrap_network: |_| {},
+            store: None,
             starts: 0,
         }
     }
@@ -145,6 +149,9 @@ impl SimulatedCluster {
         (self.configure)(&mut config);
         let security = (self.security)(&config);
         let mut constructed = Constructed::with_backends(config, security, runtime, backends);
+        if let Some(store) = &self.store {
+            constructed = constructed.with_object_store(store.clone());
+        }
         if self.in_recovery == Some(node) {
             constructed = constructed.for_recovery();
         }

@@ -1,0 +1,91 @@
+//! Reads manifests from the bucket. Followers and restores use it too, so it depends on no part of the node.
+
+use futures_util::future::try_join_all;
+use thiserror::Error;
+
+use crate::{
+    broker::bucket::Bucket,
+    ids::PartitionId,
+    tiered::{
+        envelope::FormatError,
+        keys,
+        manifest::{Manifest, OBJECT_BYTES_MAX, RemoteLog},
+        store::{Object, StoreError, StoreErrorKind, Version},
+    },
+};
+
+/// The pages of one manifest that are requested at a time.
+const PAGE_READS_MAX: usize = 16;
+
+/// A manifest, or an object that it refers to, cannot be read.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub(crate) enum LoadError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("{key} is missing from the bucket")]
+    Missing { key: String },
+    #[error("{key} cannot be read: {error}")]
+    Format { key: String, error: FormatError },
+}
+
+/// Returns `None` if the partition has no manifest.
+pub(crate) async fn load_head(
+    bucket: &Bucket,
+    partition: PartitionId,
+    tiered_epoch: u32,
+) -> Result<Option<Manifest>, LoadError> {
+    Ok(load_versioned(bucket, partition, tiered_epoch).await?.map(|(manifest, _)| manifest))
+}
+
+/// As [`load_head`], with all pages.
+pub(crate) async fn load(
+    bucket: &Bucket,
+    partition: PartitionId,
+    tiered_epoch: u32,
+) -> Result<Option<RemoteLog>, LoadError> {
+    let Some(manifest) = load_head(bucket, partition, tiered_epoch).await? else { return Ok(None) };
+    load_pages(bucket, manifest).await.map(Some)
+}
+
+pub(super) async fn load_versioned(
+    bucket: &Bucket,
+    partition: PartitionId,
+    tiered_epoch: u32,
+) -> Result<Option<(Manifest, Version)>, LoadError> {
+    let key = keys::manifest(partition, tiered_epoch);
+    let object = match get(bucket, &key, OBJECT_BYTES_MAX).await {
+        Err(LoadError::Missing { .. }) => return Ok(None),
+        object => object?,
+    };
+    let error = match Manifest::decode(&object.bytes) {
+        Ok(found) if (found.owner().partition, found.owner().tiered_epoch) == (partition, tiered_epoch) => {
+            return Ok(Some((found, object.version)));
+        }
+        Ok(_) => FormatError::Invalid("it is the manifest of another partition"),
+        Err(error) => error,
+    };
+    Err(LoadError::Format { key, error })
+}
+
+pub(super) async fn load_pages(bucket: &Bucket, manifest: Manifest) -> Result<RemoteLog, LoadError> {
+    let (owner, mut pages) = (manifest.owner(), Vec::new());
+    for keys in manifest.page_keys().chunks(PAGE_READS_MAX) {
+        let reads: Vec<_> = keys.iter().map(|key| get(bucket, key, OBJECT_BYTES_MAX)).collect();
+        pages.extend(try_join_all(reads).await?.into_iter().map(|object| object.bytes));
+    }
+    RemoteLog::assemble(manifest, &pages).map_err(|error| {
+        let key = format!("a page of {}", keys::manifest(owner.partition, owner.tiered_epoch));
+        LoadError::Format { key, error }
+    })
+}
+
+/// Reads an object. The errors that concern this object alone are not [`LoadError::Store`].
+pub(super) async fn get(bucket: &Bucket, key: &str, bytes_max: u64) -> Result<Object, LoadError> {
+    bucket.get(key, bytes_max).await.map_err(|error| match error.kind {
+        StoreErrorKind::NotFound => LoadError::Missing { key: key.to_owned() },
+        StoreErrorKind::Invalid => {
+            LoadError::Format { key: key.to_owned(), error: FormatError::Invalid("it is too large") }
+        }
+        _ => LoadError::Store(error),
+    })
+}

@@ -1,0 +1,206 @@
+//! Reads a segment from the disk, verifies it, and stores its objects.
+
+use std::{io, sync::Arc};
+
+use bytes::Bytes;
+use futures_util::{FutureExt, TryStreamExt, stream};
+use quorate_protocol::outgoing::FileRegion;
+use tokio::sync::SemaphorePermit;
+
+use super::{
+    leadership::Context,
+    limits::{PART_BYTES, READS_MAX},
+    problem::Problem,
+};
+use crate::{
+    log::ReadPace,
+    partition::replica::{Replica, Upload},
+    tiered::{
+        manifest::{ObjectKind, ObjectName, Owner, RemoteLog, RemoteSegment},
+        segment::{META_BYTES_MAX, SegmentMetaBuilder},
+        store::Condition,
+    },
+};
+
+/// The parts of one segment in flight. A connection to S3 carries 50 to 100 MB/s.
+const PARTS_IN_FLIGHT_MAX: usize = 4;
+/// The size of a read with [`ReadPace::Stepwise`].
+const STEP_BYTES: usize = 128 << 10;
+
+/// The objects of an attempt, which are deleted when it fails or is cancelled.
+pub(super) struct Uncommitted<'a> {
+    context: &'a Context,
+    owner: Owner,
+    names: Vec<ObjectName>,
+    /// The key and the id of an incomplete multipart upload.
+    multipart: Option<(String, String)>,
+}
+
+impl<'a> Uncommitted<'a> {
+    pub(super) fn new(context: &'a Context, owner: Owner) -> Self {
+        Self { context, owner, names: Vec::new(), multipart: None }
+    }
+
+    pub(super) fn keep(mut self) {
+        self.names.clear();
+    }
+
+    async fn put(&mut self, name: ObjectName, bytes: Bytes) -> Result<(), Problem> {
+        self.names.push(name);
+        self.context.bucket.put(&name.key(self.owner), bytes, Condition::None).await?;
+        Ok(())
+    }
+
+    async fn put_log(&mut self, name: ObjectName, reader: &mut Reader<'a>) -> Result<(), Problem> {
+        if reader.rest.length <= PART_BYTES {
+            let part = reader.next().await?;
+            return self.put(name, part.bytes.clone()).await;
+        }
+        let (bucket, key) = (&self.context.bucket, name.key(self.owner));
+        let id = bucket.begin_upload(&key).await?;
+        self.multipart = Some((key.clone(), id.clone()));
+        let parts = stream::try_unfold(reader, Reader::next_until_end);
+        let sent = parts.map_ok(|part| part.put(self.context, &key, &id)).try_buffered(PARTS_IN_FLIGHT_MAX);
+        let tags = sent.try_collect().boxed().await?;
+        self.names.push(name);
+        bucket.complete_upload(&key, &id, tags).await?;
+        self.multipart = None;
+        Ok(())
+    }
+}
+
+impl Drop for Uncommitted<'_> {
+    fn drop(&mut self) {
+        if let Some((key, id)) = self.multipart.take() {
+            self.context.deletions.abort(key, id);
+        }
+        self.context.deletions.add(self.owner, self.names.drain(..));
+    }
+}
+
+/// Stores the objects of a segment. Returns the manifest that refers to them.
+pub(super) async fn store(
+    objects: &mut Uncommitted<'_>,
+    replica: &Arc<Replica>,
+    log: &RemoteLog,
+    upload: Upload,
+    attempt: u32,
+) -> Result<RemoteLog, Problem> {
+    let (context, base, end) = (objects.context, upload.base, upload.end);
+    let stored = store_verified(objects, replica, log, upload, attempt).await;
+    if let Err(Problem::Unreadable(_)) = stored {
+        // A replica that finds the damage is repaired from the others.
+        let replica = replica.clone();
+        context.run_blocking(move || replica.verify_upload(base..end)).await?;
+    }
+    stored
+}
+
+async fn store_verified(
+    objects: &mut Uncommitted<'_>,
+    replica: &Arc<Replica>,
+    log: &RemoteLog,
+    upload: Upload,
+    attempt: u32,
+) -> Result<RemoteLog, Problem> {
+    let (bytes, writer) = (upload.region.length as u64, log.revision().writer);
+    let mut segment =
+        RemoteSegment::new(upload.base..upload.end, bytes, -1, upload.newest_ms, writer, attempt);
+    // A segment that the manifest would refuse is not read.
+    log.with_segment(segment, &upload.epochs)?;
+
+    let (context, replica, builder) = (objects.context, replica.clone(), SegmentMetaBuilder::new());
+    let mut reader = Reader { context, replica, rest: upload.region, index: 0, builder };
+    objects.put_log(segment.name(ObjectKind::Log), &mut reader).await?;
+    let meta = reader.builder.finish(upload.producer_snapshot, upload.aborted).map_err(unreadable)?;
+    let (base, end) = (upload.base, upload.end);
+    // No checksum covers the offset of a batch. The log start offset may lie inside the first one.
+    if (meta.base() < base && !log.segments().is_empty()) || meta.end() > end {
+        return Err(unreadable(format!("its batches are not within the offsets {base} to {end}")));
+    }
+    let encoded = meta.encode();
+    if encoded.len() as u64 > META_BYTES_MAX {
+        return Err(unreadable("its producer states and aborted transactions exceed 256 MiB"));
+    }
+    objects.put(segment.name(ObjectKind::Meta), encoded).await?;
+
+    segment.max_timestamp = meta.max_timestamp();
+    let next = log.with_segment(segment, &upload.epochs)?;
+    if let Some((name, page)) = next.new_page() {
+        objects.put(name, page).await?;
+    }
+    Ok(next)
+}
+
+/// Reads the parts of a segment in order.
+struct Reader<'a> {
+    context: &'a Context,
+    replica: Arc<Replica>,
+    rest: FileRegion,
+    index: usize,
+    builder: SegmentMetaBuilder,
+}
+
+struct Part<'a> {
+    index: usize,
+    bytes: Bytes,
+    _memory: SemaphorePermit<'a>,
+}
+
+impl<'a> Reader<'a> {
+    async fn next_until_end(&mut self) -> Result<Option<(Part<'a>, &mut Self)>, Problem> {
+        if self.rest.length == 0 {
+            return Ok(None);
+        }
+        let part = self.next().await?;
+        Ok(Some((part, self)))
+    }
+
+    async fn next(&mut self) -> Result<Part<'a>, Problem> {
+        let (context, index) = (self.context, self.index);
+        let region = FileRegion { length: self.rest.length.min(PART_BYTES), ..self.rest.clone() };
+        self.rest.position += region.length as u64;
+        self.rest.length -= region.length;
+        self.index += 1;
+
+        let memory = context.limits.admit_part(&context.node, region.length).await.ok_or(Problem::Ended)?;
+        let pace = context.storage.read_pace_of(&self.replica);
+        let _threads =
+            context.limits.reads.acquire_many(if pace == ReadPace::Full { 1 } else { READS_MAX }).await;
+        let mut builder = std::mem::take(&mut self.builder);
+        let verify = move || -> Result<_, Problem> {
+            let bytes = read(&region, pace).map_err(unreadable)?;
+            builder.push(&bytes).map_err(unreadable)?;
+            Ok((bytes, builder))
+        };
+        let (bytes, builder) = context.run_blocking(verify).await??;
+        self.builder = builder;
+        Ok(Part { index, bytes, _memory: memory })
+    }
+}
+
+impl Part<'_> {
+    async fn put(self, context: &Context, key: &str, id: &str) -> Result<String, Problem> {
+        Ok(context.bucket.put_part(key, id, self.index, self.bytes.clone()).await?)
+    }
+}
+
+/// Blocks. In steps, the disk has one small read in its queue, so that fsyncs do not wait for long.
+fn read(region: &FileRegion, pace: ReadPace) -> io::Result<Bytes> {
+    if pace == ReadPace::Full {
+        return region.read();
+    }
+    let mut bytes = vec![0; region.length];
+    for (position, step) in (region.position..).step_by(STEP_BYTES).zip(bytes.chunks_mut(STEP_BYTES)) {
+        // A read of a missing page would start the kernel's larger read-ahead.
+        region.file.read_ahead(position, step.len() as u64);
+        if region.file.read_at(step, position)? < step.len() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(bytes.into())
+}
+
+fn unreadable(error: impl ToString) -> Problem {
+    Problem::Unreadable(error.to_string())
+}
