@@ -2,6 +2,7 @@
 
 pub(super) mod backups;
 mod finding;
+pub(crate) mod load;
 mod metrics;
 mod probe;
 mod requests;

@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use super::{load::load_versioned, problem::Problem};
+use super::problem::Problem;
 use crate::{
-    broker::bucket::Bucket,
+    broker::bucket::{Bucket, load::load_versioned},
     tiered::{
         keys,
         manifest::{Owner, RemoteLog, Revision},

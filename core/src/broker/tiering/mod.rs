@@ -12,7 +12,6 @@ mod commit;
 mod deletions;
 mod leadership;
 mod limits;
-pub(crate) mod load;
 mod problem;
 mod scan;
 pub(super) mod status;

@@ -2,8 +2,8 @@
 
 use thiserror::Error;
 
-use super::load::LoadError;
 use crate::{
+    broker::bucket::load::LoadError,
     ids::LeaderEpoch,
     tiered::{envelope::FormatError, manifest::TransitionError, store::StoreError},
 };

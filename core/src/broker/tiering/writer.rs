@@ -8,11 +8,11 @@ use std::{
 use super::{
     commit::{Committed, Proposal},
     leadership::{Context, Leadership},
-    load::{self, LoadError},
     problem::Problem,
     upload::{self, Uncommitted},
 };
 use crate::{
+    broker::bucket::load::{self, LoadError},
     ids::base64_id,
     partition::replica::{AttachError, Tiers, UploadError},
     runtime::Moment,

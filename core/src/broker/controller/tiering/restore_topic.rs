@@ -9,13 +9,13 @@ use quorate_protocol::{
 
 use crate::{
     broker::{
+        bucket::load::load_head,
         controller::{
             client_request::ClientRequest,
             forwarded::{Forwarded, ForwardedHandler},
             request::{ControllerResponse, not_controller},
         },
         node::NodeContext,
-        tiering::load::load_head,
     },
     controller::{
         RequestError,

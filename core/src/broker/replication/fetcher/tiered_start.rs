@@ -4,7 +4,10 @@
 use std::{sync::Arc, time::Duration};
 
 use crate::{
-    broker::{bucket::Bucket, replication::Replication, tiering::load},
+    broker::{
+        bucket::{Bucket, load},
+        replication::Replication,
+    },
     ids::Offset,
     partition::replica::TieredStart,
     runtime::TaskScope,

@@ -1,10 +1,10 @@
-//! Reads manifests from the bucket. Followers and restores use it too, so it depends on no part of the node.
+//! Reads manifests from the bucket. Leaders, followers and restores use it.
 
 use futures_util::future::try_join_all;
 use thiserror::Error;
 
+use super::Bucket;
 use crate::{
-    broker::bucket::Bucket,
     ids::PartitionId,
     tiered::{
         envelope::FormatError,
@@ -47,7 +47,7 @@ pub(crate) async fn load(
     load_pages(bucket, manifest).await.map(Some)
 }
 
-pub(super) async fn load_versioned(
+pub(crate) async fn load_versioned(
     bucket: &Bucket,
     partition: PartitionId,
     tiered_epoch: u32,
@@ -67,7 +67,7 @@ pub(super) async fn load_versioned(
     Err(LoadError::Format { key, error })
 }
 
-pub(super) async fn load_pages(bucket: &Bucket, manifest: Manifest) -> Result<RemoteLog, LoadError> {
+pub(crate) async fn load_pages(bucket: &Bucket, manifest: Manifest) -> Result<RemoteLog, LoadError> {
     let (owner, mut pages) = (manifest.owner(), Vec::new());
     for keys in manifest.page_keys().chunks(PAGE_READS_MAX) {
         let reads: Vec<_> = keys.iter().map(|key| get(bucket, key, OBJECT_BYTES_MAX)).collect();
@@ -80,7 +80,7 @@ pub(super) async fn load_pages(bucket: &Bucket, manifest: Manifest) -> Result<Re
 }
 
 /// Reads an object. The errors that concern this object alone are not [`LoadError::Store`].
-pub(super) async fn get(bucket: &Bucket, key: &str, bytes_max: u64) -> Result<Object, LoadError> {
+pub(crate) async fn get(bucket: &Bucket, key: &str, bytes_max: u64) -> Result<Object, LoadError> {
     bucket.get(key, bytes_max).await.map_err(|error| match error.kind {
         StoreErrorKind::NotFound => LoadError::Missing { key: key.to_owned() },
         StoreErrorKind::Invalid => {
