@@ -16,6 +16,8 @@ pub mod migration;
 pub mod namespace;
 mod ports;
 pub mod process;
+pub mod requests;
+pub mod s3;
 pub mod scenarios;
 pub mod security;
 pub mod share;

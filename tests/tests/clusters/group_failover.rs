@@ -3,17 +3,16 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_consensus::runtime::Runtime;
 use quorate_core::protocol::{
     bodies::{
         ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest,
         RequestBody, SyncGroupRequest, consumer_group_heartbeat_request::TopicPartitions,
         join_group_request::JoinGroupRequestProtocol, text, topic_name,
     },
-    client::Client,
     errors::ErrorCode,
 };
 use quorate_tests::cluster::{Backend, Cluster, quorate, wait_for};
+pub(super) use quorate_tests::requests::send;
 use rustix::process::Signal;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -26,14 +25,6 @@ const RETRIABLE: [ErrorCode; 3] = [
     ErrorCode::COORDINATOR_NOT_AVAILABLE,
     ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
 ];
-
-pub(super) fn send<R: RequestBody>(address: &str, request: &R) -> Option<R::Response> {
-    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
-        let runtime = Runtime::real();
-        let client = Client::connect(&runtime, address, "test", TIMEOUT).await.ok()?;
-        client.call(request, TIMEOUT).await.ok()
-    })
-}
 
 /// Sends a request to each node in turn, until a response has no retriable error.
 pub(super) fn call<R: RequestBody>(
