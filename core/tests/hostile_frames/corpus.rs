@@ -12,7 +12,9 @@ use quorate_core::protocol::{
     mirror::*,
     observe::ObserveRequest,
     primitives::Reader,
+    restore_topic::RestoreTopicRequest,
     status::{DescribeStatusRequest, PartitionName, TopicSearch},
+    tiers::DescribeTiersRequest,
 };
 
 use super::{
@@ -143,6 +145,23 @@ fn of_mirrors(key: ApiKey, version: i16) -> Option<BytesMut> {
         ApiKey::REPORT_MIRROR => encoded(&ReportMirrorRequest::default(), version),
         ApiKey::ACCEPT_LOSS => encoded(&AcceptLossRequest::default(), version),
         ApiKey::IMPORT_USERS => encoded(&ImportUsersRequest::default(), version),
+        _ => return of_tiers(key, version),
+    })
+}
+
+fn of_tiers(key: ApiKey, version: i16) -> Option<BytesMut> {
+    Some(match key {
+        ApiKey::DESCRIBE_TIERS => {
+            let mut request = DescribeTiersRequest::default();
+            request.topics = vec!["topic".to_owned()];
+            request.partitions = vec![PartitionName { topic: "topic".to_owned(), index: 0 }];
+            encoded(&request, version)
+        }
+        ApiKey::RESTORE_TOPIC => {
+            let mut request = RestoreTopicRequest::default();
+            (request.topic, request.new_name) = ("deleted".to_owned(), "restored".to_owned());
+            encoded(&request, version)
+        }
         _ => return None,
     })
 }

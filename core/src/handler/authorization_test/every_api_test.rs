@@ -17,7 +17,9 @@ use quorate_protocol::{
     offset_fetch::OffsetFetchResponse,
     produce::ProduceResponse,
     response_errors::ResponseErrors,
+    restore_topic::RestoreTopicRequest,
     status::{DescribeStatusRequest, PartitionName},
+    tiers::DescribeTiersRequest,
     transaction::{Marker, TransactionResult, TransactionVersion},
     txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse},
     write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse},
@@ -435,6 +437,7 @@ fn generation_cases() -> Vec<Case> {
         Case::of(&ListLogsRequest::default(), &[cluster(ClusterAction)]),
         Case::of(&AdoptTopicsRequest::default(), &[cluster(Alter)]),
         Case::of(&quorate_protocol::accept_loss::AcceptLossRequest::default(), &[cluster(Alter)]),
+        Case::of(&RestoreTopicRequest::default(), &[cluster(Alter)]),
         Case::of(&AlterMirrorRequest::default(), &[cluster(Alter)]),
         Case::of(&quorate_protocol::mirror::ImportUsersRequest::default(), &[cluster(Alter)]),
         Case::of(&quorate_protocol::mirror::DescribeMirrorsRequest::default(), &[cluster(Describe)]),
@@ -448,5 +451,16 @@ fn status_cases(topic: &'static str) -> Vec<Case> {
     let sizes_of = vec![PartitionName { topic: topic.to_owned(), index: 0 }];
     let sizes = DescribeStatusRequest { sizes_of, ..Default::default() };
     let needs = [(Describe, ResourceType::Topic, topic)];
-    vec![Case::of(&node, &[cluster(Describe)]), Case::of(&usage, &needs), Case::of(&sizes, &needs)]
+    let mut tiers = [(); 3].map(|()| DescribeTiersRequest::default());
+    tiers[0].include_node = true;
+    tiers[1].topics.clone_from(&usage.usage_of);
+    tiers[2].partitions.clone_from(&sizes.sizes_of);
+    vec![
+        Case::of(&node, &[cluster(Describe)]),
+        Case::of(&usage, &needs),
+        Case::of(&sizes, &needs),
+        Case::of(&tiers[0], &[cluster(Describe)]),
+        Case::of(&tiers[1], &needs),
+        Case::of(&tiers[2], &needs),
+    ]
 }
