@@ -37,6 +37,8 @@ pub(super) struct Verification {
 #[derive(Default)]
 struct State {
     owner: Option<Owner>,
+    /// The bucket has this cluster's claim, but may have failed the probe.
+    is_readable: bool,
     is_verified: bool,
     /// The store has passed the probe, and [`Owner::can_claim`] it.
     is_claimable: bool,
@@ -49,7 +51,8 @@ impl Verification {
     }
 
     pub(super) fn skipped() -> Self {
-        Self { state: watch::Sender::new(State { is_verified: true, ..State::default() }), ..Self::pending() }
+        let state = State { is_readable: true, is_verified: true, ..State::default() };
+        Self { state: watch::Sender::new(state), ..Self::pending() }
     }
 
     pub(super) fn suspect(&self) {
@@ -64,7 +67,7 @@ impl Verification {
 
 impl Bucket {
     /// Succeeds once the store has passed the test of conditional writes, and has this cluster's claim. An outage does not
-    /// change that. Call it before each use of the bucket.
+    /// change that. Call it, or `is_readable` for a read, before each use of the bucket.
     ///
     /// # Errors
     /// The reason, which is logged already.
@@ -79,6 +82,16 @@ impl Bucket {
     /// Waits until [`Self::check`] succeeds.
     pub async fn checked(&self) {
         let _ = self.verification.state.subscribe().wait_for(|state| state.is_verified).await;
+    }
+
+    /// As [`Self::check`], without the test of writes. So a bucket that is full or read-only still serves its records.
+    pub(in crate::broker) fn is_readable(&self) -> bool {
+        self.verification.state.borrow().is_readable
+    }
+
+    /// Waits until [`Self::is_readable`].
+    pub(in crate::broker) async fn readable(&self) {
+        let _ = self.verification.state.subscribe().wait_for(|state| state.is_readable).await;
     }
 
     /// Describes an outage, or the reason for which [`Self::check`] fails, once that has lasted some seconds.
@@ -105,6 +118,7 @@ impl Bucket {
         self.verification.state.send_if_modified(|state| {
             let former = std::mem::replace(&mut state.owner, owner);
             let claim = |owner: Option<Owner>| owner.map(|owner| (owner.cluster, owner.claim));
+            state.is_readable &= claim(former) == claim(owner);
             state.is_verified &= claim(former) == claim(owner);
             state.is_claimable &= former == owner;
             former != owner
@@ -171,6 +185,7 @@ impl Verifier<'_> {
         let found = self.read_marker().await?;
         let compared = owner.compare(&found, bucket.location(), &self.key);
         let is_claimable = owner.can_claim(&found);
+        bucket.verification.update(owner, |state| state.is_readable = compared.is_ok());
         if !self.is_probed && (compared.is_ok() || is_claimable) {
             probe::run(bucket, &self.key, &self.runtime.rng).await?;
             self.is_probed = true;

@@ -195,7 +195,7 @@ impl Downloads {
         key: &str,
         request: impl Future<Output = Result<T, StoreError>>,
     ) -> Option<T> {
-        self.runtime.clock.timeout(CHECK_TIMEOUT, self.bucket.checked()).await.ok()?;
+        self.runtime.clock.timeout(CHECK_TIMEOUT, self.bucket.readable()).await.ok()?;
         let error = match request.await {
             Ok(loaded) => return Some(loaded),
             Err(error) => error,

@@ -1,4 +1,4 @@
-//! Serves the records that only the bucket has, on the leader.
+//! Serves the records that only the bucket has.
 //!
 //! ```text
 //!   read ─► cache ── missing ─► queue ─► rate limit ─► memory ─► GET ─► verification ─► cache ─► waiter
@@ -10,6 +10,7 @@ mod blocks;
 mod cache;
 mod cursors;
 mod downloads;
+mod manifests;
 pub(super) mod metrics;
 mod reader;
 #[cfg(test)]
@@ -23,12 +24,14 @@ use std::{
     time::Duration,
 };
 
+use futures_util::{FutureExt as _, future::join};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 pub(crate) use self::{cache::Waiter, search::if_visible};
 use self::{
     downloads::{Downloads, Surroundings},
+    manifests::Manifests,
     metrics::RemoteReadMetrics,
     reader::{BucketReader, Outcome, RemoteRecords},
 };
@@ -39,9 +42,10 @@ use crate::{
     metadata::configs::keys,
     partition::replica::{FetchError, FetchQuery, Isolation, LogReadResult, Reader, Replica},
     runtime::Moment,
+    tiered::manifest::RemoteLog,
 };
 
-/// Reads fail when they have waited this long for the manifest of a new leader.
+/// Reads fail when they have waited this long for a manifest.
 const MANIFEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A wait for a manifest begins again after this time without a reader.
@@ -69,6 +73,7 @@ pub(crate) struct RemoteReads {
     replication: Arc<Replication>,
     tiering: Arc<Tiering>,
     reader: Arc<BucketReader>,
+    manifests: Arc<Manifests>,
     /// The times of the first and the last read that have waited for a partition's manifest.
     manifest_waits: Mutex<BTreeMap<PartitionId, (Moment, Moment)>>,
     searches: Semaphore,
@@ -82,6 +87,7 @@ impl RemoteReads {
             replication: replication.clone(),
             tiering: tiering.clone(),
             reader: Arc::new(BucketReader::new(bytes_max, node.runtime.clock.clone())),
+            manifests: Arc::default(),
             manifest_waits: Mutex::default(),
             searches: Semaphore::new(SEARCHES_MAX),
         })
@@ -91,7 +97,8 @@ impl RemoteReads {
         let node = &self.replication.node;
         if let Some(bucket) = node.bucket() {
             let run = Downloads::run(self.reader.clone(), bucket.clone(), node.runtime.clone(), self.clone());
-            node.runtime.tasks.spawn_thread("remote-reads", run);
+            let load = self.manifests.clone().run(bucket.clone(), node.runtime.clone());
+            node.runtime.tasks.spawn_thread("remote-reads", join(run, load).map(drop));
         }
     }
 
@@ -157,11 +164,16 @@ impl RemoteReads {
         waiter: &Waiter,
     ) -> Poll<Option<RemoteRecords>> {
         let (node, partition) = (&self.replication.node, replica.partition);
-        if node.bucket().is_none() {
-            return Poll::Ready(None);
-        }
-        let log = replica.remote_log().filter(|log| log.log_start() <= from && local_start <= log.end());
-        let (mut waits, now) = (self.manifest_waits.lock(), node.runtime.clock.now());
+        let Some(bucket) = node.bucket() else { return Poll::Ready(None) };
+        let now = node.runtime.clock.now();
+        let has_offsets = |log: &Arc<RemoteLog>| log.log_start() <= from && local_start <= log.end();
+        let log = replica.remote_log().filter(has_offsets).or_else(|| {
+            // A leader attaches its manifest in a moment, unless the bucket refuses its fence.
+            let may_load = !replica.progress().leads || bucket.problem().is_some();
+            let tiered_epoch = node.image().tiered.epoch(partition.topic)?;
+            self.manifests.get((partition, tiered_epoch), has_offsets, may_load, now)
+        });
+        let mut waits = self.manifest_waits.lock();
         if let Some(log) = log {
             waits.remove(&partition);
             return Poll::Ready(Some(RemoteRecords { partition, log, local_start }));

@@ -25,7 +25,7 @@ use quorate_protocol::{
 };
 
 use crate::{
-    broker::tiering::testing::TieredCluster,
+    broker::tiering::testing::{Fault, TieredCluster},
     handler::testing::Peer,
     ids::{Offset, PartitionId, ProducerId},
     partition::{
@@ -249,4 +249,19 @@ async fn a_restarted_leader_waits_for_its_manifest() {
     let (_, leader) = fixture.cluster.leader().await;
     fixture.cluster.eventually("the manifest is attached", || leader.remote_log().is_some()).await;
     assert!(!fixture.fetch(&patient).await.0[0].records.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_starts_while_the_bucket_refuses_writes_reads_it() {
+    let mut fixture = Fixture::new().await;
+    fixture.cluster.kill(1);
+    (0..1000).for_each(|_| fixture.cluster.bucket.inject("", Fault::Refuse));
+    fixture.cluster.start(1).await;
+    let (_, leader) = fixture.cluster.leader().await;
+    let has_problem = || fixture.cluster.broker(1).bucket_problem().is_some();
+    fixture.cluster.eventually("the refusal is reported", has_problem).await;
+    fixture.peer = Peer::connect(&fixture.cluster.nodes[&1].handlers, "INTERNAL");
+    assert_eq!(fixture.consume("orders", 0, 0).await.len(), 6);
+    assert_eq!(fixture.list("orders", 0, 0).await.1, 0);
+    assert!(leader.remote_log().is_none());
 }
