@@ -65,6 +65,9 @@ pub(super) const API: Declaration<Handler> = Declaration {
 /// A follower's new high watermark waits this long for records, which saves a busy partition a round trip for each append.
 const HIGH_WATERMARK_DELAY: Duration = Duration::from_millis(5);
 
+/// An error of the bucket waits this long for records of other partitions. Java's consumer repeats its fetch without a pause.
+const BUCKET_ERROR_DELAY: Duration = Duration::from_millis(100);
+
 fn begin(
     handlers: &Arc<Handlers>,
     context: &Arc<ConnectionContext>,
@@ -216,6 +219,9 @@ impl Fetching {
         let has_enough = progress.bytes >= self.bytes_min && !self.session.get().awaits_bucket();
         if has_enough || progress.is_limited || progress.is_urgent || progress.is_empty {
             return true;
+        }
+        if progress.unreadable > 0 {
+            self.deadline = self.deadline.min(self.begun.plus(BUCKET_ERROR_DELAY));
         }
         if !progress.raises_high_watermark {
             return false;

@@ -225,6 +225,9 @@ async fn an_outage_returns_no_records_then_a_storage_error_and_spares_local_read
     let (partitions, _) =
         fixture.fetch(&FetchRequest { max_wait_ms: 60_000, ..request(&[("orders", 0)]) }).await;
     assert_eq!(partitions[0].error, ErrorCode::KAFKA_STORAGE_ERROR);
+    let (repeated, time) =
+        fixture.fetch(&FetchRequest { max_wait_ms: 500, ..request(&[("orders", 0)]) }).await;
+    assert_eq!((repeated[0].error, time.as_millis() / 10), (ErrorCode::KAFKA_STORAGE_ERROR, 10));
     assert_eq!(fixture.list("orders", 0, 0).await.0, ErrorCode::KAFKA_STORAGE_ERROR);
     assert_eq!(fixture.consume("orders", 13, 1).await.len(), 1);
 

@@ -59,6 +59,8 @@ pub(crate) struct ReadProgress {
     pub(crate) raises_high_watermark: bool,
     /// The fetch has no partitions, and does not wait for announcements.
     pub(crate) is_empty: bool,
+    /// The partitions that have an error of the bucket.
+    pub(crate) unreadable: usize,
     /// The partitions whose records are on their way from the bucket.
     loading: usize,
     /// The bytes of the bucket's cache that the response keeps.
@@ -68,12 +70,14 @@ pub(crate) struct ReadProgress {
 impl ReadProgress {
     fn add(&mut self, slot: &Slot) {
         self.bytes += slot.bytes();
+        self.unreadable += usize::from(slot.is_unreadable());
         self.loading += usize::from(slot.is_loading());
         self.pinned_bytes += slot.pinned_bytes();
     }
 
     fn remove(&mut self, slot: &Slot) {
         self.bytes -= slot.bytes();
+        self.unreadable -= usize::from(slot.is_unreadable());
         self.loading -= usize::from(slot.is_loading());
         self.pinned_bytes -= slot.pinned_bytes();
     }

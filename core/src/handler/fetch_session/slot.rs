@@ -268,6 +268,11 @@ impl Slot {
         self.outcome.as_ref().is_some_and(|outcome| outcome.tier == Tier::Loading)
     }
 
+    /// True if the bucket cannot be read.
+    pub(super) fn is_unreadable(&self) -> bool {
+        self.outcome.as_ref().is_some_and(|outcome| outcome.tier == Tier::Failed)
+    }
+
     /// The bytes of the bucket's cache that the records keep.
     pub(super) fn pinned_bytes(&self) -> usize {
         match self.outcome {
@@ -300,7 +305,8 @@ impl Slot {
             outcome.fetched.error == ErrorCode::OFFSET_NOT_AVAILABLE
                 && self.replica.as_ref().is_some_and(|replica| replica.progress().leads)
         };
-        self.outcome.as_ref().is_some_and(|outcome| outcome.needs_action() && !waits_for_copy(outcome))
+        !self.is_unreadable()
+            && self.outcome.as_ref().is_some_and(|outcome| outcome.needs_action() && !waits_for_copy(outcome))
     }
 
     /// True if the result raises the high watermark of a follower.
@@ -322,7 +328,8 @@ fn outcome(
     let (result, tier) = match result {
         Ok((_, Tier::Failed)) => {
             let fetched = FetchedPartition::failed(topic, index, ErrorCode::KAFKA_STORAGE_ERROR);
-            return ReadResult::without_records(FetchedPartition { aborted: None, ..fetched });
+            let fetched = FetchedPartition { aborted: None, ..fetched };
+            return ReadResult { fetched, has_more: false, tier: Tier::Failed };
         }
         Ok(read) => read,
         Err(error) => return ReadResult::without_records(failed(topic, index, &error, is_replica)),
