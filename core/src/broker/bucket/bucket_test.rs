@@ -28,6 +28,8 @@ enum Fault {
     IgnoresMatches,
     /// As MinIO.
     MatchesMissingKeys,
+    /// As Ceph: it returns versions in quotes, and matches only those without.
+    QuotesVersions,
     HangsInParts,
     LosesCompletions,
 }
@@ -74,7 +76,9 @@ impl ObjectStore for FaultyStore {
             (Fault::MatchesMissingKeys, _) => !self.memory.objects().contains_key(key),
             _ => false,
         };
-        self.memory.put(key, bytes, if is_ignored { Condition::None } else { condition }).await
+        let version =
+            self.memory.put(key, bytes, if is_ignored { Condition::None } else { condition }).await?;
+        Ok(if self.fault()? == Fault::QuotesVersions { format!("\"{version}\"") } else { version })
     }
 
     async fn begin_upload(&self, key: &str) -> Result<String, StoreError> {
@@ -257,6 +261,16 @@ async fn a_store_that_ignores_a_condition_is_not_claimed() {
         assert_refused(&cluster, 1, reason);
         assert_eq!(cluster.broker(1).image().tiered.bucket, None);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_matches_versions_only_without_their_quotes_is_used() {
+    let cluster = one_node(&FaultyStore::with(Fault::QuotesVersions)).await;
+    assert_eq!(verdict(&cluster, 1), (true, String::new()));
+    let bucket = cluster.broker(1).bucket().unwrap();
+    let first = Condition::Matches(bucket.put("k", "a".into(), Condition::Absent).await.unwrap());
+    bucket.put("k", "b".into(), first.clone()).await.unwrap();
+    assert_eq!(bucket.put("k", "c".into(), first).await.unwrap_err().kind, StoreErrorKind::ConditionFailed);
 }
 
 #[tokio::test(start_paused = true)]

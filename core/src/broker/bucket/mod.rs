@@ -11,7 +11,13 @@ mod verification;
 #[cfg(test)]
 mod bucket_test;
 
-use std::{ops::Range, sync::Arc};
+use std::{
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use bytes::Bytes;
 
@@ -38,6 +44,8 @@ pub struct Bucket {
     store: Arc<dyn ObjectStore>,
     requests: Requests,
     verification: Verification,
+    /// The probe has found that `If-Match` needs an ETag without its quotes.
+    needs_bare_versions: AtomicBool,
     duties: backups::Duties,
 }
 
@@ -48,6 +56,7 @@ impl Bucket {
             store,
             requests: Requests::new(runtime),
             verification: Verification::pending(),
+            needs_bare_versions: AtomicBool::new(false),
             duties: backups::Duties::default(),
         }
     }
@@ -91,6 +100,12 @@ impl Bucket {
 
     /// Writes an object. A conditional write is sent once, because its repetition would fail on its own success.
     pub async fn put(&self, key: &str, bytes: Bytes, condition: Condition) -> Result<Version, StoreError> {
+        let condition = match condition {
+            Condition::Matches(version) if self.needs_bare_versions.load(Relaxed) => {
+                Condition::Matches(version.trim_matches('"').to_owned())
+            }
+            condition => condition,
+        };
         let request = match condition {
             Condition::None => Request::new(Operation::Put, Lane::Upload, key),
             _ => Request::new(Operation::Put, Lane::Commit, key).once(),

@@ -1,5 +1,7 @@
 //! Tests the conditional writes of a store, on a key of this node. Some stores ignore conditions without an error.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use bytes::Bytes;
 
 use super::{Bucket, finding::Finding};
@@ -18,7 +20,13 @@ pub(super) async fn run(bucket: &Bucket, key: &str, rng: &Rng) -> Result<(), Fin
     if put(Condition::Absent).await?.is_some() {
         return Err(faulty("ignores If-None-Match"));
     }
-    let second = put(Condition::Matches(first.clone())).await?;
+    bucket.needs_bare_versions.store(false, Relaxed);
+    let mut second = put(Condition::Matches(first.clone())).await?;
+    // Ceph, and the services that are built on it, compare the header with the ETag without its quotes.
+    if second.is_none() && first.starts_with('"') {
+        bucket.needs_bare_versions.store(true, Relaxed);
+        second = put(Condition::Matches(first.clone())).await?;
+    }
     let second = second.ok_or_else(|| faulty("rejects If-Match with the current ETag"))?;
     if put(Condition::Matches(first)).await?.is_some() {
         return Err(faulty("ignores If-Match"));
