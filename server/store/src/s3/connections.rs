@@ -5,6 +5,7 @@ use std::{
     io::{self, IoSlice},
     pin::Pin,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use futures_util::future::BoxFuture;
@@ -24,6 +25,9 @@ use tower::{Service, ServiceExt as _};
 
 use super::origin::Origin;
 
+/// The addresses of a host share this time, so that a request passes over one that is down before its own timeout.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
+
 /// Unlike the network between nodes, it tolerates a peer that pauses, and looks up the host for each connection: S3 spreads
 /// the load over its addresses.
 #[derive(Clone, Debug)]
@@ -41,6 +45,7 @@ impl Connections {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         Ok(Self { tcp, tls })
     }
 

@@ -1,10 +1,10 @@
 //! The adapter against servers on loopback whose responses are scripted. Every endpoint and every issuer is such a server.
 
-use std::{collections::BTreeMap, fs, sync::Arc};
+use std::{collections::BTreeMap, fs, net::TcpStream, sync::Arc, time::Duration};
 
 use object_store::client::{HttpRequestBody, HttpService as _};
 use parking_lot::Mutex;
-use quorate_consensus::runtime::{Connection, TaskScope};
+use quorate_consensus::runtime::{Clock, Connection, TaskScope};
 use quorate_security::{Properties, Secret};
 use quorate_tiered::store::StoreErrorKind::{
     ConditionFailed, Invalid, NotFound, Rejected, Throttled, Unavailable,
@@ -12,10 +12,11 @@ use quorate_tiered::store::StoreErrorKind::{
 use quorate_tls::{Acceptor, Authentication, Authority, Validity};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
-    net::TcpListener,
+    net::{TcpListener, TcpSocket},
 };
+use tower::ServiceExt as _;
 
-use super::{origin::Origin, *};
+use super::{connections::Connections, origin::Origin, *};
 use crate::{StoreConfig, config::Place};
 
 const STATIC: &str = "credentials=static s3.access.key.id=id s3.secret.access.key=hunter2";
@@ -306,6 +307,19 @@ async fn the_transport_refuses_every_other_server() {
     );
     assert!(is_sent(&store, signed).await);
     assert_eq!((store.requests().len(), other.requests().len()), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_address_that_does_not_answer_is_given_up_before_the_request_times_out() {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let listener = socket.listen(0).unwrap();
+    let address = listener.local_addr().unwrap();
+    // A listener whose queue is full drops further attempts.
+    let connect = || TcpStream::connect_timeout(&address, Duration::from_millis(50)).ok();
+    let _queued = Vec::from_iter(std::iter::from_fn(connect).take(200));
+    let open = Connections::new(false, None).unwrap().oneshot(format!("http://{address}").parse().unwrap());
+    assert!(matches!(Clock::system().timeout(Duration::from_secs(9), open).await, Ok(Err(_))));
 }
 
 #[test]
