@@ -35,8 +35,11 @@ pub(super) fn reset(image: &Image, loss: &Loss) -> Image {
     }
     for topic in image.topics.values() {
         let min_isr = settings::min_isr(image, topic);
+        let is_tiered = image.tiered.epoch(topic.id).is_some();
         let partitions = (0..).zip(&topic.partitions).map(|(index, before)| {
             let mut partition = without_leader(before, loss);
+            // A sole replica that may be empty must recover from the bucket before it leads.
+            partition.elr.retain(|node| !is_tiered || loss.survivors.contains(node));
             let id = PartitionId { topic: topic.id, index };
             if let Some(reassignment) = add_absent(&mut partition, image.reassignments.get(&id), min_isr) {
                 next.reassignments.insert(id, reassignment);
