@@ -9,7 +9,9 @@ use super::{
     groups::{CLASSIC, Group},
     metrics::{GroupOffset, ShardMetrics},
     offset_requests::tombstone,
-    request::{DescribedGroup, GroupId, JoinGroup, JoinedGroup, ListedGroup, Request, Response},
+    request::{
+        AlterShareOffsets, DescribedGroup, GroupId, JoinGroup, JoinedGroup, ListedGroup, Request, Response,
+    },
     scope::GroupScope,
     shard::GroupShard,
     share::ShareGroup,
@@ -32,6 +34,9 @@ impl GroupShard {
         request: Request,
         context: &Context<'_>,
     ) -> Output<Response> {
+        if self.restores.delays(&request, context.image) {
+            return read(id, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
+        }
         if let Some(output) = self.handle_classic_member(id, &request, context) {
             return output;
         }
@@ -52,6 +57,15 @@ impl GroupShard {
             Request::FetchOffsets(request) => self.fetch_offsets(id, request, context),
             Request::DeleteOffsets(request) => self.delete_offsets(id, &request),
             Request::ImportOffsets(request) => self.import_offsets(id, &request, context),
+            Request::ExportOffsets(request) => respond(
+                id,
+                Ok(Response::ExportOffsets(self.export_offsets(request.from.as_ref(), context.image))),
+            ),
+            Request::RestoreOffsets(request) => self.restore_offsets(id, &request, context),
+            Request::ConfirmRestores(request) => {
+                self.restores.confirm(request.restores, context.image);
+                read(id, Ok(Response::ConfirmRestores(())))
+            }
             Request::DescribeGroup(request) => {
                 read(id, self.describe(&request.group).map(Response::DescribeGroup))
             }
@@ -75,9 +89,7 @@ impl GroupShard {
                 let partitions = self.groups.share(&request.group).map(ShareGroup::initialized_partitions);
                 respond(id, Ok(Response::ListSharePartitions(partitions.unwrap_or_default())))
             }
-            Request::AlterShareOffsets(request) => {
-                self.request_share(id, &request.group, context, |group| group.alter_offsets(id, &request))
-            }
+            Request::AlterShareOffsets(request) => self.alter_share_offsets(id, request, context),
             Request::DeleteShareOffsets(request) => {
                 self.request_share(id, &request.group, context, |group| {
                     group.delete_offsets(id, &request.topics)
@@ -87,6 +99,20 @@ impl GroupShard {
             Request::DescribeStreamsGroup(request) => {
                 respond(id, self.describe_streams(&request, context).map(Response::DescribeStreamsGroup))
             }
+        }
+    }
+
+    fn alter_share_offsets(
+        &mut self,
+        id: RequestId,
+        request: AlterShareOffsets,
+        context: &Context<'_>,
+    ) -> Output<Response> {
+        match self.restores.admit_shares(request, context.image) {
+            Ok(request) => {
+                self.request_share(id, &request.group, context, |group| group.alter_offsets(id, &request))
+            }
+            Err(error) => read(id, Err(error)),
         }
     }
 

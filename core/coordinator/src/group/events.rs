@@ -92,6 +92,7 @@ impl Shard for GroupShard {
         self.streams_sessions = BTreeMap::new();
         self.changing_share_groups = BTreeSet::new();
         self.held_fetches = BTreeMap::new();
+        self.restores.removed.clear();
         self.timers = Timers::default();
         self.is_topics_update_due = false;
         self.is_lowering_due = false;
@@ -116,9 +117,13 @@ impl Shard for GroupShard {
         request: Request,
         context: &Context<'_>,
     ) -> Output<Response> {
+        let refused = |error| Output { reads: vec![(id, Err(error))], ..Output::default() };
         match request {
+            _ if self.restores.delays(&request, context.image) => {
+                refused(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+            }
             Request::CommitOffsets(request) => self.commit_transactional_offsets(id, request, context),
-            _ => Output { reads: vec![(id, Err(ErrorCode::INVALID_REQUEST))], ..Output::default() },
+            _ => refused(ErrorCode::INVALID_REQUEST),
         }
     }
 
@@ -175,6 +180,9 @@ impl Shard for GroupShard {
 
     fn image_changed(&mut self, before: &Image, context: &Context<'_>) -> Output<Response> {
         self.schedule_topics_update(before, context);
+        if before.tiered != context.image.tiered {
+            self.restores.prune(context.image);
+        }
         if before.mirrors.topics.ptr_eq(&context.image.mirrors.topics) {
             return Output::default();
         }
@@ -186,6 +194,7 @@ impl Shard for GroupShard {
         if is_cleanup_paused(context.image) {
             return Output::default();
         }
+        self.keep_restorable_offsets(context.image);
         let mut output = self.remove_offsets_of_deleted_topics(context.image);
         self.remove_deleted_share_topics(context, &mut output);
         output

@@ -93,14 +93,15 @@ impl GroupShard {
         }
     }
 
-    /// Schedules an update of the groups if topics or partitions were created or deleted.
+    /// Schedules an update of the groups if topics or partitions were created, deleted or restored.
     pub(super) fn schedule_topics_update(&mut self, before: &Image, context: &Context<'_>) {
         let mut changes = diff::topics(before, context.image);
         let is_relevant = changes.any(|change| match change {
             diff::TopicChange::Created(_) | diff::TopicChange::Deleted(_) => true,
             diff::TopicChange::Changed { before, after } => before.partitions.len() != after.partitions.len(),
         });
-        if is_relevant && !self.is_topics_update_due {
+        let is_restored = before.tiered.restores != context.image.tiered.restores;
+        if (is_relevant || is_restored) && !self.is_topics_update_due {
             self.is_topics_update_due = true;
             self.timers.schedule(context.now.plus(TOPICS_UPDATE_DELAY), Timeout::TopicsUpdate);
         }

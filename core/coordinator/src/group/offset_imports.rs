@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use quorate_consensus::ids::PartitionId;
+use quorate_consensus::ids::{LeaderEpoch, Offset, PartitionId};
 use quorate_metadata::{
     Image,
     image::Topic,
@@ -91,13 +91,7 @@ impl GroupShard {
             return Import::Waiting;
         };
         let end = ends.get(&source.partition).filter(|(epoch, _)| *epoch == current_epoch);
-        let (offset, leader_epoch, metadata) = match end {
-            // The metadata may describe records relative to its offset.
-            Some((_, end)) if source.offset > end.0 => (end.0, NO_EPOCH, ""),
-            // Java's consumer ignores a leader whose epoch is below the committed one.
-            _ if source.leader_epoch >= current_epoch.0 => (source.offset, NO_EPOCH, &*source.metadata),
-            _ => (source.offset, source.leader_epoch, &*source.metadata),
-        };
+        let (offset, leader_epoch, metadata) = lowered(source, end.map(|(_, end)| *end), current_epoch);
         let is_stored = stored.filter(|stored| stored.is_import).is_some_and(|stored| {
             let stored = stored.offset;
             (stored.offset, stored.leader_epoch, &*stored.metadata) == (offset, leader_epoch, metadata)
@@ -171,6 +165,21 @@ impl GroupShard {
         if !context.image.mirrors.topics.is_empty() && !std::mem::replace(&mut self.is_lowering_due, true) {
             self.timers.schedule(context.now.plus(RETRY_INTERVAL), Timeout::LowerOffsets);
         }
+    }
+}
+
+/// Returns the offset, leader epoch and metadata to store for `source`, in a partition with this end and leader epoch.
+pub(super) fn lowered(
+    source: &SourceOffset,
+    end: Option<Offset>,
+    current_epoch: LeaderEpoch,
+) -> (i64, i32, &str) {
+    match end {
+        // The metadata may describe records relative to its offset.
+        Some(end) if source.offset > end.0 => (end.0, NO_EPOCH, ""),
+        // Java's consumer ignores a leader whose epoch is below the committed one.
+        _ if source.leader_epoch >= current_epoch.0 => (source.offset, NO_EPOCH, &*source.metadata),
+        _ => (source.offset, source.leader_epoch, &*source.metadata),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Bound,
     sync::Arc,
 };
 
@@ -110,6 +111,11 @@ impl Offsets {
     /// The groups with offsets, in order of their ids.
     pub fn groups(&self) -> impl Iterator<Item = (&GroupId, &GroupOffsets)> {
         self.groups.iter()
+    }
+
+    /// As [`Offsets::groups`], from this id on.
+    pub(super) fn groups_from(&self, first: &str) -> impl Iterator<Item = (&GroupId, &GroupOffsets)> {
+        self.groups.range::<str, _>((Bound::Included(first), Bound::Unbounded))
     }
 
     /// Returns whether a group has offsets, pending ones included.

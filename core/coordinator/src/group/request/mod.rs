@@ -1,5 +1,6 @@
 //! Requests to a group coordinator, and their responses, independent of protocol versions.
 
+mod backup;
 mod share;
 pub mod streams;
 
@@ -16,6 +17,7 @@ use quorate_consensus::{
 };
 use quorate_protocol::{errors::ErrorCode, primitives::STRING_BYTES_MAX};
 
+pub use self::backup::{ConfirmRestores, ExportOffsets, ExportedOffsets, RestoreOffsets};
 pub use self::share::{
     AlterShareOffsets, DeleteShareOffsets, DescribeShareGroup, DescribedShareGroup, DescribedShareMember,
     ListSharePartitions, SHARE_PARTITIONS_MAX, SHARE_TOPICS_MAX, ShareGroupHeartbeat,
@@ -50,7 +52,12 @@ impl Request {
             Self::DeleteShareOffsets(request) => Some(&request.group),
             Self::StreamsGroupHeartbeat(request) => Some(&request.group),
             Self::DescribeStreamsGroup(request) => Some(&request.group),
-            Self::ListGroups(_) | Self::ReadMetrics(_) | Self::ImportOffsets(_) => None,
+            Self::ListGroups(_)
+            | Self::ReadMetrics(_)
+            | Self::ImportOffsets(_)
+            | Self::ExportOffsets(_)
+            | Self::RestoreOffsets(_)
+            | Self::ConfirmRestores(_) => None,
         }
     }
 }
@@ -77,6 +84,9 @@ requests! {
     DeleteShareOffsets -> Vec<ErrorCode>,
     StreamsGroupHeartbeat -> StreamsHeartbeatResult,
     DescribeStreamsGroup -> DescribedStreamsGroup,
+    ExportOffsets -> ExportedOffsets,
+    RestoreOffsets -> (),
+    ConfirmRestores -> (),
 }
 
 /// A member of a classic group joins or joins again.
@@ -409,7 +419,7 @@ impl ImportOffsets {
     }
 }
 
-/// An offset that a group has committed in the source.
+/// An offset that a group has committed in the source, or that a backup has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SourceOffset {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use quorate_consensus::ids::{PartitionId, TopicId};
+use quorate_consensus::ids::{LeaderEpoch, PartitionId, TopicId};
 
 use crate::group::ids::{GroupId, MemberId};
 
@@ -92,20 +92,33 @@ pub struct AlterShareOffsets {
     pub group: GroupId,
     pub start_offsets: Vec<(PartitionId, i64)>,
     pub is_import: bool,
+    /// Set for a restore, as [`RestoreOffsets::leader_epoch`](super::RestoreOffsets::leader_epoch).
+    pub restore_epoch: Option<LeaderEpoch>,
 }
 
 impl AlterShareOffsets {
     /// Returns the reset of an empty group.
     #[must_use]
     pub fn new(group: GroupId, start_offsets: Vec<(PartitionId, i64)>) -> Self {
-        Self { group, start_offsets, is_import: false }
+        Self { group, start_offsets, is_import: false, restore_epoch: None }
     }
 
     /// Returns the import of a mirror. The group may have members, because its topics may move one after another. A partition
     /// gets NON_EMPTY_GROUP if a member subscribes to its topic, and POLICY_VIOLATION if the topic takes no imports.
     #[must_use]
     pub fn import(group: GroupId, start_offsets: Vec<(PartitionId, i64)>) -> Self {
-        Self { group, start_offsets, is_import: true }
+        Self { group, start_offsets, is_import: true, restore_epoch: None }
+    }
+
+    /// Returns the import from a backup. The group may have members, because no restored topic is assigned yet. The response has
+    /// codes only for the topics that wait for their offsets.
+    #[must_use]
+    pub fn restore(
+        group: GroupId,
+        start_offsets: Vec<(PartitionId, i64)>,
+        leader_epoch: LeaderEpoch,
+    ) -> Self {
+        Self { group, start_offsets, is_import: true, restore_epoch: Some(leader_epoch) }
     }
 }
 

@@ -102,12 +102,19 @@ impl ShareGroup {
         distinct.into_iter().flatten().map(|name| &**name).collect()
     }
 
+    /// The subscription without the restored topics whose start offsets may still be imported.
+    pub(super) fn assignable(&self, image: &Image) -> impl Iterator<Item = &str> {
+        let is_restoring =
+            |name: &str| image.names.get(name).is_some_and(|id| image.tiered.restores.contains_key(id));
+        self.subscription().into_iter().filter(move |name| !is_restoring(name))
+    }
+
     pub(in crate::group) fn subscribes_to(&self, topic: &str) -> bool {
         self.members.values().any(|member| member.topics.contains(topic))
     }
 
     pub(super) fn hash_of_topics(&self, image: &Image) -> i64 {
-        hash_of_topics(self.subscription().into_iter(), image)
+        hash_of_topics(self.assignable(image), image)
     }
 
     /// Returns whether the subscribed partitions differ from those of the group epoch.

@@ -46,7 +46,7 @@ impl ShareUpdate<'_, '_> {
     pub(super) fn initialize_subscribed_partitions(&mut self) {
         let image = self.scope.context.image;
         let known = |id: &TopicId| self.group.topics().get(id).map_or(0, SharedTopic::partition_count);
-        let subscribed = self.group.subscription().into_iter().filter_map(|name| image.topic(name));
+        let subscribed = self.group.assignable(image).filter_map(|name| image.topic(name));
         let incomplete: Vec<_> =
             subscribed.filter(|topic| known(&topic.id) < topic.partitions.len()).collect();
         if incomplete.is_empty() {
@@ -79,9 +79,10 @@ impl ShareUpdate<'_, '_> {
         let results = request.start_offsets.iter().map(|(partition, start_offset)| {
             let topic = image.topics.get(&partition.topic).filter(|_| image.partition(*partition).is_some());
             let topic = topic.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-            if subscribed.contains(&*topic.name) {
+            let is_restore = request.restore_epoch.is_some();
+            if !is_restore && subscribed.contains(&*topic.name) {
                 return Err(ErrorCode::NON_EMPTY_GROUP);
-            } else if request.is_import && !image.mirrors.imports(topic.id, self.id) {
+            } else if !is_restore && request.is_import && !image.mirrors.imports(topic.id, self.id) {
                 return Err(ErrorCode::POLICY_VIOLATION);
             }
             let shared = topics.entry(topic.id).or_default();

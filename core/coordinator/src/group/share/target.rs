@@ -42,8 +42,9 @@ impl ShareUpdate<'_, '_> {
     pub(super) fn assign(&mut self) {
         let (group, image) = (self.group.clone(), self.scope.context.image);
         let members = group.members().iter().map(|(id, member)| {
+            let topics = member.topics.iter().filter_map(|name| image.names.get(name).copied());
             let topics: BTreeSet<TopicId> =
-                member.topics.iter().filter_map(|name| image.names.get(name).copied()).collect();
+                topics.filter(|id| !image.tiered.restores.contains_key(id)).collect();
             (id, topics, group.target_of(id))
         });
         let members: Vec<_> = members.collect();

@@ -6,6 +6,7 @@ mod consumer;
 mod imports;
 mod log;
 mod random;
+mod restores;
 mod script;
 mod share;
 mod share_random;

@@ -118,6 +118,7 @@ impl Coordinator {
             }
             ["share", rest @ ..] => self.run_share(rest),
             ["mirror", rest @ ..] => self.run_mirror(rest),
+            ["bucket", rest @ ..] => self.run_bucket(rest),
             ["transaction", number, rest @ ..] => self.run_transaction(number, rest),
             [client, rest @ ..] => self.run_client(client, rest),
             [] => {}
@@ -265,7 +266,10 @@ impl Coordinator {
             Ok(Response::SyncGroup(synced)) => {
                 format!("assigned '{}'", String::from_utf8_lossy(&synced.assignment))
             }
-            Ok(Response::Heartbeat(())) => "ok".to_owned(),
+            Ok(Response::Heartbeat(()) | Response::RestoreOffsets(()) | Response::ConfirmRestores(())) => {
+                "ok".to_owned()
+            }
+            Ok(Response::ExportOffsets(page)) => restores::format_export(&page),
             Ok(Response::DeleteGroup(())) => "deleted".to_owned(),
             Ok(
                 Response::LeaveGroup(errors)
