@@ -1,0 +1,130 @@
+//! Keeps the object of one shard current during one leader epoch.
+
+use std::collections::BTreeSet;
+
+use uuid::Uuid;
+
+use super::{export, import::import, shard::Shard};
+use crate::{
+    broker::bucket::backups::{BACKOFF, BackupError, Duty, unreadable_offsets},
+    coordinator::group::request::ConfirmRestores,
+    metadata::{Image, configs::keys::QUORATE_TIERED_BACKUP_INTERVAL_MS, generation},
+    runtime::Moment,
+    tiered::{
+        backup::{OffsetsBackup, OffsetsWriter},
+        keys,
+        store::Object,
+    },
+};
+
+struct Uploader<'a> {
+    shard: Shard<'a>,
+    duty: Duty,
+    /// The object after the last round, if that has succeeded: `Some(None)` for a missing one.
+    known: Option<Option<Object>>,
+    /// The restores that this leader has imported. The object may not list them yet.
+    imported: BTreeSet<Uuid>,
+}
+
+/// Returns the index of the shard when its leader epoch has ended.
+pub(super) async fn run(shard: Shard<'_>) -> i32 {
+    let (backups, node) = (shard.backups, &shard.backups.node);
+    let (clock, backoff) = (&node.runtime.clock, BACKOFF.with_jitter(node.runtime.rng.clone()));
+    let duty = Duty::new(&backups.bucket, keys::offsets_backup(shard.id.index), clock.now());
+    let (mut uploader, mut failures) = (Uploader { shard, duty, known: None, imported: BTreeSet::new() }, 0);
+    while shard.is_led(&node.image()) {
+        let permit = backups.permits.acquire().await;
+        let (begun, image) = (clock.now(), node.image_arc());
+        let result = Box::pin(uploader.round(&image, begun)).await;
+        drop(permit);
+        if let Err(error) = result {
+            uploader.duty.record_failure(error);
+            clock.sleep(backoff.after(failures)).await;
+            failures = failures.saturating_add(1);
+            continue;
+        }
+        failures = 0;
+        // A deleted topic leaves its last offsets only in this coordinator's memory.
+        let (tiered, interval) = (image.tiered.clone(), node.value(QUORATE_TIERED_BACKUP_INTERVAL_MS));
+        drop(image);
+        let is_due = |_: &_| {
+            let now = node.image();
+            !shard.is_led(&now)
+                || (&now.tiered.restores, &now.tiered.retired) != (&tiered.restores, &tiered.retired)
+                || node.value(QUORATE_TIERED_BACKUP_INTERVAL_MS) < interval
+        };
+        let _ = clock.timeout(interval, node.applied().wait_for(is_due)).await;
+    }
+    shard.id.index
+}
+
+impl Uploader<'_> {
+    async fn round(&mut self, image: &Image, begun: Moment) -> Result<(), BackupError> {
+        let shard = self.shard;
+        let pending: BTreeSet<Uuid> = image.tiered.restores.values().map(|restore| restore.id).collect();
+        let mut object = match self.known.take() {
+            Some(known) => known,
+            None => self.duty.read().await?,
+        };
+        let writer = OffsetsWriter::new(generation::losses(image), shard.id.topic, shard.leader_epoch);
+        let stored = self.decode(object.as_ref(), writer, !pending.is_empty())?;
+        self.imported.extend(&stored.restores);
+        self.imported.retain(|id| pending.contains(id));
+        self.confirm(&stored.restores & &pending).await?;
+        let missing = &pending - &self.imported;
+        if !missing.is_empty() {
+            let before = export::collect(shard, &stored.offsets, &self.imported).await?;
+            before.share_error.map_or(Ok(()), Err)?;
+            import(shard, before.offsets, &missing).await?;
+            self.imported.extend(missing);
+        }
+        let export = export::collect(shard, &stored.offsets, &pending).await?;
+        let has_new_restore = !pending.is_subset(&stored.restores);
+        // The start offsets in the object are not lowered yet.
+        export.share_error.filter(|_| has_new_restore).map_or(Ok(()), Err)?;
+        // A new leader writes once in any case, which fences the former one.
+        if has_new_restore || stored.writer != writer || stored.offsets != export.offsets {
+            let mut next = OffsetsBackup::default();
+            (next.writer, next.created_ms) = (writer, shard.backups.node.runtime.clock.wall_ms());
+            (next.restores, next.offsets) = (pending.clone(), export.offsets);
+            let bytes = next.to_object();
+            let version = self.duty.replace(object.map(|read| read.version), bytes.clone()).await?;
+            object = Some(Object::new(bytes, version));
+            self.confirm(pending).await?;
+        }
+        self.known = Some(object);
+        if export.share_error.is_none() {
+            self.duty.record_success(Some(begun));
+        }
+        Ok(())
+    }
+
+    /// A missing object counts as an empty one of `writer`, so that a shard without offsets writes none.
+    fn decode(
+        &self,
+        object: Option<&Object>,
+        writer: OffsetsWriter,
+        is_needed: bool,
+    ) -> Result<OffsetsBackup, BackupError> {
+        let mut empty = OffsetsBackup::default();
+        match object.map(|object| OffsetsBackup::decode(&object.bytes)) {
+            None => empty.writer = writer,
+            Some(Ok(stored)) if stored.writer.supersedes(&writer) => {
+                return Err(self.duty.superseded());
+            }
+            Some(Ok(stored)) => return Ok(stored),
+            Some(Err(error)) if is_needed => {
+                return Err(unreadable_offsets(&self.shard.backups.bucket, self.shard.id.index, &error));
+            }
+            Some(Err(error)) => self.duty.may_replace(&error)?,
+        }
+        Ok(empty)
+    }
+
+    async fn confirm(&self, restores: BTreeSet<Uuid>) -> Result<(), BackupError> {
+        if !restores.is_empty() {
+            self.shard.call(ConfirmRestores::new(restores)).await?;
+        }
+        Ok(())
+    }
+}
