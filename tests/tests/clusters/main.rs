@@ -50,6 +50,8 @@ mod slow_lookups;
 mod startup;
 mod switch;
 mod thread_shares;
+mod tiered;
+mod tiered_restore;
 mod topic_commands;
 mod transactions;
 mod upgrade;

@@ -20,7 +20,7 @@ pub(crate) enum ConsensusCommand {
     /// Continue after the loss of the majority of the voters, or of etcd, with the newest metadata on the surviving nodes. Run
     /// it on one stopped controller, while the other survivors run.
     Recover(RecoverArgs),
-    /// Start a cluster from a backup of its metadata, on the configured backend. Run it on every controller.
+    /// Start a cluster from a backup of its metadata, or from its bucket, on the configured backend. Run it on every controller.
     Restore(RestoreArgs),
     /// Return a node to a cluster that was recovered or restored without it. Its records are kept.
     Rejoin(StoppedNodeArgs),
@@ -50,8 +50,8 @@ pub(crate) struct RecoverArgs {
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RestoreArgs {
     /// A file of `quorate consensus backup`, or - for the standard input
-    #[arg(value_name = "BACKUP")]
-    pub(crate) backup: PathBuf,
+    #[arg(value_name = "BACKUP", required_unless_present = "from_bucket")]
+    pub(crate) backup: Option<PathBuf>,
     /// The configuration file of this controller, which must not be running. Optional if the environment configures it.
     /// Without it, --dry-run only verifies the backup
     #[arg(value_name = "FILE")]
@@ -59,6 +59,10 @@ pub(crate) struct RestoreArgs {
     /// A config that overrides the file and the environment; may be repeated
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub(crate) overrides: Vec<String>,
+    /// Restore the metadata, the tiered topics and the offsets of groups from the bucket of quorate.tiered.url. A single path is
+    /// then FILE; with two, BACKUP replaces the metadata in the bucket
+    #[arg(long)]
+    pub(crate) from_bucket: bool,
     /// The number of the new generation, above every one that the cluster has had [default: 10 above the backup's]
     #[arg(long, value_name = "N")]
     pub(crate) generation: Option<u64>,

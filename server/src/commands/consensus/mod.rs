@@ -3,6 +3,8 @@
 #[cfg(feature = "etcd")]
 mod accept_restore;
 pub(super) mod args;
+mod bucket_losses;
+mod from_bucket;
 mod local_node;
 mod lost_changes;
 mod recover;
@@ -20,7 +22,10 @@ use crate::process::exit::Failure;
 pub(crate) fn run(command: &ConsensusCommand) -> Result<(), Failure> {
     match command {
         ConsensusCommand::Recover(args) => recover::run(args),
-        ConsensusCommand::Restore(args) => restore::run(args),
+        ConsensusCommand::Restore(args) => match &args.backup {
+            Some(backup) if !args.from_bucket => restore::run(backup, args),
+            _ => from_bucket::run(args),
+        },
         ConsensusCommand::Rejoin(args) => rejoin::run(args),
         ConsensusCommand::Quorum(command) => {
             quorate_client::commands::run_quorum(command).map_err(Failure::Failed)

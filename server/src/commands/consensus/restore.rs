@@ -1,11 +1,16 @@
 //! `quorate consensus restore`: verifies a backup, prints the plan, and prepares its generation.
 
-use std::{fs::File, io::Read as _, path::Path};
+use std::{collections::BTreeSet, fs::File, io::Read as _, path::Path, sync::Arc};
 
 use quorate_consensus::{NodeId, ids::base64_id, runtime::Runtime};
-use quorate_core::metadata::{
-    backup::{self, Backup},
-    recovery,
+use quorate_core::{
+    broker::metadata_log::commands::Plan,
+    metadata::{
+        Image,
+        backup::{self, Backup},
+        generation::Generation,
+        recovery,
+    },
 };
 
 use super::{
@@ -13,18 +18,41 @@ use super::{
     local_node::{LocalNode, check_controller, configured_log, load_config},
     summary,
 };
-use crate::process::exit::Failure;
+use crate::{config::ServerConfig, process::exit::Failure};
 
-/// Runs the command.
+/// Runs the command for the backup at `path`.
 ///
 /// # Errors
 /// If the backup is invalid, the cluster runs, or the operator declines. The command can be repeated.
-pub(super) fn run(args: &RestoreArgs) -> Result<(), Failure> {
-    let Backup { image, .. } = read(&args.backup)?;
+pub(super) fn run(path: &Path, args: &RestoreArgs) -> Result<(), Failure> {
+    let Backup { image, .. } = read(path)?;
     if args.loss.dry_run && args.file.is_none() {
         return Ok(());
     }
-    let config = load_config(args.file.as_deref(), &args.overrides)?;
+    let config = controller_config(args.file.as_deref(), args)?;
+    let generation = recovery::plan_restore(&image, configured_log(&config)?, absent(args), args.generation);
+    let generation = generation.map_err(Failure::new)?;
+    summary::print_plan(&generation, &image)?;
+    if image.tiered.bucket.is_some() {
+        outputln!(
+            "If the disks are lost, add --from-bucket: otherwise the cluster starts without the offsets of groups, and replaces \
+             their backups in the bucket."
+        );
+    }
+    if args.loss.dry_run {
+        return end_dry_run(&config, &image);
+    }
+    LocalNode::run(config, async |local| {
+        let plan = check(&local, generation, image, args).await?;
+        if local.node.needs_consent(&plan.generation) {
+            summary::confirm(&args.loss)?;
+        }
+        prepare(&local, &plan).await
+    })
+}
+
+pub(super) fn controller_config(file: Option<&Path>, args: &RestoreArgs) -> Result<ServerConfig, Failure> {
+    let config = load_config(file, &args.overrides)?;
     if args.loss.without.contains(&config.node.0) {
         return Err(Failure::new(format!(
             "--without {} is this node: run the command on the others",
@@ -32,44 +60,53 @@ pub(super) fn run(args: &RestoreArgs) -> Result<(), Failure> {
         )));
     }
     check_controller(&config)?;
-    let absent = args.loss.without.iter().copied().map(NodeId).collect();
-    let generation = recovery::plan_restore(&image, configured_log(&config)?, absent, args.generation);
-    let generation = generation.map_err(Failure::new)?;
-    summary::print_plan(&generation, &image)?;
-    if args.loss.dry_run {
-        // The node may be running, so its directories are not locked.
-        let executor =
-            tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
-        executor
-            .block_on(async { summary::print_unknown_logs(&config, &Runtime::real(), &[], &image).await })?;
-        outputln!("Dry run: nothing was changed.");
-        return Ok(());
-    }
-    LocalNode::run(config, async |local| {
-        local.check_backend(&generation)?;
-        let plan = local.node.plan_restore(generation, image, &args.loss.without).await?;
-        summary::print_unknown_logs(&local.config, &local.runtime, &plan.remotes, &plan.origin).await?;
-        let own = local.node.image().index;
-        if own > plan.origin.index {
-            outputln!(
-                "This node has newer metadata, up to index {own}: 'quorate consensus recover' would keep it."
-            );
-        }
-        if local.node.needs_consent(&plan.generation) {
-            summary::confirm(&args.loss)?;
-        }
-        local.prepare(&plan).await?;
+    Ok(config)
+}
+
+pub(super) fn absent(args: &RestoreArgs) -> BTreeSet<NodeId> {
+    args.loss.without.iter().copied().map(NodeId).collect()
+}
+
+pub(super) fn end_dry_run(config: &ServerConfig, image: &Image) -> Result<(), Failure> {
+    // The node may be running, so its directories are not locked.
+    let executor =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
+    executor.block_on(async { summary::print_unknown_logs(config, &Runtime::real(), &[], image).await })?;
+    outputln!("Dry run: nothing was changed.");
+    Ok(())
+}
+
+/// Checks that the generation may replace that of each node, and prints what the nodes have beyond `image`.
+pub(super) async fn check(
+    local: &LocalNode,
+    generation: Generation,
+    image: Arc<Image>,
+    args: &RestoreArgs,
+) -> Result<Plan, Failure> {
+    local.check_backend(&generation)?;
+    let plan = local.node.plan_restore(generation, image, &args.loss.without).await?;
+    summary::print_unknown_logs(&local.config, &local.runtime, &plan.remotes, &plan.origin).await?;
+    let own = local.node.image().index;
+    if own > plan.origin.index {
         outputln!(
-            "Generation {} is prepared. Run the same command on every voter, then start all nodes.",
-            plan.generation.number
+            "This node has newer metadata, up to index {own}: 'quorate consensus recover' would keep it."
         );
-        summary::print_pause();
-        Ok(())
-    })
+    }
+    Ok(plan)
+}
+
+pub(super) async fn prepare(local: &LocalNode, plan: &Plan) -> Result<(), Failure> {
+    local.prepare(plan).await?;
+    outputln!(
+        "Generation {} is prepared. Run the same command on every voter, then start all nodes.",
+        plan.generation.number
+    );
+    summary::print_pause();
+    Ok(())
 }
 
 /// Reads and verifies a backup, and prints its content. `-` is the standard input.
-fn read(path: &Path) -> Result<Backup, Failure> {
+pub(super) fn read(path: &Path) -> Result<Backup, Failure> {
     let failure = |error: &dyn std::fmt::Display| Failure::new(format!("{}: {error}", path.display()));
     let (limit, mut bytes) = (backup::FILE_BYTES_MAX + 1, Vec::new());
     // A pipe has no length, and no positions.
@@ -81,13 +118,16 @@ fn read(path: &Path) -> Result<Backup, Failure> {
         return Err(failure(&format!("no backup has more than {} MiB", backup::FILE_BYTES_MAX >> 20)));
     }
     let backup = backup::decode(&bytes).map_err(|error| failure(&error))?;
-    let bootstrap = backup.image.bootstrap.ok_or_else(|| failure(&"the backup has no cluster"))?;
-    outputln!(
-        "The backup is intact: cluster {}, generation {}, index {}, {}.",
-        base64_id(bootstrap.cluster),
-        bootstrap.generation,
-        backup.image.index,
-        summary::content(&backup.image)
-    );
+    print_content(&backup.image);
     Ok(backup)
+}
+
+pub(super) fn print_content(image: &Image) {
+    let (cluster, generation) = image.bootstrap.map(|one| (one.cluster, one.generation)).unwrap_or_default();
+    outputln!(
+        "The backup is intact: cluster {}, generation {generation}, index {}, {}.",
+        base64_id(cluster),
+        image.index,
+        summary::content(image)
+    );
 }

@@ -22,7 +22,7 @@ use crate::{config::ServerConfig, process::exit::Failure};
 /// Time for a node to read the ids of all its partition directories.
 const LOGS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Items that a list names.
-const LISTED_MAX: usize = 20;
+pub(super) const LISTED_MAX: usize = 20;
 
 /// Describes the content of an image.
 pub(super) fn content(image: &Image) -> String {

@@ -7,6 +7,6 @@ mod etcd;
 mod mistakes;
 mod pause;
 mod raft;
-mod runbook;
-mod steps;
+pub(crate) mod runbook;
+pub(crate) mod steps;
 mod without_volumes;

@@ -10,7 +10,7 @@ use crate::quickstart::matches;
 const PAGE: &str = include_str!("../../../../docs/recovery.md");
 
 /// Runs the first block of commands below a heading.
-pub(super) fn follow(cluster: &mut Cluster, heading: &str) {
+pub(crate) fn follow(cluster: &mut Cluster, heading: &str) {
     follow_block(cluster, heading, 0);
 }
 
@@ -51,20 +51,20 @@ fn execute(cluster: &mut Cluster, id: u32, line: &str) -> Option<Output> {
 }
 
 /// Runs `quorate consensus` in the directory of the cluster, with the `server.properties` of a node.
-pub(super) fn consensus(cluster: &Cluster, id: u32, arguments: &str, input: &str) -> Output {
+pub(crate) fn consensus(cluster: &Cluster, id: u32, arguments: &str, input: &str) -> Output {
     let arguments = arguments.replace("server.properties", &format!("node-{id}/server.properties"));
     let mut command = Command::new(binary());
     run(command.arg("consensus").args(arguments.split(' ')).current_dir(cluster.directory()), input, TIMEOUT)
 }
 
 #[track_caller]
-pub(super) fn assert_prints(cluster: &Cluster, id: u32, arguments: &str, text: &str) {
+pub(crate) fn assert_prints(cluster: &Cluster, id: u32, arguments: &str, text: &str) {
     let out = consensus(cluster, id, arguments, "");
     assert!(out.ok && out.stdout.contains(text), "{out:#?}");
 }
 
 #[track_caller]
-pub(super) fn assert_refused(cluster: &Cluster, id: u32, arguments: &str, reason: &str) {
+pub(crate) fn assert_refused(cluster: &Cluster, id: u32, arguments: &str, reason: &str) {
     let out = consensus(cluster, id, arguments, "");
     assert!(!out.ok && out.stderr.contains(reason), "{out:#?}");
 }

@@ -7,8 +7,8 @@ use quorate_tests::{
     cluster::{Backend, Cluster, run, wait_for, wait_within},
 };
 
-pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
-pub(super) const CONFIGS: &str = "offsets.topic.num.partitions=2\ntransaction.state.log.num.partitions=2\n\
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const CONFIGS: &str = "offsets.topic.num.partitions=2\ntransaction.state.log.num.partitions=2\n\
     group.initial.rebalance.delay.ms=0\nbroker.session.timeout.ms=6000\n";
 
 /// Starts three nodes with the record `a` in the topic `orders`.
@@ -23,27 +23,27 @@ pub(super) fn with_orders(mut cluster: Cluster, replicas: u32) -> Cluster {
     cluster
 }
 
-pub(super) fn start_all(cluster: &mut Cluster) {
+pub(crate) fn start_all(cluster: &mut Cluster) {
     cluster.ids().into_iter().for_each(|id| cluster.node(id).start());
     cluster.wait_ready();
 }
 
 #[track_caller]
-pub(super) fn client(cluster: &Cluster, arguments: &str) -> String {
+pub(crate) fn client(cluster: &Cluster, arguments: &str) -> String {
     let out = cluster.quorate(&arguments.split(' ').collect::<Vec<_>>(), "");
     assert!(out.ok, "{arguments}: {out:?}\n{}", cluster.logs());
     out.stdout
 }
 
 #[track_caller]
-pub(super) fn produce(cluster: &Cluster, topic: &str, value: &str) {
+pub(crate) fn produce(cluster: &Cluster, topic: &str, value: &str) {
     let out = cluster.quorate(&["produce", topic, "--acks", "all", "--timeout", "40"], value);
     assert!(out.ok, "{out:?}\n{}", cluster.logs());
 }
 
 /// Waits until the committed records of a topic are `expected`.
 #[track_caller]
-pub(super) fn assert_records(cluster: &Cluster, topic: &str, expected: &str) {
+pub(crate) fn assert_records(cluster: &Cluster, topic: &str, expected: &str) {
     let mut read = String::new();
     wait_within(TIMEOUT, || {
         let mut kcat = cluster.client(Client::Kcat);
@@ -73,7 +73,7 @@ pub(super) fn assert_continues(cluster: &Cluster, records: &str) {
     cluster.create_topic(&format!("after-{records}"), 1, 1);
 }
 
-pub(super) fn wipe(cluster: &mut Cluster, ids: &[u32]) {
+pub(crate) fn wipe(cluster: &mut Cluster, ids: &[u32]) {
     ids.iter().for_each(|id| cluster.node(*id).kill());
     ids.iter().for_each(|id| fs::remove_dir_all(cluster.node(*id).data()).unwrap());
 }

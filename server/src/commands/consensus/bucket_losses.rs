@@ -1,0 +1,149 @@
+//! Prints what a cluster loses when it is restored from its bucket. The output has the same length for any number of partitions.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use chrono::DateTime;
+use quorate_client::terminal::{plural::plural, units};
+use quorate_core::{
+    broker::bucket_restore::BucketBackup,
+    ids::PartitionId,
+    metadata::{
+        Image,
+        configs::keys::{
+            QUORATE_FIRST_USERS_FILE, QUORATE_TIERED_BACKUP_CREDENTIALS, QUORATE_TIERED_BACKUP_INTERVAL_MS,
+        },
+        image::Topic,
+        internal_topics::is_internal,
+    },
+};
+
+use super::summary::{LISTED_MAX, print_list};
+use crate::config::ServerConfig;
+
+/// The partitions of a topic whose ends are listed.
+const ENDS_MAX: usize = 8;
+/// Twice the default interval of the offsets' backups.
+const RECENT_WRITE_MS: i64 = 600_000;
+
+/// `image` is the origin of the restored generation.
+pub(super) fn print(backup: &BucketBackup, image: &Image, config: &ServerConfig, now_ms: i64) {
+    outputln!("The metadata is from {}.", time(backup.metadata.created_ms, now_ms));
+    let topics = image.names.keys().filter(|name| !is_internal(name)).filter_map(|name| image.topic(name));
+    let (tiered, local): (Vec<_>, Vec<_>) = topics.partition(|topic| image.tiered.epoch(topic.id).is_some());
+    if !tiered.is_empty() {
+        outputln!("Tiered topics lose the records that were not uploaded:");
+    }
+    tiered.iter().take(LISTED_MAX).for_each(|topic| outputln!("  {}", describe_topic(backup, topic, now_ms)));
+    if tiered.len() > LISTED_MAX {
+        outputln!("  and {}", plural(tiered.len() - LISTED_MAX, "more topic"));
+    }
+    print_list("Topics that are not tiered return empty", local.iter().map(|topic| &topic.name));
+    print_offsets(backup, image, now_ms);
+    outputln!(
+        "Transactions are not restored: open ones end, one may be restored in only some of its partitions, and their producers \
+         must restart."
+    );
+    print_credentials(backup, config);
+    let copies = image.mirrors.topics.iter().filter(|(_, topic)| topic.state().is_copy());
+    let copies = copies.filter_map(|(id, _)| Some(&image.topics.get(id)?.name));
+    print_list("Mirrored topics halt until 'quorate mirror resync'", copies);
+    let unknown = backup.unknown.iter().map(|(prefix, name)| match name {
+        Some(name) => format!("{prefix} ({name})"),
+        None => prefix.clone(),
+    });
+    print_list("Prefixes that the metadata lacks, which are neither restored nor deleted", unknown);
+    warn_of_recent_writes(backup, now_ms);
+}
+
+fn describe_topic(backup: &BucketBackup, topic: &Topic, now_ms: i64) -> String {
+    let ids = (0..).take(topic.partitions.len()).map(|index| PartitionId { topic: topic.id, index });
+    let logs: Vec<_> = ids.map(|id| backup.partitions.get(&id)).collect();
+    let ends: Vec<i64> = logs.iter().map(|log| log.map_or(0, |log| log.end.0)).collect();
+    let ends = match (ends.iter().min(), ends.iter().max()) {
+        (Some(min), Some(max)) if ends.len() > ENDS_MAX => format!("{min} to {max}"),
+        _ => Vec::from_iter(ends.iter().map(i64::to_string)).join(" "),
+    };
+    let mut line = format!("{}: {}, end offsets {ends}", topic.name, plural(logs.len(), "partition"));
+    let times: Vec<i64> = logs.iter().filter_map(|log| (*log)?.newest_ms).collect();
+    let (Some(&earliest), Some(&latest)) = (times.iter().min(), times.iter().max()) else {
+        return line + ", no uploaded record";
+    };
+    line += &format!(", last record from {}", time(latest, now_ms));
+    if earliest / 1000 < latest / 1000 {
+        line += &format!(", in one partition from {}", time(earliest, now_ms));
+    }
+    if times.len() < logs.len() {
+        line += &format!(", no uploaded record in {}", plural(logs.len() - times.len(), "partition"));
+    }
+    line
+}
+
+fn print_offsets(backup: &BucketBackup, image: &Image, now_ms: i64) {
+    let (mut groups, mut lowered) = (BTreeSet::new(), BTreeMap::<&str, usize>::new());
+    for (key, stored) in backup.offsets.values().flat_map(|shard| &shard.offsets) {
+        let Some(restore) = image.tiered.restores.get(&key.topic) else { continue };
+        groups.insert(&key.group);
+        if stored.offset > restore.end(key.partition).0 {
+            *lowered.entry(&key.group).or_default() += 1;
+        }
+    }
+    let Some(latest) =
+        backup.offsets.values().map(|shard| shard.created_ms).max().filter(|_| !groups.is_empty())
+    else {
+        return outputln!(
+            "The bucket has no offsets of groups: consumers start as auto.offset.reset selects."
+        );
+    };
+    outputln!(
+        "The offsets of {} are from {}. Commits of the last {} are lost, so consumers repeat records.",
+        plural(groups.len(), "group"),
+        time(latest, now_ms),
+        QUORATE_TIERED_BACKUP_INTERVAL_MS.name
+    );
+    let lowered = lowered.iter().map(|(group, count)| format!("{group} ({})", plural(*count, "partition")));
+    print_list("Groups whose offsets are lowered to the restored ends", lowered);
+}
+
+fn print_credentials(backup: &BucketBackup, config: &ServerConfig) {
+    if backup.omitted_credentials == 0 {
+        return;
+    }
+    let key = QUORATE_FIRST_USERS_FILE.name;
+    let remedy = if config.file.contains_key(key) {
+        format!("The users of {key} are created again")
+    } else {
+        format!(
+            "Log in as a super user with a certificate or a static password, or set {key} on the controllers"
+        )
+    };
+    outputln!(
+        "All SCRAM users, delegation tokens and secrets in dynamic configs are lost, {} in all, because {} was false. {remedy}.",
+        backup.omitted_credentials,
+        QUORATE_TIERED_BACKUP_CREDENTIALS.name
+    );
+}
+
+fn warn_of_recent_writes(backup: &BucketBackup, now_ms: i64) {
+    let offsets = backup.offsets.values().map(|shard| shard.created_ms);
+    let records = backup.partitions.values().filter_map(|log| log.newest_ms);
+    let latest = offsets.chain(records).fold(backup.metadata.created_ms, i64::max);
+    if now_ms.saturating_sub(latest) < RECENT_WRITE_MS {
+        outputln!(
+            "Warning: the cluster was still running at {}. Make sure that all its nodes are stopped: the restored cluster takes \
+             over the bucket.",
+            time(latest, now_ms)
+        );
+    }
+}
+
+/// `2026-01-31 12:00:00 UTC (2 min 5 s ago)`.
+fn time(ms: i64, now_ms: i64) -> String {
+    let date = DateTime::from_timestamp(ms.div_euclid(1000), 0).unwrap_or_default();
+    match u64::try_from(now_ms.saturating_sub(ms)) {
+        Ok(age) => format!("{date} ({} ago)", units::duration(Duration::from_millis(age))),
+        Err(_) => date.to_string(),
+    }
+}
