@@ -6,15 +6,18 @@ use futures_util::future::{join, try_join_all};
 
 use super::context::Context;
 use crate::{
+    broker::bucket::backups,
     controller::tiered::removal_time_ms,
     ids::TopicId,
     metadata::{
         configs::keys,
+        generation,
         settings::is_cleanup_paused,
         tiered::{Prefix, TieredAction},
     },
     tiered::{
-        keys::{TOPICS, parse_topic_prefix, topic_prefix},
+        backup::MetadataBackup,
+        keys::{METADATA_BACKUP, TOPICS, parse_topic_prefix, topic_prefix},
         store::{Depth, StoreError},
     },
 };
@@ -78,7 +81,7 @@ async fn remove_due(context: &Context<'_>) {
 async fn remove(context: &Context<'_>, key: (TopicId, u32)) -> bool {
     let node = context.node;
     let Some(retired) = node.image().tiered.retired.get(&key).cloned() else { return true };
-    if context.bucket.check().is_err() {
+    if context.bucket.check().is_err() || is_taken_over(context).await.unwrap_or(true) {
         return false;
     }
     if !retired.is_removing && !context.propose(TieredAction::BeginRemoval(Prefix::new(key))).await {
@@ -99,6 +102,14 @@ async fn remove(context: &Context<'_>, key: (TopicId, u32)) -> bool {
             false
         }
     }
+}
+
+/// A cluster that was restored from the bucket has the same claim, and may use a prefix that this one has retired. The backup of
+/// the metadata reports this, because it fails too.
+async fn is_taken_over(context: &Context<'_>) -> Result<bool, StoreError> {
+    let object = backups::find(context.bucket, METADATA_BACKUP).await?;
+    let stored = object.and_then(|object| MetadataBackup::decode(&object.bytes).ok());
+    Ok(stored.is_some_and(|stored| stored.losses > generation::losses(&context.node.image())))
 }
 
 /// Deletes objects until two listings in a row are empty: one may be stale, and a leader may have written during the first pass.
@@ -161,3 +172,7 @@ async fn unknown_prefixes(context: &Context<'_>) -> Result<Vec<String>, StoreErr
     });
     Ok(prefixes)
 }
+
+#[cfg(test)]
+#[path = "removal_test.rs"]
+mod tests;
