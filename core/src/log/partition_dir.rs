@@ -42,7 +42,7 @@ impl Log {
     }
 
     /// Creates the directory of a new log, without a sync.
-    pub(super) fn create_dir(&mut self) -> io::Result<()> {
+    pub(crate) fn create_dir(&mut self) -> io::Result<()> {
         let (disk, dir) = (&*self.files.disk, &self.files.dir);
         if let DirState::Missing(topic) = self.dir_state {
             if disk.exists(dir)? {

@@ -1,6 +1,6 @@
 //! Producer state snapshots: `.snapshot` files, from which the recovery of [`ProducerStates`] starts.
 //!
-//! A snapshot is written when a segment is rolled and with a full sync. It is never synced. A torn one
+//! A snapshot is written when a segment is rolled and with a full sync. Only a tiered log syncs one. A torn one
 //! has an invalid checksum; recovery then uses an older one. So those at the start of a segment are kept as long as it, and only
 //! the newest of the others.
 //!
@@ -12,17 +12,18 @@ use std::io::{self, IoSlice};
 use super::{
     error::DiskFailure,
     file_names::{FileKind, file_path, parse_file_name},
+    files::Files,
     log::Log,
     producer_states::ProducerStates,
     segment::Segment,
 };
 use crate::{
     ids::Offset,
-    runtime::{Open, is_path_error, read_file},
+    runtime::{Open, is_out_of_descriptors, is_path_error, read_file},
 };
 
 /// The maximum size of a snapshot: more than a million producers.
-pub(super) const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
+const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
 impl Log {
     /// Returns whether a snapshot should be written: recovery would read many batches, or need deleted ones.
@@ -69,13 +70,20 @@ impl Log {
             self.aborted.note_marker();
         }
         let path = file_path(&self.files.dir, at, FileKind::Snapshot);
-        let written = self.files.disk.open(&path, Open::Write).and_then(|file| {
-            if !file.is_empty()? {
-                file.set_len(0)?;
-            }
-            file.write_at(&mut [IoSlice::new(&producers.encode())], 0)
-        });
+        // A tiered log may have synced this one, and deleted the batches before it.
+        let is_kept = self.is_tiered()
+            && self.is_segment_start(at)
+            && matches!(read_intact(&self.files, at), Ok(Some(_)));
+        let written = if is_kept { Ok(()) } else { self.write_snapshot_file(producers, at) };
         written.and_then(|()| self.replace_snapshot(at)).map_err(|source| DiskFailure { path, source })
+    }
+
+    pub(super) fn write_snapshot_file(&self, producers: &ProducerStates, at: Offset) -> io::Result<()> {
+        let file = self.files.disk.open(&file_path(&self.files.dir, at, FileKind::Snapshot), Open::Write)?;
+        if !file.is_empty()? {
+            file.set_len(0)?;
+        }
+        file.write_at(&mut [IoSlice::new(&producers.encode())], 0)
     }
 
     /// Makes the snapshot at an offset the newest one, and removes the one that is not needed any more.
@@ -145,6 +153,14 @@ impl Log {
             tracing::warn!("{}: {error}; falling back to an older producer snapshot", path.display());
         }
         Ok(decoded.ok())
+    }
+}
+
+/// Returns `None` if the snapshot is missing or damaged.
+pub(super) fn read_intact(files: &Files, at: Offset) -> io::Result<Option<ProducerStates>> {
+    match read_file(&*files.disk, &files.path(at, FileKind::Snapshot), SNAPSHOT_BYTES_MAX) {
+        Err(error) if is_out_of_descriptors(&error) => Err(error),
+        content => Ok(content.ok().and_then(|content| ProducerStates::decode(&content).ok())),
     }
 }
 

@@ -62,6 +62,7 @@ pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName
         not_durable: BTreeSet::new(),
         states: StateTable::new(stored),
         joins: IsrJoins::default(),
+        lost: BTreeSet::new(),
     };
     let mut applied = node.applied();
     loop {
@@ -104,6 +105,8 @@ struct Reconciler {
     not_durable: BTreeSet<TopicId>,
     states: StateTable<Arc<Replica>>,
     joins: IsrJoins,
+    /// The sole replicas of tiered topics whose directories are lost, until empty ones replace them.
+    lost: BTreeSet<PartitionName>,
 }
 
 impl Reconciler {
@@ -306,6 +309,7 @@ impl Reconciler {
             Action::AddEmpty(placed) => {
                 let load = self.load_of(placed);
                 if let Some(replica) = self.loader.create(&load) {
+                    self.record_loss(name, &replica);
                     self.add(&replica, placed);
                 }
             }
@@ -340,15 +344,29 @@ impl Reconciler {
                 self.request_removal(name.clone(), disposal, wal_entries)
             }
             Action::RemoveLost(path) => {
-                let path = path.display();
-                tracing::warn!(
-                    "records lost: {path} is missing, and this sole replica starts empty at offset 0"
-                );
+                let (path, image) = (path.display(), &self.applied);
+                let is_tiered =
+                    image.topic(topic).is_some_and(|topic| image.tiered.epoch(topic.id).is_some());
+                let start = if is_tiered { "after the uploaded records" } else { "empty at offset 0" };
+                tracing::warn!("records lost: {path} is missing, and this sole replica starts {start}");
+                self.lost.extend(is_tiered.then(|| name.clone()));
                 self.request_removal(name.clone(), Disposal::Delete, None);
             }
             Action::Keep(reason) => {
                 tracing::warn!("{topic}-{index} is not placed on this node, and is not deleted: {reason}");
             }
+        }
+    }
+
+    /// An empty directory makes the successor of a lost replica wait for the manifest, also after a restart.
+    fn record_loss(&mut self, name: &PartitionName, replica: &Replica) {
+        if self.lost.remove(name)
+            && let Err(error) = replica.with_log(|log, _| log.create_dir())
+        {
+            let (topic, index) = name;
+            tracing::error!(
+                "{topic}-{index} starts at offset 0, because its directory cannot be created: {error}"
+            );
         }
     }
 

@@ -2,10 +2,13 @@
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
+use quorate_protocol::{builder::BatchBuilder, compression::Codec};
+
 use crate::{
     broker::{cluster_test::live, tiering::testing::TieredCluster},
-    ids::{NodeId, Offset},
+    ids::{NodeId, Offset, ProducerId},
     metadata::configs::resource_type::TOPIC,
+    partition::replica::Acks,
     runtime::{Disk as _, simulated::Crash},
 };
 
@@ -17,10 +20,13 @@ fn offsets(cluster: &TieredCluster, node: i32) -> Option<[i64; 3]> {
     Some([replica.progress().log_start.0, replica.local_start()?.0, replica.progress().log_end.0])
 }
 
-/// Returns a cluster whose two records are only in the bucket.
+/// Returns a cluster whose two records are only in the bucket. The first has a producer id.
 async fn uploaded(nodes: i32) -> TieredCluster {
     let cluster = TieredCluster::new(nodes, 1, &[("local.retention.bytes", "0")]).await;
-    cluster.upload("first").await;
+    let first = BatchBuilder::new(Codec::None.into()).producer(ProducerId(7), 0, 0);
+    let first = first.simple(cluster.clock.wall_ms(), None, None).build_uncompressed();
+    cluster.leader().await.1.append_as_leader(&first, Acks::All).unwrap();
+    cluster.uploaded(Offset(0)).await;
     cluster.upload("second").await;
     let is_deleted = |node| offsets(&cluster, node) == Some([0, 2, 2]);
     cluster.eventually("all replicas have deleted their segments", || (1..=nodes).all(is_deleted)).await;
@@ -61,6 +67,14 @@ async fn a_sole_replica_whose_directory_is_lost_continues_after_the_bucket() {
     cluster.kill(1);
     cluster.disks[&1].crash(Crash::PowerLoss);
     cluster.disks[&1].remove_dir_all(&dir).unwrap();
+    cluster.bucket.is_down.store(true, Relaxed);
+    for _ in 0..2 {
+        restart(&mut cluster, 1).await;
+        cluster.clock.sleep(SECOND * 6).await;
+        assert!(!cluster.replica(1).unwrap().progress().leads);
+        cluster.kill(1);
+    }
+    cluster.bucket.is_down.store(false, Relaxed);
     restart(&mut cluster, 1).await;
     assert_eq!(cluster.upload("third").await, Offset(2));
     assert_eq!(offsets(&cluster, 1).unwrap()[0], 0);
@@ -87,6 +101,7 @@ async fn a_move_between_log_directories_keeps_both_starts_while_the_bucket_is_do
     restart(&mut cluster, 1).await;
     let (_, leader) = cluster.leader().await;
     assert_eq!((offsets(&cluster, 1), leader.epochs()), (Some([0, 2, 3]), epochs));
+    assert_eq!(leader.with_log(|log, _| log.producers_before(Offset(2))).unwrap().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,4 +143,17 @@ async fn replicas_are_not_dormant_while_their_topic_is_tiered() {
             !is_dormant() && cluster.replica(1).unwrap().remote_log().is_some()
         })
         .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sole_replica_serves_after_a_power_cut_while_the_bucket_is_down_also_if_it_is_empty() {
+    let mut cluster = TieredCluster::new(1, 1, &[]).await;
+    cluster.bucket.is_down.store(true, Relaxed);
+    for offset in 0..2 {
+        cluster.clock.sleep(SECOND * 6).await;
+        cluster.kill(1);
+        cluster.disks[&1].crash(Crash::PowerLoss);
+        restart(&mut cluster, 1).await;
+        assert_eq!(cluster.write("record").await, Offset(offset));
+    }
 }

@@ -26,7 +26,7 @@ use quorate_protocol::{
 
 use crate::{
     broker::tiering::testing::{Fault, TieredCluster},
-    handler::testing::Peer,
+    handler::{fetch_session::replica_selector::DEBUGGING_REPLICA, testing::Peer},
     ids::{Offset, PartitionId, ProducerId},
     partition::{
         replica::{Acks, Replica},
@@ -267,4 +267,26 @@ async fn a_leader_that_starts_while_the_bucket_refuses_writes_reads_it() {
     assert_eq!(fixture.consume("orders", 0, 0).await.len(), 6);
     assert_eq!(fixture.list("orders", 0, 0).await.1, 0);
     assert!(leader.remote_log().is_none());
+}
+
+/// franz-go stays with a follower that returns an error.
+#[tokio::test(start_paused = true)]
+async fn a_follower_reads_the_bucket_also_after_further_uploads() {
+    let cluster = TieredCluster::new(3, 1, &[("local.retention.bytes", "0")]).await;
+    let node = cluster.leader().await.0 % 3 + 1;
+    let mut peer = Peer::connect(&cluster.nodes[&node].handlers, "INTERNAL");
+    for value in ["first", "second"] {
+        let offset = cluster.upload(value).await;
+        let local_start = || cluster.broker(node).replica(cluster.partition())?.local_start();
+        cluster.eventually("the disk lacks the record", || local_start() > Some(offset)).await;
+        let request = FetchRequest {
+            replica: DEBUGGING_REPLICA,
+            max_wait_ms: 5000,
+            ..request(&[("orders", offset.0)])
+        };
+        let fetched = peer.fetch(&request, VERSION).await.partitions.remove(0);
+        assert_eq!(fetched.error, ErrorCode::NONE);
+        let bytes = fetched.records.to_bytes().unwrap();
+        assert_eq!(Batches::of(&bytes).next().unwrap().unwrap().header().base_offset, offset);
+    }
 }

@@ -92,9 +92,9 @@ impl LogTiers {
 
     /// Follows [`Self::truncated`] if the log is empty and begins at `start`.
     pub(super) fn restarted(&mut self, start: Offset) {
-        match self.covers(start) {
-            true => self.without_producers = Some(start),
-            false => self.set(start, None),
+        self.without_producers = Some(start);
+        if !self.covers(start) {
+            self.set(start, None);
         }
     }
 
@@ -128,10 +128,9 @@ impl Log {
         self.log_start() < self.start
     }
 
-    /// Returns whether the log is empty, and lacks the producer states of the records in the bucket.
+    /// Returns whether a tiered log is empty, and lacks the producer states of the records before it.
     pub(crate) fn lacks_remote_producers(&self) -> bool {
-        let is_emptied = self.tiers.as_ref().is_some_and(|tiers| tiers.without_producers == Some(self.end));
-        is_emptied && self.has_remote_only_records()
+        self.tiers.as_ref().is_some_and(|tiers| tiers.without_producers == Some(self.end))
     }
 
     /// Sets the tiered epoch; `None` if the topic is not tiered. With another one, the local start becomes the log start offset.
@@ -267,7 +266,7 @@ impl Log {
         if self.start > stored.tiered_end.max(stored.log_start) {
             return Ok(());
         }
-        self.raise_start(stored.log_start);
+        // The checkpoint does not raise the local start: it may be of an earlier tiered epoch, and of other records.
         let mut tiers = LogTiers::new(stored.tiered_epoch, stored.log_start.min(self.start));
         tiers.stored_end = stored.tiered_end.min(self.end);
         tiers.tiered_end = Some(tiers.stored_end);

@@ -4,7 +4,7 @@ use std::{io, path::PathBuf, sync::Arc};
 
 use crate::{
     ids::Offset,
-    log::{DiskFailure, Log, ReadError, file_names::FileKind},
+    log::{DiskFailure, Log, ReadError, file_names::FileKind, producer_states::ProducerStates},
     runtime::{Disk, Open},
 };
 
@@ -105,6 +105,15 @@ impl Log {
             return Ok(false);
         }
         self.roll(self.end).map(|_| true)
+    }
+
+    /// Writes the lost producer snapshot of the segment at `base`.
+    pub(crate) fn restore_snapshot(
+        &mut self,
+        producers: &ProducerStates,
+        base: Offset,
+    ) -> Result<(), DiskFailure> {
+        self.write_snapshot_file(producers, base).map_err(|source| self.failure(source))
     }
 
     /// Returns the sync of the producer snapshot of the segment with offset `start`.

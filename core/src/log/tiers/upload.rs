@@ -8,14 +8,12 @@ use crate::{
     ids::{LeaderEpoch, Offset},
     log::{
         AbortedReader, AbortedTransaction, Log, LogConfig,
-        file_names::FileKind,
         files::Files,
-        producer_snapshots::SNAPSHOT_BYTES_MAX,
+        producer_snapshots::read_intact,
         producer_states::ProducerStates,
         scan::{BatchScanner, SCAN_BYTES, ScanError},
         segment::Segment,
     },
-    runtime::{is_out_of_descriptors, read_file},
 };
 
 /// `remote.copy.lag.ms` and `remote.copy.lag.bytes`. A closed segment is due once either is reached; `None` never is.
@@ -147,6 +145,14 @@ impl UploadSource {
         self.try_read().map_err(|error| error.to_string())
     }
 
+    /// Blocks. Returns the producer states at the end of the segment if their snapshot is missing or damaged.
+    pub(crate) fn missing_snapshot(&self) -> Result<Option<ProducerStates>, String> {
+        match read_intact(&self.files, self.offsets.end) {
+            Ok(Some(_)) => Ok(None),
+            _ => self.producers_at_end().map(Some).map_err(|error| error.to_string()),
+        }
+    }
+
     fn try_read(&self) -> Result<Option<SegmentUpload>, ScanError> {
         let Self { files, config, .. } = self;
         let Some((segment, _)) = self.segments.last() else { return Ok(None) };
@@ -163,12 +169,12 @@ impl UploadSource {
 
     /// Snapshots are not synced, so the one at the end may have to be rebuilt from an earlier one.
     fn producers_at_end(&self) -> Result<ProducerStates, ScanError> {
-        if let Some(producers) = self.snapshot_at(self.offsets.end)? {
+        if let Some(producers) = read_intact(&self.files, self.offsets.end)? {
             return Ok(producers);
         }
         let (mut first, mut producers) = (0, ProducerStates::default());
         for (at, (segment, _)) in self.segments.iter().enumerate().rev() {
-            if let Some(found) = self.snapshot_at(segment.base())? {
+            if let Some(found) = read_intact(&self.files, segment.base())? {
                 (first, producers) = (at, found);
                 break;
             }
@@ -185,12 +191,5 @@ impl UploadSource {
             }
         }
         Ok(producers)
-    }
-
-    fn snapshot_at(&self, offset: Offset) -> Result<Option<ProducerStates>, ScanError> {
-        match read_file(&*self.files.disk, &self.files.path(offset, FileKind::Snapshot), SNAPSHOT_BYTES_MAX) {
-            Err(error) if is_out_of_descriptors(&error) => Err(error.into()),
-            content => Ok(content.ok().and_then(|content| ProducerStates::decode(&content).ok())),
-        }
     }
 }

@@ -14,7 +14,7 @@ use super::{OpenTransaction, Replica, Role, State, mirror_state::marker_of, trun
 use crate::{
     ids::{LeaderEpoch, Offset},
     log::{RemoteRange, producer_states::ProducerStates},
-    metadata::{image::Partition, mirror::MirrorState},
+    metadata::{image::Partition, mirror::MirrorState, restore::is_loss_between},
     tiered::{manifest::RemoteLog, segment::SegmentMeta},
 };
 
@@ -75,6 +75,7 @@ impl Replica {
             leader.release();
             leader.request_positions();
         }
+        self.refresh_tiers(&guard);
         self.advance_and_notify(guard, self.clock.now());
         result
     }
@@ -180,11 +181,12 @@ impl Replica {
 
 impl State {
     /// Returns whether a new leader with this state has to wait for the manifest. A sole replica is elected cleanly also after the
-    /// loss of its files.
+    /// loss of its files. It then has an empty directory, and one that has never been written has none.
     pub(super) fn awaits_manifest(&self, wanted: &Partition) -> bool {
-        let may_be_lost = wanted.replicas.len() == 1
-            && wanted.leader_epoch > LeaderEpoch(0)
-            && self.log.end_offset() == Offset(0);
+        // A cluster that is restored onto empty disks has no trace of its logs.
+        let may_have_existed = self.log.has_dir() || is_loss_between(LeaderEpoch(0), wanted.leader_epoch);
+        let may_be_lost =
+            wanted.replicas.len() == 1 && self.log.end_offset() == Offset(0) && may_have_existed;
         self.tiers.is_some() && (wanted.recovering || may_be_lost)
     }
 

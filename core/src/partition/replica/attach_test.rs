@@ -1,7 +1,10 @@
 //! Leaders and followers that take their start or their end from the bucket.
 
 use super::*;
-use crate::metadata::mirror::{EPOCH_DISTANCE, MirrorState};
+use crate::{
+    metadata::mirror::{EPOCH_DISTANCE, MirrorState},
+    runtime::{read_file, replace_file},
+};
 
 const MOVED: ErrorCode = ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE;
 
@@ -221,4 +224,29 @@ async fn a_copy_keeps_the_epochs_of_its_source_and_follows_its_start_past_the_bu
     tiered.tier().await;
     assert_eq!(NODES.map(|node| tiered.offsets(node)), [[100, 101, 101]; 3]);
     assert_eq!(tiered.remote.epochs(), [(LeaderEpoch(5), Offset(100))]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_checkpoint_of_an_earlier_tiered_epoch_deletes_no_record_of_a_log_that_has_started_again() {
+    let earlier = Tiered::with_two_epochs().await;
+    earlier.leader().delete_records(Some(Offset(3))).unwrap();
+    earlier.leader().store_tiers().unwrap();
+    let checkpoint = read_file(&earlier.disks[0], CHECKPOINT.as_ref(), 1000).unwrap();
+
+    let mut tiered = Tiered::new();
+    tiered.segment(&["a", "b"]).await;
+    tiered.tiering.tiered_epoch = 2;
+    tiered.restart(NODES[0], |disk| replace_file(disk, CHECKPOINT.as_ref(), &checkpoint).unwrap());
+    assert_eq!(tiered.offsets(NODES[0]), [0, 0, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_leader_reports_the_log_start_offset_that_the_manifest_has_lowered() {
+    let mut tiered = Tiered::with_two_epochs().await;
+    tiered.elect(NODES[0]);
+    tiered.restart(NODES[0], |disk| disk.remove_file(CHECKPOINT.as_ref()).unwrap());
+    assert_eq!(tiered.leader().tiers().unwrap().log_start, Offset(4));
+    tiered.attach().unwrap();
+    let _append = tiered.leader().state.lock();
+    assert_eq!(tiered.leader().tiers().unwrap().log_start, Offset(0));
 }

@@ -399,14 +399,9 @@ impl State {
             }
         } else if self.leading_or_following(query.leader_epoch)?.is_none()
             && query.from >= self.log.log_start()
+            && !matches!(self.divergence(query), Ok(None))
         {
-            // Only the leader reads the bucket.
-            if query.from < self.log.start_offset() {
-                return Err(NotServed::NotLeader.into());
-            }
-            if !matches!(self.divergence(query), Ok(None)) {
-                return Err(FetchError::NotAvailable);
-            }
+            return Err(FetchError::NotAvailable);
         }
         Ok(())
     }

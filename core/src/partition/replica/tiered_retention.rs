@@ -136,6 +136,9 @@ impl Replica {
             state.roll_for_upload()?;
         }
         let (end, truncations) = (state.log.end_of_oldest(1).unwrap_or(limit), state.log.truncations());
+        if state.log.log_start() < end {
+            restore_snapshot(state)?;
+        }
         let (snapshot, names) = (state.log.begin_snapshot_sync(end), state.log.begin_dir_sync());
         let synced = MutexGuard::unlocked(state, || snapshot.run());
         if state.is_stopped() {
@@ -182,6 +185,19 @@ impl Replica {
         self.advance_and_notify(guard, self.clock.now());
         deleted
     }
+}
+
+/// Rebuilds the producer snapshot at the end of the oldest segment if a power cut has torn it. Releases the lock meanwhile.
+fn restore_snapshot(state: &mut MutexGuard<'_, State>) -> Result<(), ReadError> {
+    let Some(source) = state.log.begin_upload(state.log.start_offset()) else { return Ok(()) };
+    let (end, truncations) = (source.offsets.end, state.log.truncations());
+    let missing = MutexGuard::unlocked(state, || source.missing_snapshot());
+    if !state.is_served() || state.log.truncations() != truncations {
+        return Ok(());
+    }
+    // The log repeats a failed read, and handles its cause.
+    let missing = missing.or_else(|_| state.log.producers_before(end).map(Some))?;
+    missing.map_or(Ok(()), |producers| Ok(state.log.restore_snapshot(&producers, end)?))
 }
 
 impl State {

@@ -125,6 +125,11 @@ impl Replica {
         let Some(state) = self.state.try_lock_for(LOCK_TIMEOUT) else {
             return self.last_tiers.lock().as_deref().copied();
         };
+        self.refresh_tiers(&state)
+    }
+
+    /// Must follow a fall of the log start offset on a leader, or the manifest could follow the earlier one.
+    pub(super) fn refresh_tiers(&self, state: &State) -> Option<Tiers> {
         let tiers = state.describe_tiers(self.clock.wall_ms())?;
         **self.last_tiers.lock().get_or_insert_with(|| Box::new(tiers)) = tiers;
         Some(tiers)

@@ -243,6 +243,8 @@ impl Tiered {
         tiered.segment(&["c", "d"]).await;
         tiered.tier().await;
         assert_eq!(NODES.map(|node| tiered.offsets(node)), [[0, 4, 4]; 3]);
+        // A power cut could undo the deletions.
+        tiered.disks.iter().for_each(|disk| disk.sync_dir(DIR.as_ref()).unwrap());
         tiered
     }
 }
@@ -291,7 +293,7 @@ async fn clients_see_the_offsets_and_epochs_of_both_tiers_also_after_a_restart_w
         at_least_one: true,
     };
     assert_eq!(leader.read(&query).unwrap().diverging.unwrap().end, Offset(2));
-    assert_eq!(tiered.at(NODES[0]).read(&query).unwrap_err().error_code(), ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    assert_eq!(tiered.at(NODES[0]).read(&query).unwrap_err().error_code(), ErrorCode::OFFSET_NOT_AVAILABLE);
     tiered.segment(&["e"]).await;
     let redirect = |from| leader.preferred_read_replica(Offset(from), Duration::MAX, |_| true).is_some();
     assert_eq!([3, 4].map(redirect), [false, true]);
@@ -318,6 +320,21 @@ async fn a_power_cut_during_a_deletion_loses_no_offset_epoch_or_producer() {
             break;
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_torn_producer_snapshot_is_rebuilt_before_the_batches_before_it_are_deleted() {
+    let mut tiered = Tiered::new();
+    tiered.leader().append_as_leader(&idempotent("a", 0, 0), Acks::All).unwrap();
+    tiered.segment(&["b"]).await;
+    let producers = tiered.producers(NODES[0]);
+    tiered.disks[0].flip_bit(format!("{DIR}/{:020}.snapshot", 2).as_ref(), 20, 0).unwrap();
+    tiered.tier().await;
+    // This one must not replace the synced file.
+    tiered.leader().with_log(|log, producers| log.write_producer_snapshot(producers, Offset(2))).unwrap();
+    assert_eq!(tiered.disks[0].is_clean(format!("{DIR}/{:020}.snapshot", 2).as_ref()).ok(), Some(true));
+    tiered.restart(NODES[0], |disk| _ = disk.remove_file(format!("{DIR}/{:020}.log", 0).as_ref()));
+    assert_eq!((tiered.offsets(NODES[0]), tiered.producers(NODES[0])), ([0, 2, 2], producers));
 }
 
 #[tokio::test(start_paused = true)]
@@ -377,6 +394,7 @@ async fn uploads_wait_for_the_copy_lag_unless_the_disk_is_short_of_space() {
     tiered.clock.sleep(Duration::from_secs(70)).await;
     assert_eq!(tiered.leader().tiers().unwrap().lag.as_secs(), 10);
     assert_eq!(tiered.store(), 3);
+    tiered.replicate(&NODES).await;
 
     tiered.configure(|_, tiering| tiering.copy_lag = CopyLag { ms: None, bytes: None });
     tiered.segment(&["d"]).await;
