@@ -1,8 +1,8 @@
 //! A node of the cluster. [`start`] constructs its parts in this order, over a shared [`NodeContext`]:
 //!
 //! ```text
-//!   Storage ◄─ MetadataLog ◄─ ControllerServer ◄─ ControllerClient ◄─ Replication ◄─ TransactionClient, ShareStateClient
-//!           ◄─ Coordinators ◄─ SharePartitions ◄─ Mirrors
+//!   Storage ◄─ MetadataLog ◄─ ControllerServer ◄─ ControllerClient ◄─ Replication ◄─ Tiering ◄─ RemoteReads
+//!           ◄─ TransactionClient, ShareStateClient ◄─ Coordinators ◄─ SharePartitions ◄─ Mirrors
 //! ```
 //! A part uses only earlier ones, and a task gets only its part. Request handlers use the facade [`Broker`], which exists before
 //! the parts, so that the listeners respond before anything else runs.

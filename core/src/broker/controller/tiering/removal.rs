@@ -18,7 +18,7 @@ use crate::{
     tiered::{
         backup::MetadataBackup,
         keys::{METADATA_BACKUP, TOPICS, parse_topic_prefix, topic_prefix},
-        store::{Depth, StoreError},
+        store::{Depth, StoreError, StoreErrorKind},
     },
 };
 
@@ -98,7 +98,12 @@ async fn remove(context: &Context<'_>, key: (TopicId, u32)) -> bool {
             context.propose(TieredAction::EndRemoval(Prefix::new(key))).await
         }
         Err(error) => {
-            tracing::debug!("objects of topic {name} remain in the bucket: {error}");
+            // The bucket reports its outages itself.
+            if error.kind == StoreErrorKind::Rejected {
+                tracing::warn!(
+                    "objects of topic {name} remain in the bucket: {error}. Permit the credentials to list and delete them"
+                );
+            }
             false
         }
     }
