@@ -11,7 +11,7 @@ use quorate_protocol::{
 
 use super::{
     handlers::{Handler, Handlers},
-    partitions::find_named_topic,
+    partitions::{find_named_topic, visible_topics},
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
@@ -34,7 +34,7 @@ pub(super) const API: Declaration<Handler> = Declaration {
 /// Limits the names of restored topics in the part about the node.
 const RESTORING_MAX: usize = 20;
 
-/// Describes the bucket, the uploads and the backups of a node. It visits all tiered replicas.
+/// Describes the bucket, the uploads and the backups of a node, without the restored topics. It visits all tiered replicas.
 #[must_use]
 pub fn node_tiers(broker: &Broker) -> NodeTiers {
     let (image, backups, mut node) = (broker.image_arc(), broker.backup_status(), NodeTiers::default());
@@ -42,8 +42,6 @@ pub fn node_tiers(broker: &Broker) -> NodeTiers {
     node.bucket_problem = broker.bucket_problem();
     node.usage = sum(broker.tiering_status().iter().filter(|partition| partition.leads));
     node.topics = image.tiered.enabled().count() as u64;
-    let restoring = image.tiered.restores.keys().filter_map(|id| image.topics.get(id));
-    node.restoring = restoring.take(RESTORING_MAX).map(|topic| topic.name.to_string()).collect();
     let age = backups.metadata_age.max(backups.offsets_age);
     node.backup_age_ms = age.map_or(-1, |age| i64::try_from(millis(age)).unwrap_or(i64::MAX));
     node.backup_problem = backups.problem;
@@ -76,6 +74,12 @@ fn describe(
     if requested.include_node {
         caller.check(Operation::Describe, Cluster)?;
         response.node = node_tiers(broker);
+        if !image.tiered.restores.is_empty() {
+            let restoring = visible_topics(&image, caller, "")
+                .filter(|topic| image.tiered.restores.contains_key(&topic.id));
+            response.node.restoring =
+                restoring.take(RESTORING_MAX).map(|topic| topic.name.to_string()).collect();
+        }
     }
     let find_tiered = |name: &str| match find_named_topic(&image, caller, Operation::Describe, name) {
         Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => Ok(None),
