@@ -4,13 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::{DateTime, NaiveDateTime};
 use quorate_protocol::{
+    apis::ApiKey,
     bodies::{
-        ListOffsetsRequest, list_offsets_request, list_offsets_response::ListOffsetsTopicResponse, topic_name,
+        self, ListOffsetsRequest, ListOffsetsResponse, list_offsets_request,
+        list_offsets_response::ListOffsetsTopicResponse, topic_name,
     },
     errors::ErrorCode,
+    header::InternalFields,
+    schemas,
 };
 
-use crate::cluster::{AttemptError, ClusterClient, PartitionDescription, TopicDescription};
+use crate::cluster::{AttemptError, ClusterClient, PartitionDescription, REQUEST_TIMEOUT, TopicDescription};
 
 /// A partition by its topic's name.
 pub type TopicPartition = (String, i32);
@@ -24,6 +28,8 @@ pub(crate) const PARTITIONS_PER_REQUEST: usize = 2000;
 /// The timestamps that stand for the ends of a log.
 pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
+/// Stands for the tiered end offset (KIP-1023).
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// Kafka's `isolation.level`, with its numbers in requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -89,9 +95,12 @@ pub(crate) async fn request_offsets(
     let mut topics = Vec::new();
     for (leader, partitions) in led {
         for request in requests(partitions, timestamp) {
-            topics.extend(
-                cluster.send_to(*leader, &request.with_isolation_level(isolation as i8)).await?.topics,
-            );
+            let request = request.with_isolation_level(isolation as i8);
+            let response = match timestamp {
+                EARLIEST_PENDING_UPLOAD => send_version_11(cluster, *leader, &request).await?,
+                _ => cluster.send_to(*leader, &request).await?,
+            };
+            topics.extend(response.topics);
         }
     }
     for topic in &topics {
@@ -100,6 +109,24 @@ pub(crate) async fn request_offsets(
         }
     }
     Ok(topics)
+}
+
+/// The codec ends at version 10, whose layout version 11 keeps.
+async fn send_version_11(
+    cluster: &mut ClusterClient,
+    leader: i32,
+    request: &ListOffsetsRequest,
+) -> Result<ListOffsetsResponse, AttemptError> {
+    const KEY: ApiKey = ApiKey::LIST_OFFSETS;
+    let client = cluster.broker(leader).await?;
+    cluster.check_result(&client, client.negotiate(REQUEST_TIMEOUT).await)?;
+    let Some(schema) = schemas::find(KEY).filter(|_| client.version(KEY) >= Some(11)) else {
+        return Err(AttemptError::new(ErrorCode::UNSUPPORTED_VERSION, &format!("broker {leader}"), None));
+    };
+    let write = |buffer: &mut _| bodies::encode(buffer, request, KEY, 10);
+    let response = client.send(schema, 11, InternalFields::default(), write, REQUEST_TIMEOUT).await;
+    let decoded = response.and_then(|(_, body)| Ok(bodies::decode_response::<ListOffsetsRequest>(body, 10)?));
+    cluster.check_result(&client, decoded)
 }
 
 /// Parses a time of ISO 8601, in UTC unless it has an offset, and returns it in ms since the Unix epoch.

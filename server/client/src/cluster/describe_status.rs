@@ -1,15 +1,16 @@
-//! Sends DescribeStatus to brokers, of which some may be down or of an earlier release.
+//! Sends DescribeStatus and DescribeTiers to brokers, of which some may be down or of an earlier release.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use quorate_protocol::{
     bodies::{
-        DescribeClusterRequest, DescribeClusterResponse, describe_cluster_response::DescribeClusterBroker,
+        DescribeClusterRequest, DescribeClusterResponse, RequestBody,
+        describe_cluster_response::DescribeClusterBroker,
     },
     client::ClientError,
     errors::ErrorCode,
-    status::{DescribeStatusRequest, DescribeStatusResponse},
+    status::DescribeStatusResponse,
 };
 
 use super::{
@@ -30,7 +31,7 @@ pub enum Absence {
     Failed(String),
 }
 
-pub(crate) type Responses = BTreeMap<i32, Result<DescribeStatusResponse, Absence>>;
+pub(crate) type Responses<T = DescribeStatusResponse> = BTreeMap<i32, Result<T, Absence>>;
 
 pub(crate) async fn describe_cluster(
     cluster: &mut ClusterClient,
@@ -43,22 +44,22 @@ pub(crate) async fn describe_cluster(
 }
 
 /// Returns `None` if the selected broker is of an earlier release.
-pub(crate) async fn send_to_any(
+pub(crate) async fn send_to_any<R: RequestBody>(
     cluster: &mut ClusterClient,
-    request: &DescribeStatusRequest,
-) -> Result<Option<DescribeStatusResponse>, AttemptError> {
+    request: &R,
+) -> Result<Option<R::Response>, AttemptError> {
     let connection = cluster.select_broker().await?.connection;
     let response = send(&connection, request).await;
     cluster.check_result(&connection.client, response)
 }
 
 /// Returns when all brokers have responded or failed, or `wait` after the first response.
-pub(crate) async fn send_to_each(
+pub(crate) async fn send_to_each<R: RequestBody>(
     cluster: &mut ClusterClient,
     brokers: &[&DescribeClusterBroker],
-    request: &DescribeStatusRequest,
+    request: &R,
     wait: Duration,
-) -> Responses {
+) -> Responses<R::Response> {
     let (pool, clock) = (&cluster.pool, &cluster.runtime.clock);
     let call = async |broker: &DescribeClusterBroker| {
         let connection =
@@ -96,10 +97,10 @@ pub(crate) async fn send_to_each(
 }
 
 /// Returns `None` if the broker lacks the API.
-async fn send(
+async fn send<R: RequestBody>(
     connection: &BrokerConnection,
-    request: &DescribeStatusRequest,
-) -> Result<Option<DescribeStatusResponse>, ClientError> {
+    request: &R,
+) -> Result<Option<R::Response>, ClientError> {
     match connection.client.call(request, REQUEST_TIMEOUT).await {
         Err(error) if error.is_unsupported() => Ok(None),
         response => response.map(Some),
@@ -109,7 +110,7 @@ async fn send(
 #[cfg(test)]
 mod tests {
     use quorate_consensus::runtime::Runtime;
-    use quorate_protocol::bodies::text;
+    use quorate_protocol::{bodies::text, status::DescribeStatusRequest};
     use tokio::{
         io::{AsyncReadExt as _, AsyncWriteExt as _},
         net::TcpListener,
@@ -143,9 +144,13 @@ mod tests {
         let mut cluster = ClusterClient::new("", REQUEST_TIMEOUT, Runtime::real());
         let twice = async {
             for _ in 0..2 {
-                let responses =
-                    send_to_each(&mut cluster, &brokers.each_ref(), &Default::default(), Duration::ZERO)
-                        .await;
+                let responses = send_to_each(
+                    &mut cluster,
+                    &brokers.each_ref(),
+                    &DescribeStatusRequest::default(),
+                    Duration::ZERO,
+                )
+                .await;
                 assert_eq!(responses, [(1, Err(Absence::EarlierRelease)), (2, Err(Absence::Late))].into());
             }
         };

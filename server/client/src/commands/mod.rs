@@ -17,8 +17,10 @@ mod mirror;
 mod produce;
 mod quota;
 mod reassign;
+mod restore_topic;
 mod tools;
 mod topic;
+mod topic_tiers;
 mod transaction;
 mod user;
 

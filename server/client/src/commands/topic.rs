@@ -1,11 +1,13 @@
 //! `quorate topic`: creates, lists, describes, alters, deletes and adopts topics.
 
+use quorate_metadata::configs::keys::QUORATE_TIERED_TOPIC_DELETE_DELAY_MS;
 use quorate_protocol::errors::ErrorCode;
 
-use super::args::{TopicAlterArgs, TopicCommand, TopicCreateArgs, TopicDescribeArgs};
+use super::args::{TopicAlterArgs, TopicCommand, TopicCreateArgs, TopicDeleteArgs, TopicDescribeArgs};
 use crate::{
     cluster::{ClusterClient, TopicDescription},
     reassign::adding_replicas,
+    status::is_tiered,
     terminal::{
         plural::plural,
         table::{list, table},
@@ -27,12 +29,9 @@ pub(crate) async fn run(command: &TopicCommand, mut cluster: ClusterClient) -> R
             names.iter().for_each(|name| outputln!("{name}"));
             Ok(())
         }
-        TopicCommand::Delete(args) => {
-            topics::delete(&mut cluster, &args.topic).await?;
-            outputln!("deleted topic '{}'", args.topic);
-            Ok(())
-        }
+        TopicCommand::Delete(args) => delete(args, cluster).await,
         TopicCommand::Adopt(args) => super::adopt::run(args, cluster).await,
+        TopicCommand::Restore(args) => super::restore_topic::run(args, cluster).await,
         TopicCommand::Describe(args) => describe(args, cluster).await,
         TopicCommand::Configs { topic, .. } => list_configs(topic, cluster).await,
         TopicCommand::Alter(args) => alter(args, cluster).await,
@@ -49,6 +48,20 @@ async fn create(args: &TopicCreateArgs, mut cluster: ClusterClient) -> Result<()
             outputln!("created {subject}: {partitions}, replication factor {replication}");
         }
         None => outputln!("created {subject}"),
+    }
+    Ok(())
+}
+
+async fn delete(args: &TopicDeleteArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    let (name, was_tiered) = (&args.topic, is_tiered(&mut cluster, &args.topic).await);
+    topics::delete(&mut cluster, name).await?;
+    outputln!("deleted topic '{name}'");
+    if was_tiered {
+        outputln!(
+            "its uploaded records stay in the bucket for {}, by default a day; to bring them back: quorate topic restore {name}{}",
+            QUORATE_TIERED_TOPIC_DELETE_DELAY_MS.name,
+            args.cluster.flags()
+        );
     }
     Ok(())
 }
@@ -96,9 +109,10 @@ async fn describe(args: &TopicDescribeArgs, mut cluster: ClusterClient) -> Resul
         if cluster.may_describe_cluster().await { adding_replicas(&mut cluster).await.ok() } else { None }
     });
     let adding = adding.await.ok().flatten().unwrap_or_default();
+    let tiers = cluster.retry(async |cluster| super::topic_tiers::describe(cluster, &topics).await).await?;
     for topic in &topics {
         let adding = |index| adding.get(&(topic.name.clone(), index)).cloned().unwrap_or_default();
-        output!("{}", description(topic, adding));
+        output!("{}{}", description(topic, adding), tiers.get(&topic.name).map_or("", String::as_str));
     }
     Ok(())
 }

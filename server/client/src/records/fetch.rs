@@ -1,6 +1,6 @@
 //! Fetch requests to the leaders of a topic's partitions.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use quorate_consensus::ids::Offset;
@@ -20,8 +20,13 @@ use super::{
 use crate::{
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
     offsets::{Isolation, list_offsets},
+    status::is_tiered,
     transactions::open_at,
 };
+
+/// Limits the wait for records that a leader loads from its bucket.
+const REMOTE_READ_TIMEOUT: Duration = Duration::from_secs(20);
+const REMOTE_READ_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Reads at any offset of a topic, up to the high watermark.
 pub struct TopicReader {
@@ -111,13 +116,15 @@ impl TopicReader {
         for isolation in [Isolation::ReadCommitted, Isolation::ReadUncommitted] {
             let partitions = vec![wanted.clone()];
             let request = FetchRequest { isolation: isolation as i8, partitions, ..FetchRequest::default() };
-            let Some(fetched) = fetch(cluster, leader, name, &request).await?.pop() else { break };
+            let Some(fetched) = fetch_from_any_tier(cluster, leader, name, &request).await? else { break };
             if fetched.error == ErrorCode::OFFSET_OUT_OF_RANGE
                 || (fetched.error.is_none() && wanted.offset >= fetched.high_watermark)
             {
                 return Ok(None);
             }
-            AttemptError::check(fetched.error, &subject, None)?;
+            if !fetched.error.is_none() {
+                return Err(read_error(cluster, name, fetched.error, &subject).await);
+            }
             let bytes =
                 fetched.records.to_bytes().map_err(|error| AttemptError::Retriable(error.to_string()))?;
             let batches: Vec<_> = whole_batches(&bytes)
@@ -139,6 +146,50 @@ impl TopicReader {
             "{subject}: the leader returns no records; 'quorate quota list' shows whether a quota applies"
         )))
     }
+}
+
+/// Fetches one partition, and repeats that while the leader loads the records from its bucket.
+async fn fetch_from_any_tier(
+    cluster: &mut ClusterClient,
+    leader: i32,
+    topic: &str,
+    request: &FetchRequest,
+) -> Result<Option<FetchedPartition>, AttemptError> {
+    let lacks_records = |fetched: &FetchedPartition| {
+        let is_committed = request.isolation == Isolation::ReadCommitted as i8;
+        let end = if is_committed { fetched.last_stable_offset } else { fetched.high_watermark };
+        let exist = request.partitions.iter().any(|wanted| wanted.offset < end);
+        exist && fetched.error.is_none() && fetched.records.is_empty()
+    };
+    let deadline = cluster.runtime.clock.now().plus(REMOTE_READ_TIMEOUT);
+    loop {
+        let fetched = fetch(cluster, leader, topic, request).await?.pop();
+        if !fetched.as_ref().is_some_and(lacks_records) || !is_tiered(cluster, topic).await {
+            return Ok(fetched);
+        }
+        if cluster.runtime.clock.now() >= deadline {
+            return Err(AttemptError::Retriable(format!(
+                "topic '{topic}': the leader has not read the records from its bucket within {} s; see 'quorate doctor'",
+                REMOTE_READ_TIMEOUT.as_secs()
+            )));
+        }
+        cluster.runtime.clock.sleep(REMOTE_READ_BACKOFF).await;
+    }
+}
+
+/// Describes the error of a partition of `topic` in a response to Fetch.
+pub(crate) async fn read_error(
+    cluster: &mut ClusterClient,
+    topic: &str,
+    error: ErrorCode,
+    subject: &str,
+) -> AttemptError {
+    if error == ErrorCode::KAFKA_STORAGE_ERROR && is_tiered(cluster, topic).await {
+        return AttemptError::Retriable(format!(
+            "{subject}: the leader cannot read the records from its bucket or its disk; its log names the cause"
+        ));
+    }
+    AttemptError::new(error, subject, None)
 }
 
 /// The outcomes of batches above the last stable offset.

@@ -8,7 +8,7 @@ pub(crate) mod producer;
 
 pub(crate) use self::{
     batches::whole_batches,
-    fetch::{describe_again, fetch},
+    fetch::{describe_again, fetch, read_error},
     outcome::AbortedTransactions,
 };
 pub use self::{

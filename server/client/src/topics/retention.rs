@@ -7,8 +7,9 @@ use quorate_protocol::bodies::DescribeLogDirsRequest;
 
 use super::configs::describe_configs;
 use crate::{
-    cluster::{AttemptError, ClusterClient, TopicDescription},
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
     offsets::{EARLIEST, LATEST, TopicPartition, list_offsets},
+    status::{partition_tiers, tiered_topics},
 };
 
 /// The most that the cleanup would remove from a topic now. Retention deletes only whole segments.
@@ -23,11 +24,12 @@ pub(crate) struct Cleanup {
     pub(crate) without_leader: usize,
 }
 
-/// Returns the size of the largest replica of each partition.
+/// Returns the size of the largest replica of each partition, plus that of its remote segments, which the replica may overlap.
 pub(crate) async fn sizes(
     cluster: &mut ClusterClient,
 ) -> Result<BTreeMap<TopicPartition, i64>, AttemptError> {
-    let (request, mut sizes) = (DescribeLogDirsRequest::default().with_topics(None), BTreeMap::new());
+    let (request, mut sizes) =
+        (DescribeLogDirsRequest::default().with_topics(None), BTreeMap::<TopicPartition, i64>::new());
     for broker in cluster.brokers().await? {
         for topic in cluster.send_to(broker, &request).await?.results.into_iter().flat_map(|dir| dir.topics) {
             for partition in topic.partitions {
@@ -35,6 +37,13 @@ pub(crate) async fn sizes(
                 *size = partition.partition_size.max(*size);
             }
         }
+    }
+    let names = Vec::from_iter(BTreeSet::from_iter(sizes.keys().map(|(topic, _)| topic.clone())));
+    let tiered = BTreeSet::from_iter(tiered_topics(cluster, &names).await?);
+    let partitions = sizes.keys().filter(|(topic, _)| tiered.contains(topic)).cloned().collect();
+    for (partition, tiers) in partition_tiers(cluster, &partitions, REQUEST_TIMEOUT).await? {
+        let size = sizes.entry(partition).or_default();
+        *size = size.saturating_add_unsigned(tiers.usage.remote_bytes);
     }
     Ok(sizes)
 }

@@ -26,8 +26,8 @@ use crate::{
     commands::args::ConsumeArgs,
     offsets::Isolation,
     records::{
-        AbortedTransactions, Outcome, StoredRecord, decompress, describe_again, fetch, records_of,
-        whole_batches,
+        AbortedTransactions, Outcome, StoredRecord, decompress, describe_again, fetch, read_error,
+        records_of, whole_batches,
     },
     terminal::output::record_error,
 };
@@ -146,12 +146,16 @@ impl Reader {
             ..FetchRequest::default()
         };
         for partition in fetch(cluster, leader, &self.topic.name, &request).await? {
-            self.print_partition(partition).await?;
+            self.print_partition(cluster, partition).await?;
         }
         Ok(())
     }
 
-    async fn print_partition(&mut self, partition: FetchedPartition) -> Result<(), AttemptError> {
+    async fn print_partition(
+        &mut self,
+        cluster: &mut ClusterClient,
+        partition: FetchedPartition,
+    ) -> Result<(), AttemptError> {
         let subject = format!("partition {} of topic '{}'", partition.index, self.topic.name);
         if partition.error == ErrorCode::OFFSET_OUT_OF_RANGE {
             let at = self.positions.get(&partition.index).copied().unwrap_or_default();
@@ -160,7 +164,7 @@ impl Reader {
             )));
         }
         if !partition.error.is_none() {
-            return Err(AttemptError::new(partition.error, &subject, None));
+            return Err(read_error(cluster, &self.topic.name, partition.error, &subject).await);
         }
         let bytes =
             partition.records.to_bytes().map_err(|error| AttemptError::Retriable(error.to_string()))?;

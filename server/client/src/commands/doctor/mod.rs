@@ -1,11 +1,12 @@
 //! `quorate doctor`: uses a cluster as a client does, and prints the first problem with its remedy. Causes are checked
-//! before their effects. All requests are Kafka's, so the cluster may be Apache Kafka.
+//! before their effects. Only the check of tiered storage needs an API of Quorate, so the cluster may be Apache Kafka.
 
 mod brokers;
 mod health;
 mod probe;
 mod report;
 mod security;
+mod tiers;
 
 use self::{
     brokers::Broker,
@@ -38,6 +39,10 @@ pub(super) async fn run(mut cluster: ClusterClient) -> Result<(), String> {
     // The first broker may stop meanwhile.
     cluster.bootstrap_servers.extend(brokers.iter().map(|broker| broker.client.endpoint().to_owned()));
     report("controller", health::controller(&mut cluster, &brokers).await)?;
+    // A bucket that fails fills the disks, and keeps partitions from recovering.
+    if let Some(tiers) = tiers::check(&mut cluster).await {
+        report("tiering", tiers)?;
+    }
     report("disks", health::disks(&brokers).await)?;
     report("partitions", health::partitions(&mut cluster).await)?;
     report("brokers", health::brokers(&mut cluster).await)?;

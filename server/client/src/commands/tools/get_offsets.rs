@@ -27,7 +27,10 @@ pub(super) const TOOL: Tool = Tool {
         ("topic REGEX", "The topics [default: all]"),
         ("partitions LIST", "The partitions, separated by commas [default: all]"),
         ("topic-partitions LIST", "Topics with partitions or ranges, as in a,b:1,c:0-3,d:5-"),
-        ("time TIME", "latest, earliest, max-timestamp, or ms since the Unix epoch [default: latest]"),
+        (
+            "time TIME",
+            "latest, earliest, max-timestamp, earliest-local, latest-tiered, earliest-pending-upload, or ms since the Unix epoch [default: latest]",
+        ),
         ("exclude-internal-topics", "Omit internal topics"),
     ],
     rules: &[Rule::ExactlyOne("bootstrap-server"), Rule::Excludes("topic-partitions", "topic partitions")],

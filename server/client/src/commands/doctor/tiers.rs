@@ -1,0 +1,68 @@
+//! The check of tiered storage: the bucket, the uploads and the backup.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use super::report::{Checked, Passed, Problem};
+use crate::{
+    cluster::{ClusterClient, REQUEST_TIMEOUT},
+    status::{self, NodeTiers, TierRunbook, TierUsage},
+    terminal::{
+        escape::escaped,
+        plural::plural,
+        units::{duration, size},
+    },
+};
+
+/// Returns `None` if the cluster does not use a bucket.
+pub(super) async fn check(cluster: &mut ClusterClient) -> Option<Checked> {
+    match cluster.retry(async |cluster| status::node_tiers(cluster, REQUEST_TIMEOUT).await).await {
+        Ok(nodes) => (!nodes.is_empty()).then(|| evaluate(&nodes)),
+        Err(error) => Some(Err(Problem::unexpected(error))),
+    }
+}
+
+fn evaluate(nodes: &BTreeMap<i32, NodeTiers>) -> Checked {
+    let mut found = Vec::new();
+    for (id, node) in nodes {
+        let warnings = status::tier_warnings(node).into_iter();
+        found.extend(
+            warnings.map(|warning| (warning.runbook, format!("broker {id}: {}", escaped(warning.text)))),
+        );
+    }
+    for (runbook, alert) in [
+        (TierRunbook::BucketUnavailable, "QuorateBucketUnavailable"),
+        (TierRunbook::TieringStopped, "QuorateTieringStopped"),
+    ] {
+        if let Some((_, finding)) = found.iter().find(|(own, _)| *own == i32::from(runbook)) {
+            let remedy =
+                format!("see {alert} in docs/runbooks.md; records that are not uploaded stay on the disks");
+            return Err(Problem::new(finding, remedy));
+        }
+    }
+    let without = nodes.iter().find(|(_, node)| !node.has_bucket);
+    let without = without.map(|(id, _)| format!("broker {id} has no bucket: give all nodes the same one"));
+    let restoring = nodes.values().find_map(|node| node.restoring.first());
+    let restoring = restoring.map(|topic| {
+        format!("topic '{}' is restored, and the offsets of its groups are not imported yet", escaped(topic))
+    });
+    let warnings = Vec::from_iter(found.into_iter().map(|(_, text)| text).chain(without).chain(restoring));
+    Ok(if warnings.is_empty() {
+        Passed::ok(summary(nodes))
+    } else {
+        Passed::warning(format!("{}; {}", summary(nodes), warnings.join("; ")))
+    })
+}
+
+fn summary(nodes: &BTreeMap<i32, NodeTiers>) -> String {
+    let mut sum = TierUsage::default();
+    nodes.values().for_each(|node| sum.include(&node.usage));
+    let age = nodes.values().filter_map(|node| u64::try_from(node.backup_age_ms).ok()).max();
+    let backup = age.map(|age| format!(", the backup is {} old", duration(Duration::from_millis(age))));
+    format!(
+        "{} with {} in the bucket, upload lag {}{}",
+        plural(nodes.values().map(|node| node.topics).max().unwrap_or(0), "tiered topic"),
+        size(sum.remote_bytes),
+        size(sum.lag_bytes),
+        backup.unwrap_or_default()
+    )
+}
