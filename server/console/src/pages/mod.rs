@@ -13,6 +13,7 @@ mod records;
 mod replicas;
 mod runbook;
 mod search;
+mod tiers;
 mod topic_heading;
 mod topics;
 mod transactions;

@@ -14,7 +14,7 @@ pub(super) fn render(cluster: &ClusterStatus) -> Markup {
     html! {
         @for (warning, nodes) in &problems {
             @let subject = format!("Broker{} {}", if nodes.len() > 1 { "s" } else { "" }, nodes.join(", "));
-            (runbook::notice(tone(warning), &subject, &warning.text, warning.runbook()))
+            (runbook::notice(tone(warning), &subject, &warning.text, warning))
         }
         @if !cluster.is_allowed {
             (ui::unavailable("health, traffic and disks need the permission Describe on the cluster"))

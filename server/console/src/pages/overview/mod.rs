@@ -29,7 +29,8 @@ async fn view(context: &mut Context) -> Result<Page, Error> {
         }
         let history = context.memory.get::<History>();
         history.sample(context.clock.wall_ms(), &cluster);
-        page = page.live("totals", totals(&cluster, newest)).live("traffic", history.charts());
+        let (charts, tiers) = (history.charts(), super::tiers::of_cluster(context).await);
+        page = page.live("totals", totals(&cluster, newest)).live("tiers", tiers).live("traffic", charts);
     }
     Ok(page.live("brokers", brokers::render(&cluster)))
 }

@@ -1,7 +1,7 @@
 //! The embedded pages of the manual, and references to their sections.
 
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
-use quorate_client::status::Runbook;
+use quorate_client::status::{Runbook, TierRunbook, Warning};
 
 use crate::ui;
 
@@ -10,18 +10,17 @@ macro_rules! pages {
 }
 
 /// The runbooks, and the procedures that they continue with.
-const PAGES: &[(&str, &str)] =
-    pages!("etcd" "operations" "raft" "reassignment" "recovery" "runbooks" "storage" "switching" "tls");
+const PAGES: &[(&str, &str)] = pages!("etcd" "operations" "raft" "reassignment" "recovery" "runbooks" "storage" "switching" "tiered-storage" "tls");
 
 #[derive(Clone, Copy)]
-pub(super) struct Reference<'a> {
+pub(in crate::pages) struct Reference<'a> {
     pub(super) page: &'a str,
     /// The anchor of a heading; empty for the whole page.
     pub(super) section: &'a str,
 }
 
-impl<'a> Reference<'a> {
-    pub(super) fn of(runbook: Runbook) -> Self {
+impl From<Runbook> for Reference<'_> {
+    fn from(runbook: Runbook) -> Self {
         let (page, section) = match runbook {
             Runbook::All => ("runbooks", ""),
             Runbook::NodeDown => ("runbooks", "quoratenodedown"),
@@ -42,7 +41,28 @@ impl<'a> Reference<'a> {
         };
         Self { page, section }
     }
+}
 
+impl From<TierRunbook> for Reference<'_> {
+    fn from(runbook: TierRunbook) -> Self {
+        let section = match runbook {
+            TierRunbook::BucketUnavailable => "quoratebucketunavailable",
+            TierRunbook::TieringStopped => "quoratetieringstopped",
+            TierRunbook::UploadLagging => "quorateuploadlagging",
+            TierRunbook::BackupStale => "quoratebackupstale",
+            _ => "",
+        };
+        Self { page: "runbooks", section }
+    }
+}
+
+impl From<&Warning> for Reference<'_> {
+    fn from(warning: &Warning) -> Self {
+        TierRunbook::try_from(warning.runbook).map_or_else(|_| warning.runbook().into(), Self::from)
+    }
+}
+
+impl<'a> Reference<'a> {
     /// Resolves a link in the page `from`; `None` if its target is not embedded.
     pub(super) fn resolve(from: &'a str, link: &'a str) -> Option<Self> {
         let (file, section) = link.split_once('#').unwrap_or((link, ""));
@@ -92,11 +112,10 @@ mod tests {
 
     #[test]
     fn every_runbook_has_its_section() {
-        for runbook in (0..100).flat_map(Runbook::try_from) {
-            assert!(
-                Reference::of(runbook).read().is_some_and(|(_, events)| !events.is_empty()),
-                "{runbook:?}"
-            );
+        for runbook in 0..100 {
+            let reference = Reference::from(&Warning { text: String::new(), runbook });
+            assert!(reference.read().is_some_and(|(_, events)| !events.is_empty()), "{runbook}");
+            assert!(!TierRunbook::is_valid(runbook) || !reference.section.is_empty(), "{runbook}");
         }
     }
 
@@ -113,7 +132,7 @@ mod tests {
 
     #[test]
     fn a_section_has_its_subsections_and_ends_before_the_next() {
-        let (title, events) = Reference::of(Runbook::BrokerFenced).read().unwrap();
+        let (title, events) = Reference::from(Runbook::BrokerFenced).read().unwrap();
         let content: String = events.into_iter().filter_map(text).collect();
         assert_eq!(title, "QuorateBrokerFenced");
         assert!(

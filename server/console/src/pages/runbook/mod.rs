@@ -4,7 +4,6 @@ mod manual;
 mod markdown;
 
 use maud::{Markup, html};
-use quorate_client::status::Runbook;
 
 use self::manual::Reference;
 use crate::{
@@ -30,10 +29,15 @@ async fn view(context: &mut Context) -> Result<Page, Error> {
 }
 
 /// A problem of `subject` with the link to its runbook. The message may come from a node.
-pub(super) fn notice(tone: Tone, subject: &str, message: &str, runbook: Runbook) -> Markup {
+pub(super) fn notice(
+    tone: Tone,
+    subject: &str,
+    message: &str,
+    runbook: impl Into<Reference<'static>>,
+) -> Markup {
     ui::notice(tone, html! { strong { (subject) ": " } (ui::message(message)) " · " (link(runbook)) })
 }
 
-pub(super) fn link(runbook: Runbook) -> Markup {
-    ui::link(&Reference::of(runbook).url(), "Runbook")
+pub(super) fn link(runbook: impl Into<Reference<'static>>) -> Markup {
+    ui::link(&runbook.into().url(), "Runbook")
 }

@@ -2,7 +2,7 @@
 
 use maud::html;
 use quorate_client::topics;
-use quorate_metadata::configs::keys::topic::CLEANUP_POLICY;
+use quorate_metadata::configs::keys::topic::{CLEANUP_POLICY, REMOTE_STORAGE_ENABLE};
 
 use super::configs;
 use crate::{
@@ -23,6 +23,8 @@ pub(super) const ACTION: Action = Action {
 };
 
 const WARNING: &str = "Records that the new value does not retain are deleted. This cannot be undone.";
+const TIERED_WARNING: &str = "Switching this off deletes the topic's records in the bucket, and needs remote.log.delete.on.disable=true. \
+     To keep them and only stop the uploads, set remote.log.copy.disable=true instead.";
 
 async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
     let (name, key) = (context.params.required("name")?, context.params.required("key")?);
@@ -43,6 +45,9 @@ async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
             (ui::facts(&[("Current", configs::value(current)), ("Source", configs::source(current))]))
         }
         @if key.starts_with("retention.") || key == CLEANUP_POLICY.name { (ui::notice(Tone::Warning, WARNING)) }
+        @if key == REMOTE_STORAGE_ENABLE.name && current.is_some_and(|current| current.value == "true") {
+            (ui::notice(Tone::Warning, TIERED_WARNING))
+        }
         (Field::text("value", "Value", value))
         @if context.params.has("inherit") || current.is_none_or(|current| current.is_override()) { (inherit) }
     };

@@ -66,7 +66,9 @@ pub(super) fn source(config: &TopicConfig) -> Markup {
 fn amount(key: &str, value: &str) -> Option<String> {
     match (key.rsplit('.').next()?, value.parse().ok()?) {
         (_, i64::MAX) => Some("unlimited".to_owned()),
-        (_, -1) if key.starts_with("retention.") => Some("unlimited".to_owned()),
+        (_, -1) if key.starts_with("retention.") || key.starts_with("local.retention.") => {
+            Some("unlimited".to_owned())
+        }
         ("ms", millis @ 1000..) => Some(ui::duration(Duration::from_millis(millis as u64))),
         ("bytes", bytes @ 1024..) => Some(ui::size(bytes)),
         _ => None,

@@ -1,6 +1,6 @@
 //! Deletes a topic.
 
-use quorate_client::topics;
+use quorate_client::{status, topics};
 
 use crate::{
     action::{Action, Done},
@@ -20,11 +20,14 @@ pub(super) const ACTION: Action = Action {
 };
 
 const WARNING: &str = "All records of the topic are deleted, on all brokers. This cannot be undone.";
+const TIERED_WARNING: &str = "All records of the topic are deleted on all brokers, and by default a day later in the bucket. \
+     Until then, 'quorate topic restore' brings back those that were uploaded.";
 
 async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
     let name = context.params.required("name")?;
+    let warning = if status::is_tiered(&mut context.cluster, name).await { TIERED_WARNING } else { WARNING };
     let form =
-        ui::form(&form, "Delete topic", &Tab::Partitions.url(name), ui::notice(Tone::Warning, WARNING));
+        ui::form(&form, "Delete topic", &Tab::Partitions.url(name), ui::notice(Tone::Warning, warning));
     Ok(action_page(name, "Delete topic").fixed(form))
 }
 

@@ -1,16 +1,18 @@
 //! The list of topics, which a broker searches and pages.
 
-use maud::{Markup, html};
+use std::collections::BTreeMap;
+
+use maud::{Markup, Render, html};
 use quorate_client::{
     ClusterClient,
-    status::{self, TopicList, TopicSearch, TopicSummary},
+    status::{self, TopicList, TopicSearch, TopicSummary, TopicTiers},
 };
 
 use super::usage::{Sample, or_absent};
 use crate::{
     context::Context,
     error::Error,
-    pages::{search::Search, topic_heading::Tab},
+    pages::{search::Search, tiers, topic_heading::Tab},
     params::Params,
     ui::{self, Page, Paging, Section, Table, Tone},
 };
@@ -28,6 +30,8 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     }
     let names = Vec::from_iter(found.topics.iter().map(|topic| topic.name.clone()));
     let sample = Sample::take(context, &names).await?;
+    let wait = context.broker_wait();
+    let tiered = status::topic_tiers(&mut context.cluster, &names, wait).await.unwrap_or_default();
 
     let query = ("q", params.text("q"));
     let internal = params.get("internal").map(|value| ("internal", value));
@@ -36,7 +40,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         None => ui::button(&ui::url("/topics", &[query, ("internal", "on")]), "Show internal", Tone::Neutral),
     };
     let list = html! {
-        (table(&found.topics, &sample).or(empty(context)))
+        (table(&found.topics, &sample, &tiered).or(empty(context)))
         (paging.links("/topics", &[&[query], internal.as_slice()].concat()))
         (sample.warning())
     };
@@ -56,22 +60,28 @@ async fn search(cluster: &mut ClusterClient, params: &Params, paging: &Paging) -
     Ok(cluster.retry(async |cluster| status::search_topics(cluster, &search).await).await?)
 }
 
-fn table(topics: &[TopicSummary], sample: &Sample) -> Table<'static> {
+fn table(topics: &[TopicSummary], sample: &Sample, tiered: &BTreeMap<String, TopicTiers>) -> Table<'static> {
+    let sizes: &[&str] = if tiered.is_empty() { &["#Size"] } else { &["#Local", "#Remote"] };
     let columns =
-        ["Name", "State", "#Partitions", "#Replicas", "#Size", "#Records", "#Produced", "#Consumed"];
-    let mut table = Table::new("Topics", &columns);
+        [&["Name", "State", "#Partitions", "#Replicas"][..], sizes, &["#Records", "#Produced", "#Consumed"]];
+    let mut table = Table::new("Topics", &columns.concat());
     for topic in topics {
-        let rates = sample.rates(&topic.name);
-        table.row(&[
-            &ui::link(&Tab::Partitions.url(&topic.name), &topic.name),
-            &state(topic),
-            &ui::number(topic.partitions),
-            &topic.replication_factor,
-            &or_absent(sample.usage(&topic.name).map(|usage| ui::size(usage.leader_bytes))),
-            &or_absent(rates.map(|rates| ui::rate(rates.produced_records))),
-            &or_absent(rates.map(|rates| ui::byte_rate(rates.produced_bytes))),
-            &or_absent(rates.map(|rates| ui::byte_rate(rates.fetched_bytes))),
+        let (rates, usage) = (sample.rates(&topic.name), tiered.get(&topic.name).map(|tiers| &tiers.usage));
+        let mut cells = vec![
+            ui::link(&Tab::Partitions.url(&topic.name), &topic.name),
+            html! { (state(topic)) @if let Some(badge) = usage.and_then(tiers::warning) { " " (badge) } },
+            ui::number(topic.partitions).render(),
+            topic.replication_factor.render(),
+            or_absent(sample.usage(&topic.name).map(|usage| ui::size(usage.leader_bytes))),
+        ];
+        cells
+            .extend((!tiered.is_empty()).then(|| or_absent(usage.map(|usage| ui::size(usage.remote_bytes)))));
+        cells.extend([
+            or_absent(rates.map(|rates| ui::rate(rates.produced_records))),
+            or_absent(rates.map(|rates| ui::byte_rate(rates.produced_bytes))),
+            or_absent(rates.map(|rates| ui::byte_rate(rates.fetched_bytes))),
         ]);
+        table.row(&Vec::from_iter(cells.iter().map(|cell| cell as &dyn Render)));
     }
     table
 }

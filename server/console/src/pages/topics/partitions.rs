@@ -21,6 +21,7 @@ use crate::{
         mirrors::topic_note,
         paced::Paced,
         replicas::broker_ids,
+        tiers,
         topic_heading::{self, Tab},
     },
     params::Params,
@@ -79,12 +80,13 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     };
     let sample = Sample::take(context, slice::from_ref(&name)).await?;
     let mirror = topic_note(context, &name).await;
+    let tiers = tiers::of_topic(context, &name).await;
     let traffic = context.memory.get::<Traffic>();
     traffic.push(context.clock.wall_ms(), sample.rates(&name));
     let size = html! {
         @if let Some(usage) = sample.usage(&name) {
             p {
-                strong { (ui::size(usage.leader_bytes)) } " of records, "
+                strong { (ui::size(usage.leader_bytes)) } @if tiers.is_some() { " of local records, " } @else { " of records, " }
                 (ui::size(usage.replica_bytes)) " with all replicas"
             }
         }
@@ -93,11 +95,12 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     Ok(page
         .live("mirror", mirror)
         .live("size", size)
+        .live("tiers", tiers.unwrap_or_default())
         .live("traffic", traffic.charts())
         .live("partitions", html! { (partitions.notice()) (partitions.value) }))
 }
 
-/// Returns the card, and the number of partitions that were read for it.
+/// Returns the cards, and the number of partitions that were read for them.
 async fn read(
     cluster: &mut ClusterClient,
     params: &Params,
@@ -112,7 +115,8 @@ async fn read(
     topic.partitions = paging.slice(&topic.partitions).to_vec();
     let table = table(cluster, &topic, clock, wait).await?;
     let body = html! { (table) (paging.links("/topic", &[("name", name), ("state", state)])) };
-    Ok((ui::card_with("Partitions", filters, body), total))
+    let tiers = tiers::of_partitions(cluster, &topic, wait).await;
+    Ok((html! { (ui::card_with("Partitions", filters, body)) (tiers) }, total))
 }
 
 /// The numbers of all partitions and of those with a problem, as links that select them.

@@ -1,0 +1,124 @@
+//! Tiered storage on the overview and on the page of a topic. Those pages do not depend on these requests.
+
+use std::{collections::BTreeSet, slice, time::Duration};
+
+use maud::{Markup, html};
+use quorate_client::{
+    ClusterClient, TopicDescription,
+    status::{self, PartitionTiers, TierRunbook, TierUsage},
+    terminal::plural::plural,
+};
+
+use super::runbook;
+use crate::{
+    context::Context,
+    ui::{self, Table, Tone},
+};
+
+/// Empty for a cluster without a bucket.
+pub(super) async fn of_cluster(context: &mut Context) -> Markup {
+    let wait = context.broker_wait();
+    let nodes = status::node_tiers(&mut context.cluster, wait).await.unwrap_or_default();
+    let Some(topics) = nodes.values().map(|node| node.topics).max() else { return Markup::default() };
+    let mut sum = TierUsage::default();
+    nodes.values().for_each(|node| sum.include(&node.usage));
+    let age = nodes.values().filter_map(|node| u64::try_from(node.backup_age_ms).ok()).max();
+    let age = age.map_or_else(ui::absent, |age| html! { (seconds(age)) });
+    let partitions = format!("with {}", plural(sum.partitions, "partition"));
+    let topics = ui::stat("Tiered topics", ui::number(topics), partitions, Tone::Neutral);
+    let backup = ui::stat("Backup age", age, "of metadata and offsets", Tone::Neutral);
+    ui::stats(&[&[topics][..], &tiles(&sum), &[backup]].concat())
+}
+
+/// `None` for a topic that is not tiered.
+pub(super) async fn of_topic(context: &mut Context, name: &String) -> Option<Markup> {
+    let wait = context.broker_wait();
+    let topic =
+        status::topic_tiers(&mut context.cluster, slice::from_ref(name), wait).await.ok()?.remove(name)?;
+    Some(html! {
+        @if let Some(problem) = &topic.usage.problem {
+            (runbook::notice(Tone::Danger, "Tiering has stopped", problem, TierRunbook::TieringStopped))
+        }
+        @if topic.is_restoring {
+            (ui::notice(Tone::Info, "This topic is restored, and the offsets of its groups are not imported yet."))
+        }
+        (ui::stats(&tiles(&topic.usage)))
+    })
+}
+
+/// The card with the tiers of the partitions in `topic`; empty if it is not tiered.
+pub(super) async fn of_partitions(
+    cluster: &mut ClusterClient,
+    topic: &TopicDescription,
+    wait: Duration,
+) -> Markup {
+    if topic.partitions.is_empty() || !status::is_tiered(cluster, &topic.name).await {
+        return Markup::default();
+    }
+    let keys = BTreeSet::from_iter(topic.partitions.iter().map(|one| (topic.name.clone(), one.index)));
+    let found = status::partition_tiers(cluster, &keys, wait).await.unwrap_or_default();
+    let columns = [
+        "Partition",
+        "Uploads",
+        "#Log start",
+        "#Local start",
+        "#Tiered end",
+        "#Local",
+        "#Remote",
+        "#Upload lag",
+    ];
+    let mut table = Table::new("Tiers", &columns);
+    for key in &keys {
+        let cell = |value: fn(&PartitionTiers) -> Markup| found.get(key).map_or_else(ui::absent, value);
+        table.row(&[
+            &key.1,
+            &cell(|one| state(&one.usage)),
+            &cell(|one| offset(one.log_start)),
+            &cell(|one| offset(one.local_start)),
+            &cell(|one| offset(one.tiered_end)),
+            &cell(|one| html! { (ui::size(one.usage.local_bytes)) }),
+            &cell(|one| html! { (ui::size(one.usage.remote_bytes)) }),
+            &cell(|one| html! { (ui::size(one.usage.lag_bytes)) }),
+        ]);
+    }
+    ui::card("Tiers", table)
+}
+
+/// The badge of uploads that need attention.
+pub(super) fn warning(usage: &TierUsage) -> Option<Markup> {
+    if usage.stopped > 0 {
+        return Some(ui::badge(Tone::Danger, "tiering stopped"));
+    }
+    status::is_lagging(usage).then(|| ui::badge(Tone::Warning, "uploads lag"))
+}
+
+fn state(usage: &TierUsage) -> Markup {
+    let label = if usage.lag_bytes > 0 { "uploading" } else { "up to date" };
+    warning(usage).unwrap_or_else(|| ui::badge(Tone::Good, label))
+}
+
+fn tiles(usage: &TierUsage) -> [Markup; 3] {
+    let segments = format!("in {}", plural(usage.remote_segments, "segment"));
+    let wait = match usage.lag_bytes {
+        0 => "no closed segment waits".to_owned(),
+        _ => format!("waiting for up to {}", seconds(usage.lag_ms)),
+    };
+    let tone = if status::is_lagging(usage) { Tone::Warning } else { Tone::Neutral };
+    [
+        ui::stat("Local tier", ui::size(usage.local_bytes), "on the leaders' disks", Tone::Neutral),
+        ui::stat("Remote tier", ui::size(usage.remote_bytes), segments, Tone::Neutral),
+        ui::stat("Upload lag", ui::size(usage.lag_bytes), wait, tone),
+    ]
+}
+
+fn offset(offset: i64) -> Markup {
+    if offset < 0 {
+        ui::absent()
+    } else {
+        html! { (ui::number(offset)) }
+    }
+}
+
+fn seconds(millis: u64) -> String {
+    ui::duration(Duration::from_secs(millis.div_ceil(1000)))
+}
