@@ -360,3 +360,48 @@ groups:
         annotations:
           summary: "The mirror {{ $labels.mirror }} cannot copy a topic of its source"
           runbook: docs/runbooks.md#quoratemirrorconflict
+
+      - alert: QuorateBucketUnavailable
+        expr: quorate_bucket_available{job=~"quorate.*"} == 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the bucket of tiered storage"
+          runbook: docs/runbooks.md#quoratebucketunavailable
+
+      - alert: QuorateTieringStopped
+        expr: sum by (job, topic) (quorate_tiered_stopped_partitions{job=~"quorate.*"}) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Partitions of {{ $labels.topic }} upload no segments"
+          runbook: docs/runbooks.md#quoratetieringstopped
+
+      - alert: QuorateUploadLagging
+        expr: max by (job, topic) (quorate_tiered_upload_lag_seconds{job=~"quorate.*"}) > 900
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Segments of {{ $labels.topic }} wait more than 15 minutes for their upload"
+          runbook: docs/runbooks.md#quorateuploadlagging
+
+      - alert: QuorateRemoteReadsFailing
+        expr: rate(kafka_server_brokertopicmetrics_remotefetcherrors_total{job=~"quorate.*"}[5m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} fails to read records from the bucket"
+          runbook: docs/runbooks.md#quorateremotereadsfailing
+
+      - alert: QuorateBackupStale
+        expr: max by (job, backup) (quorate_tiered_backup_age_seconds{job=~"quorate.*"}) > 1800
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backup of the {{ $labels.backup }} in the bucket is older than 30 minutes"
+          runbook: docs/runbooks.md#quoratebackupstale

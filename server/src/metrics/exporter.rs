@@ -17,6 +17,7 @@ use super::{
     latency::{self, Latencies, LatencyWindow},
     requests::request_name,
     shares, summary,
+    tiers::Tiers,
     transactions::BlockedPartitions,
 };
 use crate::{
@@ -79,6 +80,7 @@ impl Exporter {
             share_states,
             blocked: BlockedPartitions::read(broker),
             mirrors: broker.mirror_metrics(),
+            tiers: Tiers::read(broker),
             image: broker.image_arc(),
             leader,
             status: broker.consensus().map(|consensus| consensus.status()),

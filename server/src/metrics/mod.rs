@@ -16,6 +16,7 @@ mod process;
 mod requests;
 mod shares;
 mod summary;
+mod tiers;
 mod topics;
 mod transactions;
 
@@ -41,6 +42,7 @@ use quorate_core::{
 use self::{
     encoding::{counter, gauge},
     latency::Latencies,
+    tiers::Tiers,
     transactions::BlockedPartitions,
 };
 use crate::{
@@ -61,6 +63,7 @@ struct Sample {
     transactions: TransactionMetrics,
     blocked: BlockedPartitions,
     mirrors: Vec<MirrorMetrics>,
+    tiers: Option<Tiers>,
     image: Arc<Image>,
     leader: LeaderStatus,
     /// The status of the consensus backend; `None` before its start.
@@ -165,6 +168,7 @@ impl Collector for Page {
         transactions::encode(&mut encoder, &self.sample.transactions, &self.sample.latencies)?;
         self.sample.blocked.encode(&mut encoder)?;
         mirrors::encode(&mut encoder, &self.sample.mirrors, &self.sample.image)?;
+        self.sample.tiers.iter().try_for_each(|tiers| tiers.encode(&mut encoder))?;
         generation::encode(&mut encoder, &self.sample.image)?;
         self.encode_consensus(&mut encoder)
     }

@@ -18,7 +18,7 @@ use quorate_consensus::{
 };
 use quorate_core::{
     broker::{Broker, BrokerState},
-    handler::Handlers,
+    handler::{Handlers, node_tiers},
     metadata::offline,
 };
 use tokio_util::sync::CancellationToken;
@@ -49,6 +49,8 @@ pub(super) struct NodeStatus {
     has_caught_up: AtomicBool,
     /// The warnings about partitions, for the image of this index.
     partition_warnings: Mutex<(LogIndex, Vec<Warning>)>,
+    /// The warnings about tiered storage, with their time.
+    tier_warnings: Mutex<Option<(Moment, Vec<Warning>)>>,
     started: Moment,
     started_at_ms: i64,
     description: Mutex<Option<(Moment, Bytes)>>,
@@ -67,6 +69,7 @@ impl NodeStatus {
             is_stopping: CancellationToken::new(),
             has_caught_up: AtomicBool::new(false),
             partition_warnings: Mutex::default(),
+            tier_warnings: Mutex::default(),
         }
     }
 
@@ -128,6 +131,13 @@ impl NodeStatus {
         described.1.clone()
     }
 
+    /// Caches the warnings, which need a visit of all tiered replicas.
+    fn tier_warnings(&self) -> Vec<Warning> {
+        let (mut kept, now) = (self.tier_warnings.lock(), self.broker.runtime.clock.now());
+        kept.take_if(|(described_at, _)| now.since(*described_at) >= DESCRIPTION_AGE_MAX);
+        kept.get_or_insert_with(|| (now, status::tier_warnings(&node_tiers(&self.broker)))).1.clone()
+    }
+
     fn progress(&self) -> Progress {
         let broker = &self.broker;
         let leader = self.leader.now();
@@ -157,6 +167,7 @@ impl NodeStatus {
                     (Runbook::Voters, warnings::unlisted_voters(broker)),
                     (Runbook::Voters, warnings::missing_vote(broker)),
                 ]))
+                .chain(self.tier_warnings())
                 .chain(self.certificates.errors().map(|error| Warning::new(Runbook::Certificates, error)))
                 .collect(),
         }

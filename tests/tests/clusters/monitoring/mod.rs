@@ -2,6 +2,7 @@
 
 mod series;
 mod telemetry;
+mod tiers;
 
 use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
@@ -108,6 +109,8 @@ fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() 
                    share.coordinator.state.topic.num.partitions=1\n";
     let (mut source, sources) = (Cluster::start(1, &Backend::Raftrs), tempfile::tempdir().unwrap());
     let configs = format!("{configs}quorate.mirror.sources.dir={}\n", sources.path().display());
+    let bucket = tempfile::tempdir().unwrap();
+    let configs = format!("{configs}quorate.tiered.url=file://{}\n", bucket.path().display());
     let mut cluster = Cluster::start_secured(3, &Backend::etcd(&etcd.address()), &configs);
     cluster.wait_ready();
     cluster.create_topic("orders", 1, 3);
@@ -116,6 +119,9 @@ fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() 
     let definition = format!("bootstrap.servers={}\n", source.bootstrap());
     fs::write(sources.path().join("source.properties"), definition).unwrap();
     let created = cluster.quorate(&["mirror", "create", "source", "--topics", "mirrored"], "");
+    assert!(created.ok, "{created:?}");
+    let created =
+        cluster.quorate(&["topic", "create", "tiered", "--config", "remote.storage.enable=true"], "");
     assert!(created.ok, "{created:?}");
     transact(&cluster, "open", "orders", &["record"]);
     let ports = [1, 2, 3].map(|id| cluster.node(id).http_port());
@@ -157,4 +163,8 @@ fn a_dedicated_controller_exports_the_free_space_of_its_metadata() {
     cluster.wait_ready();
     let (_, page) = http_get(cluster.node(1).http_port(), "/metrics").expect("the metrics");
     assert!(page.contains("quorate_log_directory_free_bytes{directory="), "{page}");
+    assert!(
+        !["quorate_bucket", "quorate_tiered", "_remote"].iter().any(|name| page.contains(name)),
+        "{page}"
+    );
 }
