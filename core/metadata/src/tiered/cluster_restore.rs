@@ -35,7 +35,7 @@ pub struct Found {
     pub imported: BTreeSet<Uuid>,
 }
 
-/// Returns whether a restore from `before` would lose a change. Leaders, ISRs, registrations and producer ids begin anew anyway.
+/// Returns whether a restore from `before` would lose a change. Leaders, ISRs, registrations and producer ids do not count.
 #[must_use]
 pub fn needs_backup(before: &Image, after: &Image) -> bool {
     let has_changed = |change: TopicChange<'_>| match change {
