@@ -59,8 +59,8 @@ fn both_tiers_and_an_outage_of_the_bucket_are_reported() {
         "{described}"
     );
     assert_eq!(run(&cluster, "topic describe plain", "").lines().count(), 2);
-    let times = ["earliest", "earliest-local", "latest-tiered", "earliest-pending-upload"];
-    assert_eq!(times.map(|time| offset(&cluster, time)), [0, 3, 2, 3].map(|at| format!("events:0:{at}\n")));
+    let times = ["earliest", "earliest-local", "latest-tiered"];
+    assert_eq!(times.map(|time| offset(&cluster, time)), [0, 3, 2].map(|at| format!("events:0:{at}\n")));
     assert_eq!(run(&cluster, "consume events", ""), "a\nb\nc\n");
     for name in ["remotecopybytes", "remotefetchbytes"] {
         assert!(metric(&format!("kafka_server_brokertopicmetrics_{name}_total")) >= size, "{name}");
@@ -71,6 +71,7 @@ fn both_tiers_and_an_outage_of_the_bucket_are_reported() {
 
     fs::rename(&bucket, &moved).unwrap();
     run(&cluster, "produce events", "d\n");
+    assert_eq!(offset(&cluster, "earliest-pending-upload"), "events:0:3\n");
     let location = bucket.display().to_string();
     let warned = || http_get(port, "/readyz").ok().filter(|(_, body)| body.contains(&location));
     assert_eq!(wait_for("a warning about the bucket", TIMEOUT, warned).0, 200);
