@@ -3,7 +3,8 @@
   .deps/python/bin/python tests/releases/record.py BINARY NAME [BACKEND...]
 
 Writes NAME-BACKEND.tar.xz: the log directories of three nodes after a power cut, a backup of their metadata, and one
-of their etcd.
+of their etcd. The backend `bucket` writes NAME-bucket.tar.xz instead, with the bucket of a cluster, for
+tests/tests/clusters/tiered/directory.rs.
 The cluster uses 35 ports from PORT, by default 9592.
 """
 
@@ -32,6 +33,8 @@ ETCD, ETCD_PEER = f"http://127.0.0.1:{PORT + 30}", f"http://127.0.0.1:{PORT + 31
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 # A node takes a snapshot of the metadata log after so many bytes of entries.
 SNAPSHOT_BYTES = 64 << 20
+# One for each segment, so that the manifest has a page.
+PAGED_RECORDS = 1010
 TOPIC, BROKER, GROUP = 2, 4, 32
 AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -58,6 +61,8 @@ def get(url: str) -> str:
 class Cluster:
     def __init__(self, binary: Path, backend: str, root: Path) -> None:
         self.binary, self.backend, self.root = binary, backend, root
+        self.keys: dict[str, object] = {}
+        self.topic_configs = ["retention.ms=-1"]
         self.processes: list[subprocess.Popen[bytes]] = []
         self.commands = re.findall(r"(?m)^  (\w+) ", subprocess.check_output([binary, "--help"], text=True))
 
@@ -77,6 +82,7 @@ class Cluster:
                 "offsets.topic.num.partitions": 1,
                 "log.cleaner.backoff.ms": 100,
                 "consensus": backend,
+                **self.keys,
             }
             if "transaction" in self.commands:
                 keys |= {"transaction.state.log.num.partitions": 1, **AUTHORIZER}
@@ -103,8 +109,11 @@ class Cluster:
         command = [self.binary, *arguments, "--timeout", "60", "-b", BOOTSTRAP.split(",")[0]]
         return subprocess.check_output(command, text=True, input=stdin)
 
+    def tool(self, *arguments: str) -> str:
+        return subprocess.check_output([self.binary, "tool", *arguments, "--bootstrap-server", BOOTSTRAP], text=True).strip()
+
     def create(self, topic: str, *configs: str) -> None:
-        self.client("topic", "create", topic, *(f"--config={config}" for config in ("retention.ms=-1", *configs)))
+        self.client("topic", "create", topic, *(f"--config={config}" for config in (*self.topic_configs, *configs)))
 
     def files(self, pattern: str) -> list[Path]:
         return sorted(self.root.glob(f"node-*/data/{pattern}"))
@@ -188,11 +197,15 @@ def leave_transaction_open(cluster: Cluster) -> Producer:
     return producer
 
 
-def write_before_restart(cluster: Cluster) -> None:
+def write_batches(cluster: Cluster) -> None:
     cluster.create("batches", "max.message.bytes=2000")
-    cluster.create("empty")
     for codec in CODECS:
         produce("batches", [(codec, f"{codec}-{number}-{'x' * 40}") for number in range(10)], codec)
+
+
+def write_before_restart(cluster: Cluster) -> None:
+    write_batches(cluster)
+    cluster.create("empty")
     # Padded values reach a snapshot in few entries, which compress well.
     padded = [f"0.{1 + number % 2}{'0' * 32_000}" for number in range(SNAPSHOT_BYTES // 32_000)]
     cluster.create("changed")
@@ -259,6 +272,8 @@ def without_owner(entry: tarfile.TarInfo) -> tarfile.TarInfo:
 def pack(root: Path, archive: Path) -> None:
     """Files of the same name are neighbours, so that the replicas of a log take the space of one."""
     paths = [*root.glob("node-*/data/**/*"), *root.glob("etcd.db"), *root.glob("metadata.backup")]
+    if (root / "bucket").exists():
+        paths = [*root.glob("bucket/**/*")]
     paths.sort(key=lambda path: (path.is_file(), path.name, path))
     filters = [{"id": lzma.FILTER_LZMA2, "preset": 3, "dict_size": 32 << 20}]
     with lzma.open(archive, "w", filters=filters) as file, tarfile.open(mode="w", fileobj=file, format=tarfile.GNU_FORMAT) as tar:
@@ -295,10 +310,51 @@ def record(cluster: Cluster, archive: Path) -> None:
     pack(root, archive)
 
 
+def write_segments(cluster: Cluster) -> None:
+    """The timestamps are further apart than segment.ms, so each record begins a segment."""
+    cluster.create("paged", "segment.ms=1")
+    producer = Producer({"bootstrap.servers": BOOTSTRAP, "linger.ms": 0})
+    for number in range(PAGED_RECORDS):
+        producer.produce("paged", value=str(number), timestamp=int(time.time() * 1000) + 10 * number)
+        assert producer.flush(120) == 0
+        time.sleep(0.002)
+
+
+def is_uploaded(cluster: Cluster, topic: str) -> bool:
+    last, end = (cluster.tool("kafka-get-offsets", "--topic", topic, "--time", at).rpartition(":")[2] for at in ("-5", "-1"))
+    return int(last or -1) + 1 == int(end)
+
+
+def record_bucket(cluster: Cluster, archive: Path) -> None:
+    bucket = cluster.root / "bucket"
+    bucket.mkdir()
+    cluster.keys = {
+        "quorate.tiered.url": f"file://{bucket}",
+        "quorate.tiered.segment.ms": 2000,
+        "quorate.tiered.backup.interval.ms": 200,
+        "log.retention.check.interval.ms": 200,
+    }
+    cluster.topic_configs.append("remote.storage.enable=true")
+    try:
+        cluster.start("raftrs")
+        add_user(cluster, "alice")
+        write_batches(cluster)
+        commit("classic", "classic", 20).close()
+        write_segments(cluster)
+        leave_transaction_open(cluster).abort_transaction()
+        for topic in "batches", "paged", "transactions":
+            wait_for(f"the upload of {topic}", lambda topic=topic: is_uploaded(cluster, topic))
+        assert any(bucket.glob("**/*.page")) and any(bucket.glob("backup/offsets/*"))
+    finally:
+        cluster.stop(subprocess.Popen.kill)
+    pack(cluster.root, archive)
+
+
 def main(binary: str, name: str, *backends: str) -> None:
-    for backend in backends or ("raftrs", "openraft", "etcd"):
+    for backend in backends or ("raftrs", "openraft", "etcd", "bucket"):
         with tempfile.TemporaryDirectory() as root:
-            record(Cluster(Path(binary).resolve(), backend, Path(root)), HERE / f"{name}-{backend}.tar.xz")
+            write = record_bucket if backend == "bucket" else record
+            write(Cluster(Path(binary).resolve(), backend, Path(root)), HERE / f"{name}-{backend}.tar.xz")
 
 
 if __name__ == "__main__":

@@ -6,7 +6,7 @@ mod proxy;
 use std::{
     collections::BTreeMap,
     fs,
-    io::{self, Read as _, Write as _},
+    io::{self, BufRead as _, BufReader, Read as _, Write as _},
     net::TcpStream,
     path::Path,
     process::{Command, Stdio},
@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 pub use self::proxy::{S3Proxy, Traffic};
+use self::proxy::{content_length, header, read_head};
 use crate::cluster::{Background, free_ports, wait_within};
 
 /// Accepts only signed requests.
@@ -178,17 +179,24 @@ fn object_path(key: &str) -> String {
     format!("/buckets/{BUCKET}/cluster/{key}")
 }
 
-/// Returns the status code and the body. A response in HTTP/1.0 is not chunked.
+/// Returns the status code and the body. SeaweedFS may close a connection half a minute after its response.
 fn request(port: u16, method: &str, path: &str, body: &[u8]) -> io::Result<(u16, Vec<u8>)> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     let headers = format!("Host: 127.0.0.1\r\nAccept: application/json\r\nContent-Length: {}", body.len());
     stream
-        .write_all(&[format!("{method} {path} HTTP/1.0\r\n{headers}\r\n\r\n").as_bytes(), body].concat())?;
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response)?;
-    let end = response.windows(4).position(|end| end == b"\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
-    let body = response.split_off(end + 4);
-    let status = String::from_utf8_lossy(&response).split(' ').nth(1).and_then(|code| code.parse().ok());
+        .write_all(&[format!("{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n").as_bytes(), body].concat())?;
+    let (mut response, mut body) = (BufReader::new(stream), Vec::new());
+    let head = read_head(&mut response)?;
+    let status = head.first().and_then(|line| line.split(' ').nth(1)?.parse().ok());
+    (&mut response).take(content_length(&head)).read_to_end(&mut body)?;
+    if head.iter().any(|line| header(line, "transfer-encoding").is_some()) {
+        // Each chunk is a line with its size, its bytes, and an end of line.
+        while let Some(size) = (&mut response).lines().map_while(Result::ok).find(|line| !line.is_empty())
+            && let Ok(size @ 1..) = u64::from_str_radix(&size, 16)
+        {
+            (&mut response).take(size).read_to_end(&mut body)?;
+        }
+    }
     Ok((status.ok_or(io::ErrorKind::InvalidData)?, body))
 }

@@ -2,7 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "real processes run on real time")]
 
 use std::{
-    io::{self, BufRead as _, BufReader, Read as _, Write as _},
+    io::{self, BufRead, BufReader, Read as _, Write as _},
     net::{Shutdown, TcpListener, TcpStream},
     sync::Arc,
     thread,
@@ -114,13 +114,7 @@ fn serve(client: &TcpStream, server_port: u16, state: &Mutex<State>) -> io::Resu
 fn forward_requests(client: &TcpStream, mut server: &TcpStream, state: &Mutex<State>) -> io::Result<()> {
     let mut client = BufReader::new(client);
     loop {
-        let mut head = Vec::new();
-        for line in (&mut client).lines() {
-            match line? {
-                line if line.is_empty() => break,
-                line => head.push(line),
-            }
-        }
+        let mut head = read_head(&mut client)?;
         let Some((request, _version)) = head.first().and_then(|line| line.rsplit_once(' ')) else {
             return Ok(());
         };
@@ -135,10 +129,9 @@ fn forward_requests(client: &TcpStream, mut server: &TcpStream, state: &Mutex<St
         if strips_conditions {
             head.retain(|line| CONDITION_HEADERS.iter().all(|name| header(line, name).is_none()));
         }
-        let length = head.iter().find_map(|line| header(line, "content-length")?.parse().ok());
         thread::sleep(latency);
         server.write_all((head.join("\r\n") + "\r\n\r\n").as_bytes())?;
-        io::copy(&mut (&mut client).take(length.unwrap_or(0)), &mut server)?;
+        io::copy(&mut (&mut client).take(content_length(&head)), &mut server)?;
     }
 }
 
@@ -154,6 +147,15 @@ fn forward_responses(mut server: &TcpStream, mut client: &TcpStream, state: &Mut
     }
 }
 
-fn header<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+/// The lines of a request or a response before its body.
+pub(super) fn read_head(stream: impl BufRead) -> io::Result<Vec<String>> {
+    stream.lines().take_while(|line| !line.as_ref().is_ok_and(String::is_empty)).collect()
+}
+
+pub(super) fn content_length(head: &[String]) -> u64 {
+    head.iter().find_map(|line| header(line, "content-length")?.parse().ok()).unwrap_or(0)
+}
+
+pub(super) fn header<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     line.split_once(':').filter(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
 }

@@ -255,7 +255,7 @@ fn files(directory: &Path, is_wanted: impl Fn(&str) -> bool) -> Vec<PathBuf> {
         .collect()
 }
 
-fn extract(archive: &str, cluster: &Cluster) {
+pub(super) fn extract(archive: &str, cluster: &Cluster) {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(archive);
     let mut tar = Command::new("tar");
     let extracted =

@@ -1,0 +1,48 @@
+//! A directory as the bucket.
+
+use quorate_tests::cluster::{Backend, Cluster};
+
+use super::steps::*;
+use crate::upgrade::extract;
+
+#[test]
+fn records_that_have_left_the_disks_are_read_from_the_next_leader() {
+    let bucket = tempfile::tempdir().unwrap();
+    let mut cluster = start(&format!("quorate.tiered.url=file://{}\n", bucket.path().display()));
+    client(&cluster, &format!("topic create orders {TIERED}"));
+    fill(&cluster, "orders", 0..200);
+    let end = wait_until_remote(&mut cluster, "orders");
+    assert_eq!([EARLIEST, EARLIEST_LOCAL, LATEST].map(|at| offset(&cluster, "orders", at)), [0, end, 200]);
+
+    let first = leader(&mut cluster, "orders");
+    cluster.node(first).kill();
+    fill(&cluster, "orders", 200..300);
+    assert!(wait_until_remote(&mut cluster, "orders") > end);
+    assert_records(&cluster, "orders", 0..300);
+    assert_eq!(offset(&cluster, "orders", timestamp(50)), 50);
+}
+
+/// `tests/releases/record.py` has written the archive.
+#[test]
+fn a_cluster_is_restored_from_a_bucket_of_format_1() {
+    let mut cluster = Cluster::prepare_with(3, &Backend::Raftrs, AUTHORIZER);
+    extract("format-1-bucket.tar.xz", &cluster);
+    let url = format!("file://{}", cluster.directory().join("bucket").display());
+    for id in cluster.ids() {
+        cluster.node(id).set("quorate.tiered.url", &url);
+        cluster.node(id).set("offsets.retention.minutes", "2147483647");
+    }
+    restore_from_bucket(&mut cluster);
+
+    let read = |topic: &str, options: &str| client(&cluster, &format!("consume {topic} --follow {options}"));
+    assert_eq!(read("transactions", "--isolation read_committed --max 2"), "committed\nlater\n");
+    assert_eq!(read("transactions", "--max 4"), "committed\naborted\nopen\nlater\n");
+    let paged: String = (0..PAGED_RECORDS).map(|number| format!("{number}\n")).collect();
+    assert_eq!(read("paged", &format!("--max {PAGED_RECORDS}")), paged);
+    assert!(read("batches", "--group classic --max 1").starts_with("snappy-0-"));
+    assert_eq!(read("batches", "--max 50").lines().count(), 50);
+    assert!(client(&cluster, "acl list").contains("alice"));
+}
+
+/// One for each segment, so that the manifest has a page.
+const PAGED_RECORDS: usize = 1010;
