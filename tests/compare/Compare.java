@@ -9,26 +9,37 @@ import org.apache.kafka.common.protocol.ApiKeys;
 /**
  * Compare KAFKA QUORATE SECURED_KAFKA SECURED_QUORATE CLIENT_FILES [API...]: the differential test. The nodes are
  * given by their ports. CLIENT_FILES has a directory for each secured port. It runs in the root of the repository.
+ * Compare KAFKA QUORATE plays the scenarios of tiered storage.
  */
 final class Compare {
     private record Nodes(Node kafka, Node quorate) {}
 
     private final List<ApiKeys> selected;
-    private final Documented documented = new Documented();
+    private final Documented documented;
     private int versions = 0;
     private int responses = 0;
     private int equalResponses = 0;
     private int failures = 0;
 
-    private Compare(List<ApiKeys> selected) throws Exception {
+    private Compare(List<ApiKeys> selected, String differences) throws Exception {
+        documented = new Documented(Path.of("tests/compare", differences));
         this.selected = selected;
     }
 
     public static void main(String[] arguments) throws Exception {
         List<ApiKeys> selected = List.of(arguments).stream().skip(5).map(Scenario::api).toList();
-        Compare test = new Compare(selected);
-        test.compareAll(new Nodes(open(arguments[0]), open(arguments[1])), false);
-        test.compareAll(new Nodes(secured(arguments[2], arguments[4]), secured(arguments[3], arguments[4])), true);
+        boolean isTiered = arguments.length == 2;
+        Compare test = new Compare(selected, isTiered ? "tiered-differences.yaml" : "differences.yaml");
+        Nodes nodes = new Nodes(open(arguments[0]), open(arguments[1]));
+        if (isTiered) {
+            for (Scenario scenario : Scenario.readAll("tiered")) {
+                test.compare(nodes, scenario);
+            }
+        } else {
+            test.compareAll(nodes, "scenarios");
+            Nodes secured = new Nodes(secured(arguments[2], arguments[4]), secured(arguments[3], arguments[4]));
+            test.compareAll(secured, "secured");
+        }
         if (selected.isEmpty()) {
             test.documented.unused().forEach(place -> test.fail("no longer occurs, remove it: " + place));
         }
@@ -45,8 +56,8 @@ final class Compare {
         return new Node(Integer.parseInt(port), Path.of(clientFiles, port));
     }
 
-    private void compareAll(Nodes nodes, boolean isSecured) throws Exception {
-        List<Scenario> scenarios = Scenario.readAll(isSecured);
+    private void compareAll(Nodes nodes, String directory) throws Exception {
+        List<Scenario> scenarios = Scenario.readAll(directory);
         checkCoverage(nodes.quorate, scenarios);
         for (Scenario scenario : scenarios) {
             if (selected.isEmpty() || selected.contains(scenario.api())) {
@@ -78,7 +89,7 @@ final class Compare {
             }
         }
         unlisted.forEach((difference, in) ->
-            fail("not listed in " + Documented.FILE + ": " + difference + ", versions " + in));
+            fail("not listed in " + documented.file + ": " + difference + ", versions " + in));
     }
 
     private List<Difference> differences(Nodes nodes, Scenario scenario, short version) throws Exception {

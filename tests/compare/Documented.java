@@ -16,7 +16,6 @@ import java.util.stream.Stream;
 
 /** The tolerated differences, each of which the manual must describe; see README.md. */
 final class Documented {
-    static final Path FILE = Path.of("tests/compare/differences.yaml");
     private static final Path PAGE = Path.of("docs/differences.md");
 
     private record Entry(String section, List<String> quote,
@@ -47,20 +46,22 @@ final class Documented {
         }
     }
 
+    final Path file;
     private final List<List<Cell>> rows = new ArrayList<>();
     private final Set<Glob> unused = new LinkedHashSet<>();
 
-    Documented() throws IOException {
+    Documented(Path file) throws IOException {
+        this.file = file;
         YAMLMapper yaml = YAMLMapper.builder()
             .enable(JsonParser.Feature.STRICT_DUPLICATE_DETECTION)
             .enable(DeserializationFeature.ACCEPT_SINGLE_VALUE_AS_ARRAY)
             .enable(DeserializationFeature.FAIL_ON_NULL_CREATOR_PROPERTIES)
             .build();
         String page = Files.readString(PAGE);
-        for (Entry entry : yaml.readValue(FILE.toFile(), Entry[].class)) {
+        for (Entry entry : yaml.readValue(file.toFile(), Entry[].class)) {
             if (!entry.isDescribedIn(page)) {
                 throw new IllegalArgumentException(
-                    FILE + ": " + entry.quote + " is not in the section '" + entry.section + "' of " + PAGE);
+                    file + ": " + entry.quote + " is not in the section '" + entry.section + "' of " + PAGE);
             }
             rows.add(entry.columns().map(patterns -> cell(entry, patterns)).toList());
         }
@@ -80,7 +81,7 @@ final class Documented {
     }
 
     List<String> unused() {
-        return unused.stream().map(glob -> FILE + ": " + glob.entry.quote + ": " + glob.text).toList();
+        return unused.stream().map(glob -> file + ": " + glob.entry.quote + ": " + glob.text).toList();
     }
 
     private Cell cell(Entry entry, List<String> patterns) {

@@ -64,7 +64,8 @@ final class Node {
     /** Replaces the topics of the last run by an empty one, and returns its id. */
     JsonNode resetTopics() throws Exception {
         for (JsonNode topic : broker.call(ApiKeys.METADATA, "{topics: null}").get("topics")) {
-            if (!topic.get("isInternal").asBoolean() && !topic.get("name").asText().equals("barrier")) {
+            // Kafka does not mark __remote_log_metadata as internal.
+            if (!topic.get("name").asText().matches("__.*|barrier")) {
                 broker.call(ApiKeys.DELETE_TOPICS, "{topics: [{name: " + topic.get("name") + "}], timeoutMs: 30000}");
             }
         }
@@ -120,8 +121,13 @@ final class Node {
         await(request, () -> !broker.call(api, request).findValuesAsText("errorCode").stream().allMatch("0"::equals));
     }
 
-    void awaitField(ApiKeys api, String request, String pointer) throws Exception {
-        await(request, () -> !broker.call(api, request).at(pointer).isMissingNode());
+    /** `condition` is POINTER or POINTER=VALUE. */
+    void awaitField(ApiKeys api, String request, String condition) throws Exception {
+        String[] parts = condition.split("=");
+        await(request, () -> {
+            JsonNode field = broker.call(api, request).at(parts[0]);
+            return parts.length == 1 ? !field.isMissingNode() : field.asText().equals(parts[1]);
+        });
     }
 
     private void await(String request, Callable<Boolean> condition) throws Exception {

@@ -10,11 +10,13 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.protocol.ApiKeys;
+import org.apache.kafka.common.protocol.Errors;
 
 /** Plays a scenario in one version against one node. */
 final class Run {
     private static final Pattern VARIABLE = Pattern.compile("\"\\$(\\w+)\"");
     private static final Pattern COLUMN = Pattern.compile("\\$(\\d)");
+    private static final String TIMED_OUT = String.valueOf(Errors.REQUEST_TIMED_OUT.code());
 
     private final Node node;
     private final Scenario scenario;
@@ -27,7 +29,7 @@ final class Run {
     /** Plays every scenario in all of Kafka's versions against the node at PORT, so that a proxy can record them. */
     public static void main(String[] arguments) throws Exception {
         Node node = new Node(Integer.parseInt(arguments[0]), null);
-        for (Scenario scenario : Scenario.readAll(false)) {
+        for (Scenario scenario : Scenario.readAll("scenarios")) {
             ApiKeys api = scenario.api();
             if (scenario.target() == Scenario.Target.BROKER) {
                 for (short version = api.oldestVersion(); version <= api.latestVersion(false); version++) {
@@ -116,7 +118,12 @@ final class Run {
         }
         JsonNode response;
         try {
-            response = listener.call(api, isTested ? version : api.latestVersion(false), substitute(fields));
+            short sent = isTested ? version : api.latestVersion(false);
+            response = listener.call(api, sent, substitute(fields));
+            // A search in Kafka's remote storage sometimes times out, and then succeeds at once.
+            if (api == ApiKeys.LIST_OFFSETS && response.findValuesAsText("errorCode").contains(TIMED_OUT)) {
+                response = listener.call(api, sent, substitute(fields));
+            }
         } catch (Exception failure) {
             throw new IllegalStateException(scenario.title() + " v" + version + ": " + name, failure);
         }

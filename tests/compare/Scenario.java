@@ -19,11 +19,12 @@ record Scenario(ApiKeys api, Target target, boolean isSecured, JsonNode needs, J
     /** The listener that gets the requests of the API under test. */
     enum Target { BROKER, CONTROLLER, SASL }
 
-    static List<Scenario> readAll(boolean isSecured) throws IOException {
+    static List<Scenario> readAll(String directory) throws IOException {
+        boolean isSecured = directory.equals("secured");
         List<Scenario> scenarios = new ArrayList<>();
         LoaderOptions options = new LoaderOptions();
         options.setMaxAliasesForCollections(Integer.MAX_VALUE);
-        try (var files = Files.list(Path.of("tests/compare", isSecured ? "secured" : "scenarios"))) {
+        try (var files = Files.list(Path.of("tests/compare", directory))) {
             for (Path file : files.sorted().toList()) {
                 // Jackson does not resolve aliases.
                 Object documents = new Yaml(options).load(Files.readString(file));
