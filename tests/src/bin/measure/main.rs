@@ -23,6 +23,7 @@ mod soak;
 mod steps;
 mod storage;
 mod supervisor;
+mod tiered;
 mod transactions;
 
 use std::{

@@ -8,11 +8,12 @@ use crate::{
     machine,
     options::Options,
     report::{Report, tables},
-    soak,
+    soak, tiered,
 };
 
 pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Box<dyn Error>> {
-    let mut names = vec!["quick", "render", "soak", "details", workloads::QUEUES, built_in_client::STEP];
+    let mut names =
+        vec!["quick", "render", "soak", "details", workloads::QUEUES, built_in_client::STEP, tiered::STEP];
     names.extend(workloads::all().iter().map(|workload| workload.step).chain(STEPS.map(|(name, _)| name)));
     names.sort_unstable();
     names.dedup();
@@ -39,6 +40,10 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Box<dyn Erro
     if options.has(built_in_client::STEP) || is_full_run {
         let comparison = report.built_in_client.insert(built_in_client::run(&options));
         print!("{}", tables::built_in_client(comparison));
+        report.save()?;
+    }
+    if options.has(tiered::STEP) {
+        report.tiered = tiered::run(options.is_smoke);
         report.save()?;
     }
     for (name, step) in STEPS {

@@ -20,6 +20,7 @@ use crate::{
         workloads::{self, Workload},
     },
     soak::Soak,
+    tiered,
 };
 
 const PAGE: &str = "docs/performance.md";
@@ -35,6 +36,8 @@ pub(crate) struct Report {
     pub(crate) soak: Option<Soak>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) built_in_client: Option<ClientComparison>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) tiered: Vec<tiered::Row>,
     /// Takes the place of the root of the repository.
     #[serde(skip)]
     directory: PathBuf,
@@ -75,7 +78,7 @@ impl Report {
         fs::write(self.directory.join(path), page)
     }
 
-    fn sections(&self, all: &[Measured]) -> io::Result<[(&'static str, String); 10]> {
+    fn sections(&self, all: &[Measured]) -> io::Result<[(&'static str, String); 11]> {
         let (headline, further): (Vec<Measured>, Vec<Measured>) =
             all.iter().partition(|(workload, _)| workload.is_headline);
         let (queues, further): (Vec<Measured>, Vec<Measured>) =
@@ -106,6 +109,7 @@ impl Report {
                 "built-in-client",
                 self.built_in_client.as_ref().map(tables::built_in_client).unwrap_or_default(),
             ),
+            ("tiered", if self.tiered.is_empty() { String::new() } else { tiered::table(&self.tiered) }),
             ("hardware", tables::hardware(all)),
             ("settings", tables::settings()),
             ("commands", tables::commands(all)),
