@@ -136,10 +136,16 @@ impl ConfigPlanner<'_> {
     fn check_result(self, target: &ConfigTarget, changes: &[ConfigChange]) -> Result<(), RequestError> {
         let mut configs = self.overrides(target).cloned().unwrap_or_default();
         for ConfigChange { name, value, operation } in changes {
-            if *operation == i32::from(ConfigOperation::Set) {
-                configs.insert(name.clone(), value.clone());
-            } else {
-                configs.remove(name);
+            match ConfigOperation::try_from(*operation) {
+                Ok(ConfigOperation::Set) => drop(configs.insert(name.clone(), value.clone())),
+                Ok(operation @ (ConfigOperation::Append | ConfigOperation::Subtract)) => {
+                    let (list, named) = (configs.entry(name.clone()).or_default(), items(value));
+                    let mut kept = items(list);
+                    kept.retain(|item| !named.contains(item));
+                    kept.extend(named.iter().filter(|_| operation == ConfigOperation::Append));
+                    *list = kept.join(",");
+                }
+                Ok(ConfigOperation::Delete) | Err(_) => drop(configs.remove(name)),
             }
         }
         let broker = |name: &str| {

@@ -64,6 +64,16 @@ fn a_change_to_synced_needs_a_completed_upgrade() {
 }
 
 #[test]
+fn compaction_is_not_appended_to_the_policy_of_a_tiered_topic() {
+    let mut metadata = TestMetadata::with_brokers(1, &[]);
+    metadata.create("a", &[&[1]], &[("remote.storage.enable", "true")]);
+    for (policy, code) in [("compact", ErrorCode::INVALID_CONFIG), ("delete", ErrorCode::NONE)] {
+        let plans = [plan(TOPIC, "a", &[("cleanup.policy", APPEND, Some(policy))])];
+        assert_eq!(alter(&mut metadata, &Configs::new(), &plans), [code], "{policy}");
+    }
+}
+
+#[test]
 fn a_flush_interval_and_replicated_durability_exclude_each_other() {
     let mut metadata = metadata();
     for (resource_type, name, key, value, code) in [
