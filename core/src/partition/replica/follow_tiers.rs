@@ -121,8 +121,12 @@ impl TieredStart {
 
 impl Drop for TieredStart {
     fn drop(&mut self) {
-        let replica = &self.replica;
-        if let Some(tiers) = &mut replica.state.lock().tiers {
+        let (replica, mut state) = (&self.replica, self.replica.state.lock());
+        // The update of a removed replica would take its successor out of the fetch session.
+        if state.is_stopped() {
+            return;
+        }
+        if let Some(tiers) = &mut state.tiers {
             (tiers.is_starting, tiers.copies_from) = (false, Some(self.position.offset));
         }
         replica.enqueue(&replica.in_fetch_updates, &replica.queues.fetch_updates);
