@@ -42,6 +42,8 @@ pub(super) struct LogTiers {
     stored_change: u64,
     /// The checkpoint covers the deletion of the segments below.
     stored_end: Offset,
+    /// The log start offset in the loaded checkpoint, until the tiered epoch is known to be the same.
+    loaded_start: Offset,
     file: Arc<CheckpointFile>,
 }
 
@@ -76,6 +78,7 @@ impl LogTiers {
             change: 0,
             stored_change: 0,
             stored_end: Offset(0),
+            loaded_start: Offset(0),
             file: Arc::default(),
         })
     }
@@ -140,6 +143,9 @@ impl Log {
             (None, None) => {}
             (Some(tiers), Some(epoch)) if [epoch, UNKNOWN_EPOCH].contains(&tiers.tiered_epoch) => {
                 tiers.tiered_epoch = epoch;
+                // Local records below it may never have been uploaded.
+                let start = std::mem::take(&mut tiers.loaded_start);
+                self.raise_log_start(start);
             }
             (tiers, _) => {
                 tiers.iter().for_each(|before| before.close());
@@ -266,9 +272,9 @@ impl Log {
         if self.start > stored.tiered_end.max(stored.log_start) {
             return Ok(());
         }
-        // The checkpoint does not raise the local start: it may be of an earlier tiered epoch, and of other records.
+        // The checkpoint does not raise the local start yet: it may be of an earlier tiered epoch, and of other records.
         let mut tiers = LogTiers::new(stored.tiered_epoch, stored.log_start.min(self.start));
-        tiers.stored_end = stored.tiered_end.min(self.end);
+        (tiers.loaded_start, tiers.stored_end) = (stored.log_start, stored.tiered_end.min(self.end));
         tiers.tiered_end = Some(tiers.stored_end);
         if self.start == self.end {
             let has_snapshot = self.files.disk.exists(&self.files.path(self.end, FileKind::Snapshot))?;

@@ -241,6 +241,16 @@ async fn the_checkpoint_of_an_earlier_tiered_epoch_deletes_no_record_of_a_log_th
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_restart_keeps_a_log_start_offset_above_the_uploaded_records() {
+    let mut tiered = Tiered::new();
+    tiered.segment(&["a", "b"]).await;
+    tiered.leader().delete_records(Some(Offset(1))).unwrap();
+    tiered.leader().store_tiers().unwrap();
+    tiered.restart(NODES[0], |_| {});
+    assert_eq!(tiered.offsets(NODES[0]), [1, 1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_busy_leader_reports_the_log_start_offset_that_the_manifest_has_lowered() {
     let mut tiered = Tiered::with_two_epochs().await;
     tiered.elect(NODES[0]);

@@ -85,6 +85,7 @@ impl Replica {
             return;
         }
         state.log.set_tiered_epoch(settings.map(|settings| settings.tiered_epoch));
+        state.high_watermark = state.high_watermark.max(state.log.start_offset());
         match (&mut state.tiers, settings) {
             (Some(tiers), Some(settings)) if tiers.settings.tiered_epoch == settings.tiered_epoch => {
                 (tiers.settings, tiers.requested_retention) = (settings, None);
