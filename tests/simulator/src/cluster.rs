@@ -20,6 +20,7 @@ use super::{
     logs::MetadataLogs,
     node::{CONTROLLER_PORT, Machine, Shared, WALL_MS, name},
     share_groups::ShareGroup,
+    tiering::Tiering,
     topics,
     witness::Witness,
 };
@@ -51,6 +52,7 @@ impl Shared {
             nodes.map(|node| (node, format!("{}:{CONTROLLER_PORT}", name(node)))).collect();
         let logs = Arc::new(MetadataLogs::new(clock.clone(), tasks.clone(), options, voters.clone()));
         let (share_groups, witness) = (ShareGroup::of_run(options), Witness::default());
+        let tiering = options.is_tiered.then(|| Tiering::new(&clock, &tasks, seed));
         Self {
             clock,
             network,
@@ -62,6 +64,7 @@ impl Shared {
             voters,
             tasks,
             site: None,
+            tiering,
         }
     }
 }
@@ -227,7 +230,8 @@ impl SimulatedCluster {
 
     pub(super) fn trace(&self) -> u64 {
         let disks = self.machines.values().map(|machine| machine.disk.digest());
-        disks.fold(self.shared.network.digest(), |trace, digest| trace.rotate_left(17) ^ digest)
+        let bucket = self.shared.tiering.iter().map(|tiering| tiering.store.digest());
+        disks.chain(bucket).fold(self.shared.network.digest(), |trace, digest| trace.rotate_left(17) ^ digest)
     }
 
     pub(super) fn counts(&self) -> Counts {

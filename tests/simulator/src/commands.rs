@@ -5,6 +5,8 @@ use std::{fmt, sync::Arc};
 use quorate_consensus::{NodeId, runtime::Runtime};
 use quorate_core::{
     broker::{
+        bucket::Bucket,
+        bucket_restore::BucketBackup,
         metadata_log::commands::{Acceptance, CommandError, Plan, Rejoin, StoppedNode},
         storage::meta_properties::MetaProperties,
     },
@@ -26,6 +28,7 @@ use crate::{
 pub(super) enum Command {
     Recover { without: Vec<i32> },
     Restore { backup: Arc<Image>, without: Vec<i32>, number: Option<u64> },
+    RestoreFromBucket,
     AcceptRestore,
     Rejoin,
 }
@@ -42,6 +45,7 @@ pub(super) enum Outcome {
 /// The process of one command.
 pub(super) struct Terminal {
     shared: Shared,
+    bucket: Option<Bucket>,
     runtime: Runtime,
     node: StoppedNode,
     dirs: Vec<MetaProperties>,
@@ -58,8 +62,10 @@ impl Terminal {
         let dirs = machine.open_dirs(&shared, &runtime).map_err(CommandError::Refused)?;
         let (config, storage) = (config(node, &shared), machine.storage_state(&dirs));
         let backends = Arc::new(NodeBackends { logs: shared.logs.clone(), node });
+        let store = shared.tiering.as_ref().map(|tiering| tiering.connect_command(node));
+        let bucket = store.map(|store| Bucket::standalone(store, &runtime));
         let node = StoppedNode::open(runtime.clone(), config, backends, storage, BACKEND)?;
-        Ok(Self { shared, runtime, node, dirs })
+        Ok(Self { shared, bucket, runtime, node, dirs })
     }
 
     /// The operator confirms every plan.
@@ -75,6 +81,13 @@ impl Terminal {
                 let absent = without.iter().copied().map(NodeId).collect();
                 let generation = recovery::plan_restore(backup, log, absent, *number)?;
                 self.prepare(self.node.plan_restore(generation, backup.clone(), without).await?).await
+            }
+            Command::RestoreFromBucket => {
+                let bucket =
+                    self.bucket.as_ref().ok_or_else(|| CommandError::Refused("no bucket".to_owned()))?;
+                let (generation, image) =
+                    BucketBackup::read(bucket, None).await?.plan(log, [].into(), None)?;
+                self.prepare(self.node.plan_restore(generation, image, &[]).await?).await
             }
             Command::AcceptRestore => self.accept(log).await,
             Command::Rejoin => {
@@ -123,6 +136,7 @@ impl fmt::Display for Command {
             Self::Restore { backup, without, number } => {
                 write!(f, "restore of index {} without {without:?} as generation {number:?}", backup.index)
             }
+            Self::RestoreFromBucket => f.write_str("restore from the bucket"),
             Self::AcceptRestore => f.write_str("accept-restore"),
             Self::Rejoin => f.write_str("rejoin"),
         }

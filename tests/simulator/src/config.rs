@@ -16,7 +16,7 @@ use quorate_core::{
 
 use crate::{
     node::{BACKEND, METADATA, PORTS, Shared, TRANSACTION_AGE_MAX},
-    share_groups,
+    share_groups, tiering,
 };
 
 pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
@@ -74,6 +74,7 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
     let mut file = Vec::from(file);
     file.extend(shared.logs.voter_disks.as_ref().map(|_| ("controller.quorum.auto.join.enable", "true")));
     shared.site.iter().for_each(|site| file.extend(site.configs()));
+    file.extend(shared.tiering.iter().flat_map(|_| tiering::BROKER_CONFIGS));
     let file = file.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
     BrokerConfig {
         node,

@@ -75,6 +75,11 @@ impl ExpectedMetadata {
         self.repositioned.extend(ids);
     }
 
+    /// Records that all disks are lost.
+    pub(super) fn lose_records(&mut self) {
+        self.unclean.extend(partitions(&self.newest()).map(|(id, _)| id));
+    }
+
     /// Records that all replicas of a partition are damaged.
     pub(super) fn permit_loss(&mut self, id: PartitionId) {
         self.damaged.insert(id);
@@ -142,6 +147,10 @@ impl ExpectedMetadata {
             let before = image.partition(id);
             if is_resync(next, id) {
                 self.repositioned.insert(id);
+            }
+            // A restored topic lacks the records that were not in the bucket.
+            if before.is_none() && next.tiered.restores.contains_key(&id.topic) {
+                self.unclean.insert(id);
             }
             if before.is_some_and(|before| {
                 is_unclean_election(before, partition)

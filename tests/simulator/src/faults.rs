@@ -8,11 +8,12 @@ use tokio::sync::oneshot::error::TryRecvError;
 
 use super::{
     Options, Scenario, Violation,
-    client::{share, streams},
+    client::{self, share, streams},
     cluster::SimulatedCluster,
     invariants, machine_faults,
     node::{name, reset_sync_delay},
-    scenarios::replication_cut,
+    scenarios::{bucket_restore, replication_cut},
+    tiering, topics,
 };
 
 /// Interval at which invariants are checked.
@@ -22,6 +23,9 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time in which a healed cluster must converge.
 const CONVERGENCE_TIMEOUT_MS: u64 = 60_000;
+
+/// One of so many runs with tiered storage ends with the loss of all disks.
+const SEEDS_PER_RESTORE: u64 = 5;
 
 /// Starts the cluster, injects faults, heals them, and waits until the cluster has converged.
 pub(super) async fn run(cluster: &mut SimulatedCluster, options: Options) -> Result<(), Violation> {
@@ -39,28 +43,50 @@ pub(super) async fn run(cluster: &mut SimulatedCluster, options: Options) -> Res
         let pause = cluster.random_duration(20, 800);
         advance(cluster, pause).await?;
         cluster.counts.faults += 1;
+        tiering::inject(cluster);
         match options.scenario.filter(|_| cluster.counts.faults % 2 == 1) {
             Some(scenario) => scenario.play(cluster).await?,
             None => inject(cluster).await?,
         }
         restart_nodes(cluster).await?;
     }
+    tiering::heal(cluster);
     heal(cluster).await?;
     cluster.history.lock().finishing = true;
+    if !converge(cluster).await? {
+        // The history can be checked nevertheless.
+        return invariants::convergence::check_history(cluster);
+    }
+    invariants::transactions::check_history(cluster)?;
+    invariants::share_groups::check_history(cluster)?;
+    invariants::convergence::check_history(cluster)?;
+    if options.is_tiered {
+        Box::pin(read_bucket(cluster, options)).await?;
+    }
+    Ok(())
+}
+
+/// Reads all topics again, now that the bucket has their records. Some runs lose all disks before.
+async fn read_bucket(cluster: &mut SimulatedCluster, options: Options) -> Result<(), Violation> {
+    if !options.has_share_groups && options.seed % SEEDS_PER_RESTORE == 3 {
+        bucket_restore::play(cluster).await?;
+    }
+    client::tiering::start_readers(&cluster.shared, &topics::of_run(options), &cluster.history);
+    converge(cluster).await?;
+    invariants::tiering::scan(cluster)
+}
+
+/// Waits until the healed cluster has converged. Returns false if it does not, and the invariant of that is not asserted.
+pub(super) async fn converge(cluster: &mut SimulatedCluster) -> Result<bool, Violation> {
     let deadline = cluster.shared.clock.now().plus(Duration::from_millis(CONVERGENCE_TIMEOUT_MS));
     loop {
         advance(cluster, STEP * 10).await?;
         restart_nodes(cluster).await?;
         invariants::convergence::allow_unclean_elections(cluster);
         let not_converged = invariants::convergence::not_converged(cluster);
-        let Some(Violation { invariant, what }) = not_converged else {
-            invariants::transactions::check_history(cluster)?;
-            invariants::share_groups::check_history(cluster)?;
-            return invariants::convergence::check_history(cluster);
-        };
+        let Some(Violation { invariant, what }) = not_converged else { return Ok(true) };
         if cluster.shared.clock.now() >= deadline && !invariants::asserts(invariant) {
-            // Convergence is not asserted, but the history can be checked nevertheless.
-            return invariants::convergence::check_history(cluster);
+            return Ok(false);
         }
         if cluster.shared.clock.now() >= deadline {
             return Err(Violation::new(

@@ -4,6 +4,7 @@
 //! and network, and with a `memory` consensus backend for each generation of the metadata log. The seed chooses faults,
 //! and sometimes a [`Scenario`], while clients produce and consume. The [`invariants`] are checked continuously,
 //! and once more after all faults have been healed. A run with a [`Migration`] has two such clusters, and a mirror between them.
+//! In a run with tiered storage the nodes share a simulated object store.
 
 mod client;
 mod cluster;
@@ -19,6 +20,7 @@ mod mirrors;
 mod node;
 mod scenarios;
 mod share_groups;
+mod tiering;
 mod topics;
 mod witness;
 
@@ -40,6 +42,8 @@ pub struct Options {
     pub has_transactions: bool,
     /// Adds share groups and a streams group; with a mirror, one share group.
     pub has_share_groups: bool,
+    /// Adds an object store with faults, and tiers the topics.
+    pub is_tiered: bool,
     /// Sequence of faults that alternates with the random ones.
     pub scenario: Option<Scenario>,
     /// Runs two clusters with a mirror, which ignore `faulty_ms`, `has_transactions` and `scenario`.
@@ -61,6 +65,7 @@ impl Options {
             faulty_ms: 10_000,
             has_transactions,
             has_share_groups: false,
+            is_tiered: false,
             scenario,
             migration: None,
             planted: None,
@@ -87,15 +92,32 @@ impl Options {
         Self { has_share_groups: true, scenario, ..Self::of(seed) }
     }
 
-    /// Options of a default run with a planted bug. It has transactions or share groups if the bug violates one of their
-    /// invariants.
+    /// Options of a run with tiered storage. Every other one has transactions, and some have share groups.
+    #[must_use]
+    pub fn of_tiering(seed: u64) -> Self {
+        let (has_transactions, has_share_groups) = (seed.is_multiple_of(2), seed % 9 == 4);
+        let scenario = Scenario::of_tiered_seed(seed);
+        Self { is_tiered: true, has_transactions, has_share_groups, scenario, ..Self::of(seed) }
+    }
+
+    /// Options of a default run with a planted bug. It has transactions, share groups or tiered storage if the bug violates one of
+    /// their invariants.
     #[must_use]
     pub fn with(seed: u64, bug: Bug) -> Self {
         let violates = |number: u32| BUGS.contains(&(bug, number));
-        let has_transactions = invariants::OF_TRANSACTIONS.into_iter().any(violates);
+        let is_tiered = invariants::OF_TIERING.into_iter().any(violates);
+        let has_transactions = invariants::OF_TRANSACTIONS.into_iter().any(violates) || is_tiered;
         let has_share_groups = invariants::OF_SHARE_GROUPS.into_iter().any(violates);
         let (scenario, migration) = (Scenario::revealing(bug), Migration::revealing(bug));
-        Self { planted: Some(bug), has_transactions, has_share_groups, scenario, migration, ..Self::of(seed) }
+        Self {
+            planted: Some(bug),
+            has_transactions,
+            has_share_groups,
+            is_tiered,
+            scenario,
+            migration,
+            ..Self::of(seed)
+        }
     }
 }
 
@@ -103,7 +125,7 @@ impl Options {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     pub seed: u64,
-    /// Digest of all disk writes and network packets with their times.
+    /// Digest of all disk writes, network packets and changes of the bucket with their times.
     pub trace: u64,
     /// The first violation.
     pub violation: Option<Violation>,
@@ -164,6 +186,20 @@ pub struct Counts {
     pub pruned_states: u64,
     /// Active tasks that members of the streams group have got.
     pub assigned_tasks: u64,
+    /// Segments that manifests have committed.
+    pub segments: u64,
+    /// Objects that leaders have deleted.
+    pub deleted_objects: u64,
+    /// Objects that controllers have deleted with their prefix.
+    pub removed_objects: u64,
+    /// Checked responses with batches that are only in the bucket.
+    pub remote_reads: u64,
+    /// Checked searches by time that have found such a batch.
+    pub remote_searches: u64,
+    /// Checks of a replica that has copied only the end of its log.
+    pub copied_tails: u64,
+    /// Partitions that have returned from the bucket after the deletion of their topic.
+    pub restored_partitions: u64,
 }
 
 impl fmt::Display for Report {

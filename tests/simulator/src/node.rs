@@ -39,6 +39,7 @@ use crate::{
     logs::{Location, MetadataLogs, NodeBackends},
     mirrors::{Site, network},
     share_groups::ShareGroup,
+    tiering::Tiering,
     witness::Witness,
 };
 
@@ -132,6 +133,8 @@ pub(super) struct Shared {
     pub(super) tasks: TaskScope,
     /// Set in a run with a mirror.
     pub(super) site: Option<Site>,
+    /// Set in a run with tiered storage.
+    pub(super) tiering: Option<Tiering>,
 }
 
 impl Shared {
@@ -168,6 +171,10 @@ impl Machine {
             process_number: 0,
             process: None,
         }
+    }
+
+    pub(super) fn wall_ms(&self) -> i64 {
+        self.clock.wall_ms()
     }
 
     /// Moves the wall clock.
@@ -285,6 +292,9 @@ impl Machine {
         let mut constructed = Constructed::with_backends(config, security, runtime.clone(), backends);
         if let Some(site) = &shared.site {
             constructed = constructed.with_mirror_sources(site.sources(self.node));
+        }
+        if let Some(store) = shared.tiering.as_ref().map(|tiering| tiering.connect(constructed.broker())) {
+            constructed = constructed.with_object_store(store);
         }
         if std::mem::take(&mut self.starts_for_recovery) {
             constructed = constructed.for_recovery();

@@ -61,6 +61,11 @@ pub(super) const JOBS_PARTITIONS_MAX: i32 = 3;
 /// Exists in runs with transactions, which span its short segments.
 pub(super) const LEDGER: Topic = Topic { name: "ledger", partitions: 2, configs: &[("segment.ms", "700")] };
 
+/// Exists in runs with tiered storage. An operator deletes records of it, and switches its tiering off and on.
+pub(super) const TRIMMED: Topic = Topic { name: "trimmed", partitions: 1, configs: &[] };
+/// Exists in runs with tiered storage. An operator deletes and restores it, and no other client creates it.
+pub(super) const RESTORED: Topic = Topic { name: "restored", partitions: 1, configs: &[] };
+
 /// A compacted topic with few keys and short segments.
 pub(super) const LATEST: Topic = Topic {
     name: "latest",
@@ -95,7 +100,7 @@ pub(super) fn record<'a>(topic: &Topic, value: &'a str) -> (Option<String>, Opti
 }
 
 pub(super) fn of_run(
-    Options { seed, has_transactions, has_share_groups, scenario, .. }: Options,
+    Options { seed, has_transactions, has_share_groups, is_tiered, scenario, .. }: Options,
 ) -> Vec<Topic> {
     let rng = Rng::seeded(seed ^ 0x70_91C5);
     let others = [FAST, LOOSE, BRIEF, AGAIN, LATEST, SPARSE];
@@ -110,8 +115,16 @@ pub(super) fn of_run(
         Some(Scenario::ReplicationCut | Scenario::UncleanElection) => topics.push(LOOSE),
         _ => topics.extend(others.into_iter().filter(|_| rng.below(5) < 2)),
     }
+    if is_tiered {
+        // A restore returns the offsets of a share group to their last backup.
+        let has_restores = seed % 5 < 2 && !has_share_groups;
+        topics.extend(
+            has_restores.then_some(RESTORED).into_iter().chain((rng.below(2) == 0).then_some(TRIMMED)),
+        );
+    }
     // A recovery may undo a deletion.
-    topics.retain(|topic| *topic != AGAIN || scenario != Some(Scenario::Recovery));
+    topics
+        .retain(|topic| ![AGAIN, RESTORED, TRIMMED].contains(topic) || scenario != Some(Scenario::Recovery));
     topics.extend(has_transactions.then_some(LEDGER));
     topics.extend(has_share_groups.then_some(JOBS));
     topics

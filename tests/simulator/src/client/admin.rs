@@ -19,7 +19,7 @@ pub(super) const UNCLEAN: &str = "unclean.leader.election.enable";
 
 pub(super) struct Admin {
     topics: Vec<Topic>,
-    client: ClusterClient,
+    pub(super) client: ClusterClient,
     history: SharedHistory,
 }
 

@@ -214,7 +214,11 @@ impl Consumer {
     }
 }
 
-async fn fetch(client: &Client, partition: FetchPartition, mode: Mode) -> Option<FetchedPartition> {
+pub(super) async fn fetch(
+    client: &Client,
+    partition: FetchPartition,
+    mode: Mode,
+) -> Option<FetchedPartition> {
     let request = FetchRequest {
         max_wait_ms: 300,
         min_bytes: 1,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_checker::{Outcome, ProduceResult, Transaction};
 use quorate_consensus::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ProducerId, TopicId};
 
-use super::{share::ShareHistory, streams::Holding};
+use super::{share::ShareHistory, streams::Holding, tiering::TieringHistory};
 use crate::{
     Violation,
     invariants::asserts,
@@ -53,6 +53,7 @@ pub(crate) struct History {
     pub(crate) configured_groups: Vec<String>,
     pub(crate) switches: SwitchHistory,
     pub(crate) shares: ShareHistory,
+    pub(crate) tiering: TieringHistory,
     /// Changes of the members of the streams group since the last check.
     pub(crate) holdings: Vec<Holding>,
 }

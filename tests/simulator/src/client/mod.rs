@@ -14,6 +14,7 @@ mod read_committed;
 mod reassigner;
 pub(super) mod share;
 pub(super) mod streams;
+pub(super) mod tiering;
 mod transactional;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -40,7 +41,10 @@ use self::{consumer::Mode, operator::Operator, transactional::TransactionalProdu
 use super::{
     Scenario,
     node::{Shared, name},
-    topics::{JOBS, JOBS_PARTITIONS_MAX, OFFSETS, SHARE_STATE, SPARSE, SPARSE_INTERVAL, TRANSACTIONS, Topic},
+    topics::{
+        JOBS, JOBS_PARTITIONS_MAX, OFFSETS, RESTORED, SHARE_STATE, SPARSE, SPARSE_INTERVAL, TRANSACTIONS,
+        Topic,
+    },
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -93,6 +97,9 @@ pub(super) fn start(shared: &Shared, scenario: Option<Scenario>, topics: &[Topic
                 shared.tasks.spawn(consumer.run());
             }
         }
+    }
+    if shared.tiering.is_some() {
+        tiering::start(shared, topics, &history);
     }
     let mut administered = topics.to_vec();
     administered.extend(topics.contains(&JOBS).then_some(SHARE_STATE));
@@ -162,6 +169,8 @@ pub(super) struct ClusterClient {
     bootstrap: Vec<String>,
     /// Multiplies the pauses. A run with a mirror is long, and its checks read whole logs.
     slowness: u64,
+    /// The topics that it creates are tiered.
+    is_tiered: bool,
     connections: BTreeMap<String, Client>,
     topics: BTreeMap<&'static str, TopicMetadata>,
 }
@@ -189,7 +198,8 @@ impl ClusterClient {
         let clock = shared.clock.clone();
         let slowness = if shared.site.is_some() { 4 } else { 1 };
         let (connections, topics) = Default::default();
-        Self { clock, rng, runtime, bootstrap, slowness, connections, topics }
+        let is_tiered = shared.tiering.is_some();
+        Self { clock, rng, runtime, bootstrap, slowness, is_tiered, connections, topics }
     }
 
     pub(super) async fn pause(&self) {
@@ -270,7 +280,7 @@ impl ClusterClient {
             }
         };
         let code = response.topics.first().map(|topic| ErrorCode(topic.error_code));
-        if code == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {
+        if code == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) && *topic != RESTORED {
             self.create_topic(topic).await;
             return None;
         }
@@ -282,11 +292,12 @@ impl ClusterClient {
         let config = |(name, value): &(&'static str, &'static str)| {
             CreatableTopicConfig::default().with_name(text(*name)).with_value(Some(text(*value)))
         };
+        let tiered = self.is_tiered.then(|| crate::tiering::topic_configs(topic, &self.rng));
         let topic = CreatableTopic::default()
             .with_name(topic_name(topic.name))
             .with_num_partitions(topic.partitions)
             .with_replication_factor(3)
-            .with_configs(topic.configs.iter().map(config).collect());
+            .with_configs(topic.configs.iter().chain(tiered.iter().flatten()).map(config).collect());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(2000);
         // The next Metadata response shows whether the topic exists.
         let _ = client.call(&request, REQUEST_TIMEOUT * 2).await;

@@ -15,7 +15,7 @@ use quorate_core::{
 use super::{
     Violation, ensure, generations,
     records::{leader_of, running},
-    share_groups, streams_groups,
+    share_groups, streams_groups, tiering,
 };
 use crate::{
     client::History,
@@ -35,6 +35,7 @@ pub(crate) fn not_converged(cluster: &SimulatedCluster) -> Option<Violation> {
         .or_else(|| transactions_not_converged(cluster).map(|reason| Violation::new(30, reason)))
         .or_else(|| share_groups::not_converged(cluster))
         .or_else(|| streams_groups::not_converged(cluster))
+        .or_else(|| tiering::not_converged(cluster))
 }
 
 fn nodes_not_converged(cluster: &SimulatedCluster) -> Option<String> {
@@ -79,7 +80,9 @@ fn partitions_not_converged(cluster: &SimulatedCluster) -> Option<String> {
             || image.reassignments.contains_key(&id)
         {
             let name = topic_of(&image, id).map(|topic| topic.name.clone());
-            return Some(format!("{name:?} {id}: {partition:?}"));
+            let replicas = running(cluster).into_iter().filter(|one| one.replica.partition == id);
+            let replicas: Vec<_> = replicas.map(|one| (one.node, one.progress)).collect();
+            return Some(format!("{name:?} {id}: {partition:?}, and its replicas are {replicas:?}"));
         }
         let synced = topic_of(&image, id)
             .is_some_and(|topic| settings::durability(&image, topic) == DurabilityLevel::Synced);

@@ -8,7 +8,7 @@ use quorate_consensus::{
 };
 use quorate_core::metadata::{Image, generation::losses, image::Partition};
 
-use super::{Violation, ensure, generations, reassignment, restarts};
+use super::{Violation, ensure, generations, reassignment, restarts, tiering};
 use crate::{
     cluster::SimulatedCluster,
     expected::{is_unclean_election, partitions, permits_unclean_election},
@@ -27,6 +27,7 @@ pub(crate) struct Observed {
 pub(crate) fn follow(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     for (before, after) in cluster.expected.follow(&cluster.shared.logs)? {
         check_image(&after)?;
+        tiering::step(cluster, &before, &after);
         if losses(&before) < losses(&after) {
             generations::step_over_loss(cluster, &before, &after)?;
             continue;

@@ -11,6 +11,8 @@
 //!
 //! Only runs with share groups assert 62 to 68, and not after an unclean election in the log of one of their coordinators.
 //!
+//! Only runs with tiered storage assert 69 to 75. They hold also after unclean elections. The others apply to the local logs there.
+//!
 //! | nr | invariant | asserted in | planted bugs that it finds |
 //! |---|---|---|---|
 //! | 1 | the leader has every acknowledged record | `records`, consumers | `ElectsAnybody` |
@@ -82,6 +84,13 @@
 //! | 66 | a record that is rejected or reaches the delivery limit is in the dead-letter topic | `share_groups::completion` | `DropsDeadLetters` |
 //! | 67 | a share coordinator keeps a snapshot of each state, no state after its deletion, and no older records | `share_groups::states` | `PrunesNeededSnapshot` |
 //! | 68 | an active task has one owner, no process holds a task twice, and a streams group converges | `streams_groups` | `AssignsUnrevoked` |
+//! | 69 | every record within the retention is in each replica's log or in the manifest | `tiering::log_starts` | `DeletesUncommitted`, `TrustsOwnSegments` |
+//! | 70 | manifests form one chain, in which epoch, log start offset and tiered end offset never decrease | `tiering::bucket` | `CommitsAlways`, `RetriesWithNewVersion` |
+//! | 71 | remote segments are contiguous, and equal the committed log byte for byte | `tiering::bucket`, `tiering::replicas` | `UploadsInvisible`, `ServesBeforeFence` |
+//! | 72 | every object in the current manifest exists | `tiering::bucket` | `SweepsOwnUploads`, `AbandonsUnknownCommits` |
+//! | 73 | Fetch and ListOffsets return the same as without tiering, also with `read_committed` | `tiering::reads` | `ResetsAfterErrors`, `MissesLaterAborts` |
+//! | 74 | a replica in the ISR has the epochs and the producer state of the whole log | `tiering::replicas` | `JoinsWithoutSnapshot` |
+//! | 75 | after faults end, the bucket has only referenced objects; a prefix is deleted only after the entry of its removal | `tiering::bucket` | `LeaksAfterCrash`, `RemovesUnknownPrefixes` |
 
 mod compaction;
 pub(super) mod convergence;
@@ -97,6 +106,7 @@ pub(super) mod share_groups;
 mod streams_groups;
 pub(super) mod succession;
 pub(super) mod surviving_records;
+pub(super) mod tiering;
 mod transaction_scan;
 pub(super) mod transactions;
 
@@ -112,6 +122,9 @@ pub(super) const OF_SHARE_GROUPS: RangeInclusive<u32> = 62..=68;
 
 /// The invariants that only runs with a mirror can violate.
 pub(super) const OF_MIRRORS: RangeInclusive<u32> = 53..=60;
+
+/// The invariants that only runs with tiered storage can violate.
+pub(super) const OF_TIERING: RangeInclusive<u32> = 69..=75;
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -175,6 +188,7 @@ pub(super) struct CheckerState {
     reassignment: reassignment::Observed,
     shares: share_groups::Observed,
     streams: streams_groups::Observed,
+    tiering: tiering::Observed,
     checks: u64,
 }
 
@@ -197,6 +211,7 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     if let Some(suspected) = confirmed {
         return Err(suspected.violation);
     }
+    tiering::check(cluster)?;
     records::check_progress(cluster)?;
     share_groups::check(cluster)?;
     streams_groups::check(cluster)?;
@@ -205,6 +220,7 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     let checks_per_scan = if HAS_MIRRORS.get() { MIRROR_CHECKS_PER_SCAN } else { CHECKS_PER_SCAN };
     if cluster.checker.checks.is_multiple_of(checks_per_scan) {
         records::scan(cluster)?;
+        tiering::scan(cluster)?;
         repairs::check(cluster)?;
         share_groups::check_snapshots(cluster)?;
     }

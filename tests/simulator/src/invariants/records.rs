@@ -318,7 +318,7 @@ pub(super) fn scan(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
                 .records
                 .compare_with_last(one, &scan, |committed| kept_end(cluster, id, committed))?;
         }
-        let from_first = !unclean && scan.progress.log_start == Offset(0);
+        let from_first = !unclean && scan.start == Offset(0);
         scan.check_sequences(&format!("{id} on node {}", one.node), from_first)?;
         scans.entry(id).or_default().push((one.node, scan));
     }
@@ -389,6 +389,7 @@ pub(crate) fn record_final_logs(cluster: &mut SimulatedCluster, node: NodeId, cr
         // Inconsistent logs are reported by the regular checks.
         if let Ok(Some(scan)) = LogScan::of(&one.replica) {
             let id = one.replica.partition;
+            cluster.shared.tiering.iter().for_each(|tiering| tiering.visible.lock().observe(&one.replica));
             logs.push((id, scan, kept_end(cluster, id, cluster.checker.records.max_high_watermark(id))));
         }
     }
@@ -442,7 +443,7 @@ impl Observed {
         };
         let (then, now) = (last.progress, scan.progress);
         let same = then.leads && now.leads && then.leader_epoch == now.leader_epoch;
-        let left = last.records.iter().filter(|(offset, ..)| *offset >= now.log_start.0);
+        let left = last.records.iter().filter(|(offset, ..)| *offset >= scan.start.0);
         let changed = left.clone().zip(&scan.records).find(|(old, new)| old != new);
         let kept_all = scan.records.len() >= left.count() && changed.is_none();
         let is_compacted = scan.keyed.is_some();

@@ -35,7 +35,7 @@ impl Observed {
     }
 }
 
-/// Returns the visible batches of a partition whose topic promises to keep them.
+/// Returns the visible batches of a partition whose topic promises to keep them on the disks.
 pub(crate) fn acknowledged(
     cluster: &SimulatedCluster,
     id: PartitionId,
@@ -44,6 +44,7 @@ pub(crate) fn acknowledged(
     let (settings, topic) = (leader.replica.settings(), &*leader.replica.topic);
     if !settings.is_synced()
         || settings.compacted
+        || cluster.shared.tiering.is_some()
         || [BRIEF.name, LOOSE.name, SHARE_STATE.name].contains(&topic)
     {
         return Ok(Vec::new());

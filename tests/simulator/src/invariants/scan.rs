@@ -22,6 +22,8 @@ pub(super) type Recorded = (i64, LeaderEpoch, String);
 #[derive(Clone, Debug)]
 pub(super) struct LogScan {
     pub(super) progress: Progress,
+    /// The first offset of the scan. It is above the log start offset if the bucket has earlier records.
+    pub(super) start: Offset,
     pub(super) batches: Vec<BatchHeader>,
     /// Records in order.
     pub(super) records: Vec<Recorded>,
@@ -45,34 +47,58 @@ pub(super) struct KeyedRecord {
 }
 
 impl LogScan {
-    /// Reads a log. Returns `None` if it is out of service.
+    /// Reads a local log. Returns `None` if it is out of service.
     pub(super) fn of(replica: &Arc<Replica>) -> Result<Option<Self>, Violation> {
+        Self::after(&[], replica)
+    }
+
+    /// As [`LogScan::of`], and begins with the batches that precede the local log in the bucket.
+    pub(super) fn after(remote: &[u8], replica: &Arc<Replica>) -> Result<Option<Self>, Violation> {
         let name = format!("{}-{}", replica.topic, replica.partition.index);
         let suffix = topics::value_suffix(replica.partition.topic);
         let progress = replica.progress();
         let read = replica.with_log(|log, producers| {
-            let bytes = read_from(log, log.start_offset())?;
+            let mut bytes = read_from(log, log.start_offset())?;
+            bytes.splice(..0, remote.iter().copied());
+            let first = BatchHeader::parse(remote).map_or(log.start_offset(), |first| first.base_offset);
             let last_offset = |(id, producer): (ProducerId, &ProducerState)| {
                 producer.batches().last().map(|batch| (id, batch.last_offset))
             };
             let last_offsets = producers.iter().filter_map(last_offset).collect();
             let aborted = log.aborted_transactions(log.start_offset()..log.end_offset()).ok()?;
-            Some((bytes, log.epochs().entries().to_vec(), last_offsets, aborted))
+            Some((
+                first.max(progress.log_start),
+                bytes,
+                log.epochs().entries().to_vec(),
+                last_offsets,
+                aborted,
+            ))
         });
-        let Some((bytes, epochs, last_offsets, aborted)) = read else { return Ok(None) };
+        let Some((start, bytes, epochs, last_offsets, aborted)) = read else { return Ok(None) };
         let keyed = replica.settings().compacted.then(Vec::new);
         let (batches, records, stored_epochs) = (Vec::new(), Vec::new(), BTreeMap::new());
         let transactions = TransactionScan::of(Batches::of(&bytes).map_while(Result::ok));
-        let mut scan =
-            Self { progress, batches, records, epochs, keyed, last_offsets, transactions, stored_epochs };
+        let mut scan = Self {
+            progress,
+            start,
+            batches,
+            records,
+            epochs,
+            keyed,
+            last_offsets,
+            transactions,
+            stored_epochs,
+        };
         for batch in Batches::of(&bytes) {
             let batch = batch.map_err(|error| Violation::new(20, format!("{name}: {error}")))?;
             scan.add(replica, (&name, &suffix), &batch)?;
         }
         scan.check_structure(&name)?;
-        let is_complete = scan.keyed.is_none() && progress.log_start == Offset(0);
+        let is_complete = scan.keyed.is_none() && start == Offset(0);
         scan.transactions.check_last_stable(&name, &progress, is_complete)?;
-        scan.transactions.check_index(&name, &aborted)?;
+        if remote.is_empty() {
+            scan.transactions.check_index(&name, &aborted)?;
+        }
         scan.transactions.check_epochs(&name)?;
         Ok(Some(scan))
     }
@@ -88,7 +114,7 @@ impl LogScan {
         for record in Records::of(batch.payload(), header.count).map_while(Result::ok) {
             let offset = header.base_offset.0 + i64::from(record.offset_delta);
             // DeleteRecords may cut a batch.
-            if offset < self.progress.log_start.0 {
+            if offset < self.start.0 {
                 continue;
             }
             let value = String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned();
@@ -130,7 +156,7 @@ impl LogScan {
             let this = batch.leader_epoch;
             ensure!(9, this >= epoch, "{name}: epoch {this} at {base} follows {epoch}");
             if this > epoch {
-                boundaries.push(EpochEntry { epoch: this, start: base.max(self.progress.log_start) });
+                boundaries.push(EpochEntry { epoch: this, start: base.max(self.start) });
             }
             (next, epoch) = (Some(batch.next_offset()), this);
         }
@@ -141,8 +167,14 @@ impl LogScan {
             "{name}: the last batch ends at {next:?}, the log end is {end}"
         );
         // A leader that has written nothing yet is in the cache too, with the log end as its start.
-        let written: Vec<EpochEntry> =
+        let mut written: Vec<EpochEntry> =
             self.epochs.iter().copied().filter(|entry| entry.start < end).collect();
+        if self.start > self.progress.log_start {
+            // The cache also has the epochs of the records in the bucket.
+            let remote = written.partition_point(|entry| entry.start <= self.start);
+            written.drain(..if self.start < end { remote.saturating_sub(1) } else { remote });
+            written.iter_mut().for_each(|entry| entry.start = entry.start.max(self.start));
+        }
         // The log cleaner may have removed the first batches of an epoch.
         let is_listed = |first: &EpochEntry| {
             written.iter().any(|one| one.epoch == first.epoch && one.start <= first.start)
@@ -248,7 +280,7 @@ impl LogScan {
 
     /// Returns the start of the first batch, or of an empty log.
     fn first(&self) -> Offset {
-        self.batches.first().map_or(self.progress.log_start, |batch| batch.base_offset)
+        self.batches.first().map_or(self.start, |batch| batch.base_offset)
     }
 
     fn batches_from(&self, start: Offset) -> &[BatchHeader] {

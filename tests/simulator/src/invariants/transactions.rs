@@ -10,7 +10,7 @@ use super::{Violation, ensure, records::RunningReplica, scan::LogScan};
 use crate::{
     cluster::SimulatedCluster,
     node::TRANSACTION_AGE_MAX,
-    topics::{AGAIN, BRIEF, LATEST, LEDGER, OFFSETS, TRANSACTIONS, Topic},
+    topics::{AGAIN, BRIEF, LATEST, LEDGER, OFFSETS, RESTORED, TRANSACTIONS, TRIMMED, Topic},
 };
 
 /// Every producer epoch in a response or in a partition is in a committed record of the coordinator. In version 2,
@@ -80,8 +80,9 @@ pub(crate) fn check_history(cluster: &SimulatedCluster) -> Result<(), Violation>
         history.observed.iter().filter(|(id, ..)| is_intact(id)).map(observation).collect();
     let observed: BTreeSet<&String> = observations.iter().map(|one| &one.value).collect();
     // These topics may delete a record before a consumer reads it.
-    let is_kept =
-        |(topic, id): &(Topic, PartitionId)| ![AGAIN, BRIEF, LATEST].contains(topic) && is_intact(id);
+    let is_kept = |(topic, id): &(Topic, PartitionId)| {
+        ![AGAIN, BRIEF, LATEST, RESTORED, TRIMMED].contains(topic) && is_intact(id)
+    };
     let has_offsets = [OFFSETS, LEDGER].iter().all(|topic| intact_partition(cluster, topic).is_some());
 
     let mut transactions = history.ended.clone();

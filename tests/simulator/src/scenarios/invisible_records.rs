@@ -74,7 +74,7 @@ pub(super) async fn stall_replication(cluster: &mut SimulatedCluster) -> Result<
 }
 
 /// Returns the leader of a topic's first partition, or else any node.
-fn first_leader(cluster: &SimulatedCluster, topic: Topic) -> NodeId {
+pub(super) fn first_leader(cluster: &SimulatedCluster, topic: Topic) -> NodeId {
     let image = cluster.expected.newest();
     let partition = image.topic(topic.name).and_then(|topic| topic.partitions.iter().next());
     partition.filter(|partition| partition.has_leader()).map_or_else(|| cluster.any_node(), |led| led.leader)

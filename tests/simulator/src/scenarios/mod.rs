@@ -1,6 +1,7 @@
 //! Sequences of faults that independent random choices rarely produce. A run with a scenario alternates between it and a
 //! random fault.
 
+pub(crate) mod bucket_restore;
 mod disks;
 mod emptied_voters;
 mod followers;
@@ -8,6 +9,7 @@ mod invisible_records;
 mod recovery;
 pub(crate) mod replication_cut;
 mod switch;
+mod tiering;
 mod tired_operator;
 
 use quorate_consensus::runtime::Rng;
@@ -50,6 +52,12 @@ pub enum Scenario {
     /// An operator runs the commands for a loss of the metadata log at random, after this mistake or any. This takes the
     /// whole run.
     TiredOperator(Option<Mistake>),
+    /// The object store is down for longer than every retention.
+    StoreOutage,
+    /// No node reaches the metadata log, while segments are uploaded.
+    ConsensusOutage,
+    /// A leader is replaced while it has segments to upload, and then reaches the store again.
+    DeposedWriter,
 }
 
 /// The scenarios that share an eighth of the seeds.
@@ -63,7 +71,34 @@ const OTHERS: [Scenario; 7] = [
     Scenario::SlowReassignments,
 ];
 
+/// The scenarios of runs with tiered storage. No other choice has their number as its modulus.
+const TIERED: [Option<Scenario>; 19] = [
+    None,
+    Some(Scenario::UncleanElection),
+    Some(Scenario::ReplacedDisk),
+    Some(Scenario::DeposedWriter),
+    None,
+    Some(Scenario::StoreOutage),
+    Some(Scenario::ConsensusOutage),
+    Some(Scenario::SlowReassignments),
+    None,
+    Some(Scenario::DamagedLogs),
+    Some(Scenario::UncleanElection),
+    Some(Scenario::StalledReplication),
+    None,
+    Some(Scenario::Recovery),
+    Some(Scenario::IsolatedLeader),
+    Some(Scenario::Switch(None)),
+    None,
+    Some(Scenario::DeposedLeader),
+    Some(Scenario::FailedSync),
+];
+
 impl Scenario {
+    pub(crate) fn of_tiered_seed(seed: u64) -> Option<Self> {
+        TIERED.get((seed % TIERED.len() as u64) as usize).copied().flatten()
+    }
+
     pub(crate) fn of_seed(seed: u64) -> Option<Self> {
         // No other choice has this modulus, so each scenario meets all of them.
         match seed % 17 {
@@ -87,9 +122,10 @@ impl Scenario {
             | Bug::BelievesOffsets
             | Bug::ReplaysTruncated
             | Bug::EpochsSurviveCut => Some(Self::IsolatedLeader),
-            Bug::FollowerCutsToHighWatermark | Bug::DeletesInvisible | Bug::CleansInvisible => {
-                Some(Self::StalledReplication)
-            }
+            Bug::FollowerCutsToHighWatermark
+            | Bug::DeletesInvisible
+            | Bug::CleansInvisible
+            | Bug::UploadsInvisible => Some(Self::StalledReplication),
             Bug::SourceContinues
             | Bug::AdoptsRehearsal
             | Bug::AcksPastBarrier
@@ -106,12 +142,13 @@ impl Scenario {
             Bug::BringsDeletedBack => Some(Self::AbsentFollower),
             Bug::UnfencedStaysOut => Some(Self::LostHeartbeats),
             Bug::SkipsLeaderEpochCheck => Some(Self::DeposedLeader),
-            Bug::KeepsLostStates => Some(Self::UncleanElection),
+            Bug::RetriesWithNewVersion => Some(Self::DeposedWriter),
+            Bug::KeepsLostStates | Bug::ServesBeforeFence => Some(Self::UncleanElection),
             Bug::SilentRejoins => Some(Self::ReplicationCut),
             Bug::DeletesKeptSegments => Some(Self::DamagedLogs),
             Bug::IgnoresFailedSyncs => Some(Self::FailedSync),
             Bug::ReplacesIntactVoters => Some(Self::EmptiedVoters),
-            Bug::ReplacesAtOnce => Some(Self::ReplacedDisk),
+            Bug::ReplacesAtOnce | Bug::JoinsWithoutSnapshot => Some(Self::ReplacedDisk),
             _ => None,
         }
     }
@@ -138,6 +175,9 @@ impl Scenario {
             Self::DamagedLogs => disks::damage_logs(cluster, node).await,
             Self::EmptiedVoters => emptied_voters::play(cluster, node).await,
             Self::ReplacedDisk => disks::replace(cluster, node).await,
+            Self::StoreOutage => tiering::lose_store(cluster).await,
+            Self::ConsensusOutage => tiering::lose_consensus(cluster).await,
+            Self::DeposedWriter => tiering::depose_writer(cluster).await,
         }
     }
 }

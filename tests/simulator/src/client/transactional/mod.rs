@@ -21,7 +21,7 @@ use self::{
     sender::Sender,
 };
 use super::{ClusterClient, Identity, SharedHistory};
-use crate::topics::{self, AGAIN, LEDGER, OFFSETS, Topic};
+use crate::topics::{self, AGAIN, LEDGER, OFFSETS, RESTORED, Topic};
 
 pub(super) struct TransactionalProducer {
     /// Names the group, and begins all values and transactional ids.
@@ -58,7 +58,7 @@ impl TransactionalProducer {
         let name = format!("t{number}");
         let session = Session { transactional_id: text(&name), identity: NO_IDENTITY, version };
         // A request without topic ids could reach the next topic of that name.
-        topics.retain(|topic| session.is_v2() || *topic != AGAIN);
+        topics.retain(|topic| session.is_v2() || ![AGAIN, RESTORED].contains(topic));
         history.lock().transactions.running.insert(name.clone());
         Self {
             name,

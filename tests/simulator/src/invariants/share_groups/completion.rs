@@ -16,6 +16,7 @@ use crate::{
         ensure,
         records::leader_of,
         scan::{LogScan, for_each_record},
+        tiering::WholeLog,
     },
     share_groups::ShareGroup,
     topics::{DEAD_LETTERS, TRANSACTIONS},
@@ -82,7 +83,8 @@ fn check_partition(
 ) -> Result<(), Violation> {
     let (observed, name, none) =
         (&cluster.checker.shares, name_of(cluster, group.name, id), Deliveries::default());
-    let Some(scan) = leader_of(cluster, id).map_or(Ok(None), |leader| LogScan::of(&leader.replica))? else {
+    let log = WholeLog::of_leader(cluster, id);
+    let Some(scan) = log.map_or(Ok(None), |log| LogScan::after(&log.remote, &log.leader.replica))? else {
         return Ok(());
     };
     let deliveries = observed.deliveries.get(&(group.name, id)).unwrap_or(&none);
