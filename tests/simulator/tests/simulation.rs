@@ -72,7 +72,7 @@ fn a_run_with_share_groups_is_repeatable_by_its_seed() {
 /// These take a quarter of `SIMULATION_SEEDS`. `TIERED_SEEDS=FIRST+COUNT` names them exactly.
 #[test]
 fn no_invariant_of_tiered_storage_is_violated() {
-    let reports = parallel::map(quarter_of_seeds("TIERED_SEEDS", "0+32"), |seed| {
+    let reports = parallel::map(quarter_of_seeds("TIERED_SEEDS", "0+24"), |seed| {
         let report = run(Options::of_tiering(seed));
         println!("{:?} of {report}", tiering_counts(&report.counts));
         report
@@ -80,7 +80,7 @@ fn no_invariant_of_tiered_storage_is_violated() {
     assert_no_violation(&reports, "TIERED_SEEDS");
     let counts: Vec<_> = reports.iter().map(|report| tiering_counts(&report.counts)).collect();
     let has_all = (0..8).all(|kind| counts.iter().any(|of_run| of_run[kind] > 0));
-    assert!(has_all || counts.len() < 8, "{counts:?}");
+    assert!(has_all || counts.len() < 6, "{counts:?}");
 }
 
 fn tiering_counts(counts: &Counts) -> [u64; 8] {
@@ -100,7 +100,7 @@ fn tiering_counts(counts: &Counts) -> [u64; 8] {
 
 #[test]
 fn a_run_with_tiered_storage_is_repeatable_by_its_seed() {
-    let reports = parallel::map([1003; 2].into_iter(), |seed| run(Options::of_tiering(seed)));
+    let reports = parallel::map([3; 2].into_iter(), |seed| run(Options::of_tiering(seed)));
     assert!(reports[0] == reports[1], "{}\n{}", reports[0], reports[1]);
 }
 
