@@ -22,7 +22,7 @@ const THROTTLED_DOUBLINGS: u32 = 3;
 const TIMEOUT_MIN: Duration = Duration::from_secs(10);
 const TIMEOUT_MAX: Duration = Duration::from_secs(600);
 const BYTES_PER_SECOND_MIN: u64 = 256 * 1024;
-/// The assumed size of an object whose size is unknown. It grows fourfold with each attempt.
+/// The assumed size of an object whose size is unknown. It grows fourfold with each timeout.
 const UNKNOWN_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Copy)]
@@ -72,8 +72,8 @@ impl<'a> Request<'a> {
         Self { attempts: 1, ..self }
     }
 
-    fn timeout(&self, failures: u32) -> Duration {
-        let bytes = (UNKNOWN_BYTES << (2 * failures)).clamp(self.bytes_min, self.bytes_max);
+    fn timeout(&self, timeouts: u32) -> Duration {
+        let bytes = (UNKNOWN_BYTES << (2 * timeouts)).clamp(self.bytes_min, self.bytes_max);
         (TIMEOUT_MIN + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)).min(TIMEOUT_MAX)
     }
 }
@@ -118,12 +118,15 @@ impl Requests {
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        let mut failures = 0;
+        let (mut failures, mut timeouts) = (0, 0);
         loop {
-            let error = match self.send_once(request, request.timeout(failures), attempt()).await {
+            let (timeout, sent_at) = (request.timeout(timeouts), self.clock.now());
+            let error = match self.send_once(request, timeout, attempt()).await {
                 Err(error) if is_failure(error.kind) && error.kind != StoreErrorKind::Invalid => error,
                 outcome => return outcome,
             };
+            // Only a timeout suggests a large object.
+            timeouts += u32::from(self.clock.now().since(sent_at) >= timeout);
             on_failure();
             if error.kind == StoreErrorKind::Rejected || failures + 1 == request.attempts {
                 return Err(error);
