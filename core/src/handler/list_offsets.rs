@@ -11,8 +11,7 @@ use quorate_protocol::{
     apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     batch::NO_TIMESTAMP,
     bodies::{
-        ListOffsetsRequest, ListOffsetsResponse,
-        list_offsets_request::ListOffsetsPartition,
+        ListOffsetsRequest, ListOffsetsResponse, list_offsets_request::ListOffsetsPartition,
         list_offsets_response::*,
     },
     errors::ErrorCode,

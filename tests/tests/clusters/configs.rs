@@ -20,6 +20,7 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("broker controller.listener.names", "default", ONE_LINE),
     ("broker controller.quorum.election.timeout.ms", "default", SOONER),
     ("broker controller.quorum.election.timeout.ms", "values", TOO_SHORT),
+    ("broker follower.fetch.last.tiered.offset.enable", "default", "a new replica copies only the tail"),
     ("broker group.consumer.assignment.interval.ms", "scope", "coordinators read it at the start"),
     ("broker group.consumer.assignors", "values", "a Java class cannot be an assignor"),
     ("broker group.coordinator.threads", "default", FROM_CORES),
@@ -32,7 +33,6 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("broker offsets.topic.segment.bytes", "values", "a topic cannot have smaller segments"),
     ("broker process.roles", "default", ONE_LINE),
     ("broker queued.max.request.bytes", "default", "memory is bounded by default"),
-    ("broker remote.log.storage.system.enable", "values", UNPROTECTED),
     ("broker replica.fetch.backoff.ms", "default", SOONER),
     ("broker replica.selector.class", "values", "a Java class cannot be a selector"),
     ("broker sasl.server.max.receive.size", "default", "it bounds the memory before a login"),
@@ -44,7 +44,6 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("topic internal.segment.bytes", "values", NOT_IMPLEMENTED),
     ("topic max.decompressed.message.bytes", "values", UNPROTECTED),
     ("topic preallocate", "values", NOT_IMPLEMENTED),
-    ("topic remote.storage.enable", "values", UNPROTECTED),
 ];
 const FROM_CORES: &str = "it depends on the cores";
 const NOT_IMPLEMENTED: &str = "the value would have no effect";
