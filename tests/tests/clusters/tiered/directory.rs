@@ -16,9 +16,9 @@ fn records_that_have_left_the_disks_are_read_from_the_next_leader() {
 
     let first = leader(&mut cluster, "orders");
     cluster.node(first).kill();
-    fill(&cluster, "orders", 200..300);
+    fill(&cluster, "orders", 200..320);
     assert!(wait_until_remote(&mut cluster, "orders") > end);
-    assert_records(&cluster, "orders", 0..300);
+    assert_records(&cluster, "orders", 0..320);
     assert_eq!(offset(&cluster, "orders", timestamp(50)), 50);
 }
 

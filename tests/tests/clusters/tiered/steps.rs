@@ -37,7 +37,7 @@ pub(super) const EARLIEST: i64 = -2;
 pub(super) const EARLIEST_LOCAL: i64 = -4;
 pub(super) const LATEST_TIERED: i64 = -5;
 
-/// A segment has two batches.
+/// The producer may split them. A segment has up to 104 records.
 const BATCH_RECORDS: usize = 40;
 
 /// Starts three nodes. `bucket` has the lines that configure it.

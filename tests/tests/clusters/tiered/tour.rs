@@ -39,12 +39,19 @@ fn a_cluster_loses_a_leader_during_an_upload_and_then_all_its_disks() {
     let first = leader(&mut cluster, "orders");
     proxy.set_latency(Duration::from_millis(500));
     proxy.take_traffic();
-    fill(&cluster, "orders", 160..200);
-    wait_for("an upload", TIMEOUT, || (proxy.take_traffic().count("PUT", ".log") > 0).then_some(()));
+    // The producer's batches decide where a segment ends, and 120 records are more than one.
+    let mut next = 160;
+    wait_for("an upload", TIMEOUT, || {
+        if next < 280 {
+            fill(&cluster, "orders", next..next + 40);
+            next += 40;
+        }
+        (proxy.take_traffic().count("PUT", ".log") > 0).then_some(())
+    });
     cluster.node(first).kill();
     proxy.set_latency(Duration::ZERO);
     cluster.node(first).start();
-    fill(&cluster, "orders", 200..300);
+    fill(&cluster, "orders", next..300);
     cluster.wait_ready();
     let end = wait_until_remote(&mut cluster, "orders");
     assert_records(&cluster, "orders", 0..300);
