@@ -72,5 +72,6 @@ fn a_cluster_loses_a_leader_during_an_upload_and_then_all_its_disks() {
     assert!(client(&cluster, "topic configs orders").contains("999999"));
     assert!(client(&cluster, "acl list").contains("alice"));
     assert!(!client(&cluster, "user list").contains("alice"));
-    assert!(wait_until_remote(&mut cluster, "orders") > end);
+    // The pause of retention after a restore keeps the uploaded segments on the disks too.
+    assert!(wait_for_uploads(&mut cluster, "orders") > end);
 }
