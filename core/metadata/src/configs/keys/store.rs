@@ -29,7 +29,7 @@ keys! {
     QUORATE_TIERED_S3_ENCRYPTION: Option<String> =
         key("quorate.tiered.s3.encryption", OneOf(&["sse-s3", "sse-kms"]), None, ReadOnly);
 
-    /// URL of a store other than Amazon S3, such as https://minio.example.com:9000.
+    /// URL of a store other than Amazon S3, with its scheme, host and port.
     QUORATE_TIERED_S3_ENDPOINT: Option<String> = key("quorate.tiered.s3.endpoint", Text, None, ReadOnly);
 
     /// Key of the encryption 'sse-kms'. If it is not set, the key that AWS manages is used.
