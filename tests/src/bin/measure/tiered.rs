@@ -44,8 +44,8 @@ const PART_BYTES: usize = 8 << 20;
 /// The size and the number of the ranges that one reader loads at a time.
 const CHUNKS: (u64, usize) = (4 << 20, 8);
 
-/// A figure, its value and its goal.
-pub(crate) type Row = [String; 3];
+/// A figure and its value.
+pub(crate) type Row = [String; 2];
 
 /// The sizes of a run.
 #[derive(Clone, Copy)]
@@ -81,17 +81,13 @@ pub(crate) fn run(is_smoke: bool) -> Vec<Row> {
     bench.failover(&mut cluster);
     drop(cluster);
     bench.restore();
-    bench.row(
-        "memory for a segment in a loaded manifest",
-        format!("{} B", size_of::<RemoteSegment>()),
-        "100 B",
-    );
+    bench.row("memory for a segment in a loaded manifest", format!("{} B", size_of::<RemoteSegment>()));
     bench.rows
 }
 
 pub(crate) fn table(rows: &[Row]) -> String {
     let lines = rows.iter().map(|row| format!("| {} |\n", row.join(" | ")));
-    lines.fold("| figure | measured | goal |\n|---|--:|--:|\n".to_owned(), |table, line| table + &line)
+    lines.fold("| figure | measured |\n|---|--:|\n".to_owned(), |table, line| table + &line)
 }
 
 fn load(cluster: &Cluster, arguments: &str) -> Figures {
@@ -134,9 +130,9 @@ impl Bench {
         format!("{CONFIGS}{bucket}log.segment.bytes={}\n", self.scale.segment_bytes)
     }
 
-    fn row(&mut self, figure: &str, value: String, goal: &str) {
+    fn row(&mut self, figure: &str, value: String) {
         println!("  {figure:<90} {value}");
-        self.rows.push([figure.to_owned(), value, goal.to_owned()]);
+        self.rows.push([figure.to_owned(), value]);
     }
 
     /// Waits until the bucket is in use again and has no segment.
@@ -170,7 +166,7 @@ impl Bench {
         let rounds = Vec::from_iter((0..self.scale.rounds).map(|_| ["tiered", "untiered"].map(&mut pause)));
         let [tiered, untiered] = [0, 1].map(|at| median_of(rounds.iter().map(|round| round[at])));
         let value = format!("{tiered:.0} ms, untiered {untiered:.0} ms");
-        self.row("pause of a producer after `kill -9` of the leader", value, "the same");
+        self.row("pause of a producer after `kill -9` of the leader", value);
     }
 
     fn produce(&mut self, cluster: &Cluster) {
@@ -204,9 +200,9 @@ impl Bench {
         for (case, name) in [(1, "during uploads"), (2, "while the bucket is down")] {
             let [rate, p99] = medians(case);
             let value = format!("{rate:.0} MB/s, {:.0} % of untiered", 100.0 * rate / untiered_rate);
-            self.row(&format!("bulk produce {name}"), value, "90 %");
+            self.row(&format!("bulk produce {name}"), value);
             let value = format!("{p99:.1} ms, {:.2} times untiered", p99 / untiered_p99);
-            self.row(&format!("p99 of an acknowledgement at 20 MB/s {name}"), value, "1.2 times");
+            self.row(&format!("p99 of an acknowledgement at 20 MB/s {name}"), value);
         }
     }
 
@@ -229,36 +225,31 @@ impl Bench {
         let rate = usage.remote_bytes as f64 / 1e6 / begun.elapsed().as_secs_f64();
         let (puts, entries) = (self.proxy.take_traffic().count("PUT", "/topics/"), entries() - before);
         let figure = format!("upload of {:.1} GB beside their producer", usage.remote_bytes as f64 / 1e9);
-        self.row(&figure, format!("{rate:.0} MB/s"), "");
+        self.row(&figure, format!("{rate:.0} MB/s"));
         self.row(
             &format!("consensus entries for its {} segments", usage.remote_segments),
             entries.to_string(),
-            "0",
         );
         let parts = segment_bytes.div_ceil(PART_BYTES);
         let value = format!("{:.1}", puts as f64 / usage.remote_segments as f64);
-        self.row(&format!("PUTs for a segment of {parts} parts"), value, &(parts + 2).to_string());
+        self.row(&format!("PUTs for a segment of {parts} parts"), value);
         sleep(Duration::from_secs(10));
         let requests = self.proxy.take_traffic().count("", "topics");
-        self.row("requests of an idle partition in 10 s", requests.to_string(), "one a day");
+        self.row("requests of an idle partition in 10 s", requests.to_string());
     }
 
     fn cold_read(&mut self, cluster: &Cluster) {
         self.proxy.set_latency(LATENCY);
         let first = load(cluster, "fetch --topic large --max-bytes 1");
         let value = format!("{:.0} ms", first["bytes"] / 1e3 / first[MEGABYTES]);
-        self.row("cold reader, with 30 ms added to each request: first record", value, "150 ms");
+        self.row("cold reader, with 30 ms added to each request: first record", value);
         let bytes = 20 * self.scale.segment_bytes;
         let read = load(cluster, &format!("fetch --topic large --seconds 60 --max-bytes {bytes}"));
         let loaded = self.proxy.take_traffic().response_bytes as f64;
         let share = 100.0 * read[MEGABYTES] / self.store_rate();
         let value = format!("{:.0} MB/s, {share:.0} % of the store's", read[MEGABYTES]);
-        self.row("the same: rate", value, "200 MB/s or 80 %");
-        self.row(
-            "the same: bytes loaded for each byte read",
-            format!("{:.2}", loaded / read["bytes"]),
-            "1.1",
-        );
+        self.row("the same: rate", value);
+        self.row("the same: bytes loaded for each byte read", format!("{:.2}", loaded / read["bytes"]));
         self.proxy.set_latency(Duration::ZERO);
     }
 
@@ -298,7 +289,7 @@ impl Bench {
             (remote + local) / 1e9,
             local / 1e6
         );
-        self.row(&figure, format!("{:.1} s", begun.elapsed().as_secs_f64()), "3 s");
+        self.row(&figure, format!("{:.1} s", begun.elapsed().as_secs_f64()));
     }
 
     fn restore(&mut self) {
@@ -339,11 +330,7 @@ impl Bench {
         });
         let figure =
             format!("restore of a cluster with {partitions} partitions, with 30 ms added: all serve");
-        self.row(&figure, format!("{:.1} s", begun.elapsed().as_secs_f64()), "30 s");
-        self.row(
-            "the same: segments loaded",
-            self.proxy.take_traffic().count("GET", ".log").to_string(),
-            "0",
-        );
+        self.row(&figure, format!("{:.1} s", begun.elapsed().as_secs_f64()));
+        self.row("the same: segments loaded", self.proxy.take_traffic().count("GET", ".log").to_string());
     }
 }
