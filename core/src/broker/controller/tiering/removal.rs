@@ -154,7 +154,8 @@ async fn report_unknown(context: &Context<'_>) {
         match unknown_prefixes(context).await {
             Ok(unknown) if !unknown.is_empty() => tracing::warn!(
                 "{} has objects of {} topics that the metadata does not have, and that are never deleted: {}. After a loss of \
-                 metadata, adopt their topics and set remote.storage.enable=true again. Otherwise delete these prefixes",
+                 metadata, adopt their topics and set remote.storage.enable=true again. Otherwise delete these prefixes, unless \
+                 a cluster that was restored from this bucket has written them",
                 context.bucket.location(),
                 unknown.len(),
                 unknown.get(..REPORTED_PREFIXES_MAX).unwrap_or(&unknown).join(", ")
