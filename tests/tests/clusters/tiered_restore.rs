@@ -78,14 +78,16 @@ fn a_cluster_returns_from_its_bucket_with_records_and_offsets() {
     // The stored start offset passes a record only with the next acknowledgement.
     assert_eq!(client(&cluster, "consume orders --share queue --max 1"), "b\n");
     wait_for_backups(&cluster, bucket);
-    wipe(&mut cluster, &[1]);
+    // The others are then electing a controller.
+    let controller = cluster.controller();
+    wipe(&mut cluster, &[controller]);
     assert_refused(
         &cluster,
-        1,
+        controller,
         "restore --from-bucket server.properties --yes",
         "the metadata log is not lost",
     );
-    wipe(&mut cluster, &[2, 3]);
+    wipe(&mut cluster, &[controller % 3 + 1, (controller + 1) % 3 + 1]);
 
     let path = bucket.join(keys::METADATA_BACKUP);
     let intact = fs::read(&path).unwrap();

@@ -27,6 +27,7 @@ impl StoppedNode {
         survey.check_complete()?;
         survey.check_releases().await?;
         let is_other = |report: &NodeReport| !is_in(report.generation.as_ref(), &generation);
+        survey.wait_for_election(is_other).await;
         let own = self.describe(self.succession.record());
         let nodes: Vec<_> = iter::once(own).chain(survey.nodes()).collect();
         let reports = nodes.iter().map(|node| node.report.clone()).filter(is_other);

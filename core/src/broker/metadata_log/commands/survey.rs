@@ -13,7 +13,12 @@ use super::node::{CommandError, StoppedNode};
 use crate::{
     broker::metadata_log::remote_node::{RemoteError, RemoteNode},
     ids::NodeId,
-    metadata::{Image, recovery, report::Description, version::MetadataVersion},
+    metadata::{
+        Image,
+        recovery::{self, RecoveryError},
+        report::{Description, NodeReport},
+        version::MetadataVersion,
+    },
     runtime::NodeListener,
 };
 
@@ -21,6 +26,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const IMAGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time within which a node detects that its controller has lost its quorum or its process.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(4);
+/// The time within which a majority of voters elects a controller, even after split votes.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Connections that are opened at the same time.
 const CONCURRENCY_MAX: usize = 64;
@@ -104,6 +111,25 @@ impl<'a> Survey<'a> {
                 clock.sleep(POLL_INTERVAL).await;
                 let Ok(next) = remote.description(REQUEST_TIMEOUT).await else { break };
                 *node = next;
+            }
+        }
+    }
+
+    /// Requests the reports again for a while if the `selected` voters are a majority without a controller: they may be
+    /// electing one.
+    pub(super) async fn wait_for_election(&mut self, selected: impl Fn(&NodeReport) -> bool) {
+        let clock = &self.local.runtime.clock;
+        let deadline = clock.now().plus(ELECTION_TIMEOUT);
+        while clock.now() < deadline {
+            let reports: Vec<_> = self.nodes().map(|node| node.report).filter(&selected).collect();
+            if !matches!(recovery::check_no_majority(&reports), Err(RecoveryError::MajorityRemains(_))) {
+                return;
+            }
+            clock.sleep(POLL_INTERVAL).await;
+            for (node, remote) in self.responses.values_mut() {
+                if let Ok(next) = remote.description(REQUEST_TIMEOUT).await {
+                    *node = next;
+                }
             }
         }
     }
