@@ -245,6 +245,22 @@ keys! {
     /// the first of those with SASL that requires no client certificate.
     QUORATE_CONSOLE_LISTENER_NAME: Option<String> = key("quorate.console.listener.name", Text, None, ReadOnly);
 
+    /// The console of this node shows everything, and changes nothing, whatever the ACLs of its visitors.
+    QUORATE_CONSOLE_READ_ONLY: bool = key("quorate.console.read.only", Boolean, Some("false"), ReadOnly);
+
+    /// Files with Avro or Protobuf schemas (.avsc, .proto), or directories with such files, that the console offers
+    /// for records without a schema id.
+    QUORATE_CONSOLE_SCHEMA_FILES: String = key("quorate.console.schema.files", List(&[]), Some(""), ReadOnly);
+
+    /// Properties file with the login and the TLS settings for the schema registry, in the keys of Confluent's clients.
+    /// It may also have schema.registry.url.
+    QUORATE_CONSOLE_SCHEMA_REGISTRY_CONFIG: Option<String> =
+        key("quorate.console.schema.registry.config", Text, None, ReadOnly);
+
+    /// URLs of the schema registry with which the console decodes and encodes records. They are tried in order.
+    QUORATE_CONSOLE_SCHEMA_REGISTRY_URL: String =
+        key("quorate.console.schema.registry.url", List(&[]), Some(""), ReadOnly);
+
     /// Durability of acknowledged records: 'synced' by fdatasync on every in-sync replica, or 'replicated' to their
     /// page caches. Written at the bootstrap of the cluster.
     QUORATE_DURABILITY: String =
