@@ -6,6 +6,7 @@
 # `tests/install.sh migration` adds the earlier releases of Apache Kafka.
 # `tests/install.sh applications NAME…` adds programs of tests/clients/applications.
 # `tests/install.sh testcontainers` adds the programs that start the container image with Testcontainers.
+# `tests/install.sh apicurio` adds that schema registry.
 # `tests/install.sh compose` adds Docker Compose.
 # `tests/install.sh screenshots` adds the font that the console prefers.
 # `tests/install.sh lint` installs only the linters of tests/lint/run.sh and cargo-deny.
@@ -155,6 +156,16 @@ java_program() {
     step "$1" "$pom" || return 0
     rm -rf "${deps:?}/$1"
     jars "$pom" "$deps/$1"
+    touch "$mark"
+}
+
+apicurio() {
+    version=2.3.1.Final
+    step "apicurio-$version" /dev/null || return 0
+    rm -rf "$deps/apicurio"
+    again mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy \
+        -Dartifact="io.apicurio:apicurio-registry-app:$version:tar.gz:all" -DoutputDirectory="$deps/apicurio"
+    (cd "$deps/apicurio" && tar xzf ./*.tar.gz && rm ./*.tar.gz && mv ./*-runner.jar registry.jar)
     touch "$mark"
 }
 
@@ -376,6 +387,7 @@ go_program etcd "$root/tests/etcd" etcd
 etcd_floor
 playwright
 case "${1:-}" in
+apicurio) apicurio ;;
 applications)
     shift
     for selected; do application "$selected"; done

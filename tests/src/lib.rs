@@ -19,6 +19,7 @@ pub mod process;
 pub mod requests;
 pub mod s3;
 pub mod scenarios;
+pub mod schema_registry;
 pub mod security;
 pub mod share;
 pub mod test_clusters;
