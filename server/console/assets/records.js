@@ -33,6 +33,10 @@ rows.addEventListener("click", (event) => {
  * @param {string} data
  */
 function update(event, data) {
+  if (event === "denied") {
+    unsubscribe();
+    return list.remove();
+  }
   /** @type {{ rows: string, status: string, notices: string, footer?: string, resume?: string }} */
   const parts = JSON.parse(data);
   if (parts.resume) {

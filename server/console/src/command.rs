@@ -14,6 +14,8 @@ pub(crate) struct Command {
     operands: String,
     options: String,
     server: String,
+    /// The URLs of the schema registry; empty without one.
+    registry: String,
     /// An operand begins with `-`.
     needs_separator: bool,
 }
@@ -22,6 +24,16 @@ impl Command {
     /// Also names the default server, because the client file of the user's shell may name another cluster.
     pub(crate) fn new(bootstrap_server: &str) -> Self {
         Self { server: format!(" -b {}", quoted(bootstrap_server)), ..Self::default() }
+    }
+
+    pub(crate) fn with_registry(self, urls: Option<String>) -> Self {
+        Self { registry: urls.unwrap_or_default(), ..self }
+    }
+
+    /// Appends `--schema-registry`, if the console has one.
+    pub(crate) fn schema_registry(self) -> Self {
+        let urls = self.registry.clone();
+        self.option("--schema-registry", urls)
     }
 
     /// Appends subcommands, which are not quoted.
@@ -60,7 +72,7 @@ impl Command {
 
 impl Display for Command {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { words, operands, options, server, needs_separator } = self;
+        let Self { words, operands, options, server, needs_separator, .. } = self;
         if *needs_separator {
             write!(formatter, "quorate{words}{options}{server} --{operands}")
         } else {

@@ -4,11 +4,13 @@ use std::{
     collections::BTreeMap,
     io,
     net::{Ipv4Addr, SocketAddr},
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
 use async_trait::async_trait;
-use quorate_console::{Console, Settings};
+use quorate_client::config::read_properties;
+use quorate_console::{Console, Options, Settings};
 use quorate_core::{
     broker::{config::ListenerPurpose, security::Security},
     metadata::{
@@ -16,8 +18,9 @@ use quorate_core::{
         security::ScramMechanism,
     },
     runtime::{Connection, Listener, Network, RealNetwork},
-    security::{InvalidProperty, sasl::Mechanism},
+    security::{InvalidProperty, Properties, sasl::Mechanism},
 };
+use quorate_schemas::{RegistryConfig, Schemas};
 
 use crate::{
     config::{
@@ -40,10 +43,11 @@ pub(super) struct ConsoleConfig {
     listener: String,
     /// Lacks the addresses, whose ports are known only after binding.
     settings: Settings,
+    options: Options,
 }
 
 impl ConsoleConfig {
-    /// Returns `None` if the console is disabled.
+    /// Returns `None` if the console is disabled. Blocks to read files, and does not connect to the schema registry.
     ///
     /// # Errors
     /// If it cannot work on this node.
@@ -69,7 +73,10 @@ impl ConsoleConfig {
             hosts: hosts(config)?,
             ..Settings::default()
         };
-        Ok(Some(Self { listener, settings }))
+        let mut options = Options::default();
+        options.is_read_only = Values::of(&config.file).get(keys::QUORATE_CONSOLE_READ_ONLY);
+        options.schemas = schemas(&config.security.properties)?;
+        Ok(Some(Self { listener, settings, options }))
     }
 
     /// `connections_max` is the limit of the HTTP listener.
@@ -85,7 +92,7 @@ impl ConsoleConfig {
             connections_max,
             ..self.settings
         };
-        Console::start(settings, Arc::new(ConsoleNetwork::new(own)))
+        Console::start_with(settings, self.options, Arc::new(ConsoleNetwork::new(own)))
     }
 }
 
@@ -147,6 +154,37 @@ fn hosts(config: &ServerConfig) -> Result<Vec<String>, InvalidProperty> {
     Ok(own.map(|endpoint| endpoint.host.clone()).chain(listed().map(str::to_owned)).collect())
 }
 
+fn schemas(properties: &Properties) -> Result<Schemas, InvalidProperty> {
+    let key = keys::QUORATE_CONSOLE_SCHEMA_FILES.name;
+    let paths = Vec::from_iter(items(properties.get(key).unwrap_or_default()).map(PathBuf::from));
+    let schemas =
+        Schemas::default().with_files(&paths).map_err(|problem| properties.invalid(key, problem))?;
+    Ok(match registry(properties)? {
+        Some(registry) => schemas.with_registry(registry),
+        None => schemas,
+    })
+}
+
+fn registry(properties: &Properties) -> Result<Option<RegistryConfig>, InvalidProperty> {
+    let url_key = keys::QUORATE_CONSOLE_SCHEMA_REGISTRY_URL.name;
+    let file_key = keys::QUORATE_CONSOLE_SCHEMA_REGISTRY_CONFIG.name;
+    let [urls, path] = [url_key, file_key].map(|key| properties.get(key).filter(|value| !value.is_empty()));
+    // DescribeConfigs returns this key.
+    if urls.is_some_and(|urls| urls.contains('@')) {
+        let reason = format!("must not contain a login: set basic.auth.user.info in the file of {file_key}");
+        return Err(properties.invalid(url_key, reason));
+    }
+    let without_file = RegistryConfig::read(urls, &Properties::default())
+        .map_err(|problem| properties.invalid(url_key, problem))?;
+    let Some(path) = path else { return Ok(without_file) };
+    let file = read_properties(Path::new(path)).map_err(|problem| properties.invalid(file_key, problem))?;
+    match RegistryConfig::read(urls, &file) {
+        Ok(None) => Err(format!("no registry is named: set {url_key}, or schema.registry.url in this file")),
+        registry => registry,
+    }
+    .map_err(|problem| properties.invalid(file_key, format!("{path}: {problem}")))
+}
+
 /// Reaches the node's own listener at its bound address. The advertised one may be a port that a container maps.
 struct ConsoleNetwork {
     advertised: String,
@@ -172,5 +210,36 @@ impl Network for ConsoleNetwork {
 
     fn listen(&self, _: SocketAddr) -> io::Result<Listener> {
         Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_url_or_file_names_its_key_and_a_registry_need_not_run() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = |name: &str, text: &str| {
+            std::fs::write(directory.path().join(name), text).unwrap();
+            directory.path().join(name).display().to_string()
+        };
+        let read = |key: &str, value: &str| {
+            schemas(&Properties::from_iter([(format!("quorate.console.schema.{key}"), value)]))
+        };
+        for (key, value) in [
+            ("registry.url", "ftp://registry.invalid"),
+            ("registry.url", "http://user:hunter2@registry.invalid"),
+            ("registry.config", "/absent.properties"),
+            ("registry.config", &file("login.properties", "basic.auth.user.info=user:hunter2")),
+            ("files", "/absent.avsc"),
+            ("files", &file("broken.avsc", "{")),
+        ] {
+            let error = read(key, value).unwrap_err();
+            assert!(error.key.ends_with(key) && !error.reason.contains("hunter2"), "{error}");
+        }
+        let named = file("registry.properties", "\u{feff}schema.registry.url=http://registry.invalid\r\n");
+        assert!(read("registry.config", &named).unwrap().has_registry());
+        assert_eq!(read("files", &file("id.avsc", r#""long""#)).unwrap().file_formats().len(), 1);
     }
 }

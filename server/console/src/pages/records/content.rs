@@ -1,12 +1,15 @@
 //! The bytes of a key, a value or a header as JSON, text or hex.
 
+use std::borrow::Cow;
+
 use maud::{Markup, Render, html};
+use quorate_schemas::Field;
 
 use super::json;
 use crate::ui;
 
 /// A page of this size renders without a noticeable delay for other pages.
-const BLOCK_BYTES_MAX: usize = 64 << 10;
+pub(super) const BLOCK_BYTES_MAX: usize = 64 << 10;
 /// A hex dump has five characters for a byte.
 const DUMP_BYTES_MAX: usize = 16 << 10;
 const DUMP_LINE_BYTES: usize = 16;
@@ -83,7 +86,21 @@ impl Render for Excerpt {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
+/// The text of a field, unless it is shown as its bytes.
+pub(super) fn decoded_text<'a>(field: &'a Field<'_>) -> Option<Cow<'a, str>> {
+    if matches!(field.format(), "text" | "json") { None } else { field.text() }
+}
+
+pub(super) fn schema_kind(field: &Field<'_>) -> Option<&'static str> {
+    match field.format() {
+        "avro" => Some("Avro"),
+        "protobuf" => Some("Protobuf"),
+        "json-schema" => Some("JSON Schema"),
+        _ => None,
+    }
+}
+
+pub(super) fn hex(bytes: &[u8]) -> String {
     let digit = |value: u8| if value < 10 { b'0' + value } else { b'a' + value - 10 };
     let cells: Vec<_> = bytes.iter().map(|&byte| [digit(byte >> 4), digit(byte & 15), b' ']).collect();
     String::from_utf8_lossy(cells.as_flattened()).trim_end().to_owned()

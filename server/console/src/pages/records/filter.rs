@@ -1,58 +1,119 @@
-//! Selects records by key, header and text. It compares bytes, so case matters.
+//! Selects records by key, header, text and expression. It decodes only the records whose bytes do not decide.
 
-use memchr::memmem::Finder;
 use quorate_client::records::{Header, parse_header};
-use quorate_protocol::records::{Record, RecordHeader};
+use quorate_protocol::records::Record;
+use quorate_schemas::{DecodedRecord, Field, TextSearch};
 
 use crate::params::Params;
 
 /// A record must meet all conditions that are set.
 pub(super) struct Filter {
-    /// The whole key.
-    key: Option<Vec<u8>>,
+    /// The whole key, as stored or as decoded.
+    key: Option<String>,
     /// Without a value, any header of that name.
     header: Option<Header>,
-    /// A part of the key, of the value or of a header.
-    text: Option<Finder<'static>>,
+    /// A part of the key, of the value or of a header, in any case.
+    text: Option<TextSearch>,
+    /// The text has characters that some writers of JSON escape.
+    may_be_escaped: bool,
+    expression: Option<quorate_schemas::Filter>,
+}
+
+/// The relation between the bytes of a record and its decoded text.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Encoding {
+    /// The bytes are the text, apart from the escapes of JSON.
+    Literal,
+    /// As `Literal`, in a batch that has failed [`Filter::may_match_literally`].
+    LiteralMismatch,
+    Decoded,
 }
 
 impl Filter {
-    pub(super) fn new(params: &Params) -> Self {
-        Self {
-            key: params.get("key").map(Vec::from),
+    /// Fails for an invalid expression.
+    pub(super) fn parse(params: &Params) -> Result<Self, String> {
+        let is_never_escaped = |c: char| c.is_ascii_alphanumeric() || " _-.,:@".contains(c);
+        let expression = Some(params.text("filter").trim()).filter(|text| !text.is_empty());
+        Ok(Self {
+            key: params.get("key").map(str::to_owned),
             header: params
                 .get("header")
                 .map(|text| parse_header(text).unwrap_or_else(|| (text.into(), None))),
-            text: params.get("text").map(|text| Finder::new(text).into_owned()),
-        }
+            text: params.get("text").map(TextSearch::new),
+            may_be_escaped: !params.text("text").chars().all(is_never_escaped),
+            expression: expression.map(quorate_schemas::Filter::parse).transpose()?,
+        })
     }
 
     pub(super) fn is_set(&self) -> bool {
-        self.key.is_some() || self.header.is_some() || self.text.is_some()
+        self.key.is_some() || self.header.is_some() || self.text.is_some() || self.expression.is_some()
     }
 
-    /// Returns false if none of the encoded records can match, which takes far less time than decoding them.
-    pub(super) fn may_match(&self, payload: &[u8]) -> bool {
-        let header = self.header.as_ref().map(|(name, value)| value.as_ref().unwrap_or(name));
-        self.text.as_ref().is_none_or(|text| text.find(payload).is_some())
-            && self.key.iter().chain(header).all(|part| memchr::memmem::find(payload, part).is_some())
+    /// Returns false if none of the encoded records has the header, which takes far less time than parsing them.
+    pub(super) fn may_have_header(&self, payload: &[u8]) -> bool {
+        self.header.as_ref().is_none_or(|(name, value)| contains(payload, value.as_ref().unwrap_or(name)))
     }
 
-    pub(super) fn matches(&self, record: &Record<'_>) -> bool {
-        let has_header = |is_wanted: &dyn Fn(RecordHeader<'_>) -> bool| { record.headers }.any(is_wanted);
-        self.key.as_deref().is_none_or(|key| record.key == Some(key))
-            && self.header.as_ref().is_none_or(|(name, value)| {
-                has_header(&|header| {
-                    header.name == name && (value.is_none() || header.value == value.as_deref())
-                })
-            })
-            && self.text.as_ref().is_none_or(|text| {
-                let is_in = |field: Option<&[u8]>| field.is_some_and(|bytes| text.find(bytes).is_some());
-                is_in(record.value)
-                    || is_in(record.key)
-                    || has_header(&|header| is_in(Some(header.name)) || is_in(header.value))
-            })
+    /// Returns false if none of the encoded records has the key and the text in its bytes.
+    pub(super) fn may_match_literally(&self, payload: &[u8]) -> bool {
+        self.key.as_ref().is_none_or(|key| contains(payload, key.as_bytes()))
+            && self.text.as_ref().is_none_or(|text| text.is_in(payload) || self.has_escape(payload))
     }
+
+    /// `None` if the decoded record decides.
+    pub(super) fn matches_bytes(&self, record: &Record<'_>, encoding: Encoding) -> Option<bool> {
+        let has_header = |(name, value): &Header| {
+            { record.headers }
+                .any(|header| header.name == name && (value.is_none() || header.value == value.as_deref()))
+        };
+        if encoding == Encoding::LiteralMismatch || !self.header.as_ref().is_none_or(has_header) {
+            return Some(false);
+        }
+        let has_key = self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()));
+        if encoding == Encoding::Decoded {
+            return (has_key && self.text.is_none() && self.expression.is_none()).then_some(true);
+        }
+        if !has_key {
+            return Some(false);
+        }
+        let fields = || [record.value, record.key].into_iter().flatten();
+        let headers = record.headers.flat_map(|header| [Some(header.name), header.value]).flatten();
+        let has_text =
+            self.text.as_ref().is_none_or(|text| fields().chain(headers).any(|bytes| text.is_in(bytes)));
+        if !has_text && !fields().any(|bytes| self.has_escape(bytes)) {
+            return Some(false);
+        }
+        (has_text && self.expression.is_none()).then_some(true)
+    }
+
+    /// For a record that [`Filter::matches_bytes`] has left open. The error is the reason why it cannot be checked.
+    pub(super) fn matches_decoded(&self, record: &DecodedRecord<'_>) -> Result<bool, String> {
+        let problem = |field: &Field<'_>| field.problem().map(str::to_owned);
+        let mut unchecked = None;
+        if let Some(key) = &self.key
+            && record.key.bytes() != Some(key.as_bytes())
+            && record.key.text().is_none_or(|text| text != key.as_str())
+        {
+            let Some(problem) = problem(&record.key) else { return Ok(false) };
+            unchecked = Some(problem);
+        }
+        if self.text.as_ref().is_some_and(|text| !text.matches(record)) {
+            let Some(problem) = problem(&record.value).or_else(|| problem(&record.key)) else {
+                return Ok(false);
+            };
+            unchecked = Some(problem);
+        }
+        let is_match = self.expression.as_ref().map_or(Ok(true), |expression| expression.matches(record))?;
+        unchecked.filter(|_| is_match).map_or(Ok(is_match), Err)
+    }
+
+    fn has_escape(&self, bytes: &[u8]) -> bool {
+        self.may_be_escaped && memchr::memchr(b'\\', bytes).is_some()
+    }
+}
+
+fn contains(bytes: &[u8], part: &[u8]) -> bool {
+    memchr::memmem::find(bytes, part).is_some()
 }
 
 #[cfg(test)]
@@ -67,21 +128,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_and_headers_match_whole_and_text_matches_in_any_field() {
+    fn keys_and_headers_match_whole_and_text_matches_in_any_field_and_case() {
         let headers = ["via=a", "via=b=c", "empty="].map(|text| parse_header(text).unwrap()).into();
         let record =
             NewRecord { timestamp: 0, key: Some("k-10".into()), value: Some("Zürich".into()), headers };
         let batch = BatchBuilder::new(Codec::None.into()).record(&record).build_uncompressed();
         let payload = &batch[HEADER_BYTES..];
         let record = Records::of(payload, 1).next().unwrap().unwrap();
-        let filter = |query: &str| Filter::new(&Params::parse(query.as_bytes()).unwrap());
-        for query in "key= key=k-10 header=via header=via=b=c header=empty= text=ür text=-1 text=mpt text=b="
+        let filter = |query: &str| Filter::parse(&Params::parse(query.as_bytes()).unwrap()).unwrap();
+        for query in "key= key=k-10 header=via header=via=b=c header=empty= text=zÜR text=-1 text=MPT text=b="
             .split(' ')
         {
-            assert!(filter(query).may_match(payload) && filter(query).matches(&record), "{query}");
+            assert!(
+                filter(query).may_have_header(payload) && filter(query).may_match_literally(payload),
+                "{query}"
+            );
+            assert_eq!(filter(query).matches_bytes(&record, Encoding::Literal), Some(true), "{query}");
         }
-        for query in "key=k-1 header=vi header=via= header=empty=a text=zür key=k-10&text=x".split(' ') {
-            assert!(!filter(query).matches(&record), "{query}");
+        for query in
+            "key=k-1 key=K-10 header=vi header=via= header=empty=a text=zur key=k-10&text=x".split(' ')
+        {
+            assert_eq!(filter(query).matches_bytes(&record, Encoding::Literal), Some(false), "{query}");
+        }
+        for query in ["key=7", "text=x", "filter=true"] {
+            assert_eq!(filter(query).matches_bytes(&record, Encoding::Decoded), None, "{query}");
         }
     }
 }

@@ -3,7 +3,7 @@
 //! The live tails of a node share one rate of work, so their cost does not grow with the traffic. Each
 //! event has the URL that continues after its records.
 
-use std::{rc::Rc, time::Duration};
+use std::{mem, rc::Rc, time::Duration};
 
 use maud::{Markup, html};
 use quorate_client::offsets::{EARLIEST, LATEST};
@@ -11,9 +11,12 @@ use serde_json::json;
 
 use super::{
     list,
+    problems::Problems,
     query::{Query, url},
+    row,
     scan::{Direction, Scan},
     search::Search,
+    selector::Selector,
     source::Source,
 };
 use crate::{
@@ -28,6 +31,7 @@ const WORK_PER_SECOND: usize = 10 << 20;
 const WORK_PER_FETCH: usize = 128 << 10;
 const WORK_PER_ROW: usize = 64 << 10;
 const WORK_PER_PARTITION: usize = 8 << 10;
+/// A step takes about a microsecond.
 const WORK_PER_STEP: usize = 512;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -46,23 +50,30 @@ struct Sample {
     rows: Markup,
     /// The new offsets that were not read.
     skipped: i64,
+    problems: Problems,
     work: usize,
+    selector: Selector,
 }
 
 pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(), Error> {
     let tails = TAILS.with(Rc::clone);
     let share = || WORK_PER_SECOND / (Rc::strong_count(&tails) - 1);
-    let mut query = Query::parse(&context.params)?;
+    let mut query = Query::parse(&context.params, context.clock.wall_ms())?;
+    let (mut selector, mut problems) = (query.selector(context)?, Problems::default());
     let mut skipped: i64 = context.params.number("skipped")?.unwrap_or(0);
     for round in 0.. {
         let mut source = Source::open(context, &mut query).await?;
-        let sample = sample(context, &mut query, &mut source, round, share() * BURST_SECONDS).await?;
+        let sample =
+            sample(context, &mut query, (&mut source, selector), round, share() * BURST_SECONDS).await?;
         skipped = skipped.saturating_add(sample.skipped);
+        selector = sample.selector.restarted();
+        problems.add(sample.problems);
+        let notices = problems.notices(&query.topic, &query.formats, context.schemas.has_registry());
         let (cursor, total) = (query.cursor.to_string(), skipped.to_string());
         let update = json!({
             "rows": sample.rows.0,
             "status": status(skipped).0,
-            "notices": list::outages(&source).0,
+            "notices": html! { (list::outages(&source)) (notices) }.0,
             "resume": url("/records/follow", &context.params, &[("cursor", &cursor), ("skipped", &total)]),
         });
         events.send_json("sample", &update).await;
@@ -76,7 +87,7 @@ pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(),
 async fn sample(
     context: &mut Context,
     query: &mut Query,
-    source: &mut Source,
+    (source, selector): (&mut Source, Selector),
     round: usize,
     budget: usize,
 ) -> Result<Sample, String> {
@@ -94,28 +105,35 @@ async fn sample(
     // The budget may end after the first partition, so each sample begins with another.
     let first = round.checked_rem(scans.len()).unwrap_or(0);
     scans.rotate_left(first);
-    let mut search = Search::new(scans, &query.filter, budget);
-    let (mut fetches, mut work, deadline) = (0, 0, context.clock.now().plus(SAMPLE_TIMEOUT));
+    let mut search = Search::new(scans, selector, budget);
+    search.decoding_max = Duration::from_micros((budget / WORK_PER_STEP) as u64);
+    let (mut fetches, mut work, mut deadline) = (0, 0, context.clock.now().plus(SAMPLE_TIMEOUT));
+    let mut has_awaited = false;
     while let Some(index) = search.next_scan().filter(|_| work < budget && context.clock.now() < deadline) {
         source.advance(context, &mut search, index, deadline).await?;
+        // A registry that hangs must not empty the sample.
+        if search.await_schemas().await && !mem::replace(&mut has_awaited, true) {
+            deadline = context.clock.now().plus(SAMPLE_TIMEOUT);
+        }
         fetches += 1;
-        work = search.read_bytes() + fetches * WORK_PER_FETCH + search.decoder.steps * WORK_PER_STEP;
+        let steps = search.selector.batches.steps + search.selector.fields.busy.as_micros() as usize;
+        work = search.read_bytes() + fetches * WORK_PER_FETCH + steps * WORK_PER_STEP;
     }
     work += search.rows().len() * WORK_PER_ROW + source.reader.topic.partitions.len() * WORK_PER_PARTITION;
     let skipped = if is_first { 0 } else { search.unread_offsets() };
     let rows = html! {
-        @for row in search.rows() { (row.render(&query.topic)) }
+        @for row in search.rows() { (row.render(&query.topic, &query.formats)) }
         // Gaps alone would displace the rare matches of a filter.
-        @if skipped > 0 && search.rows().len() > 0 { p.gap { (list::count(skipped)) " skipped" } }
+        @if skipped > 0 && search.rows().len() > 0 { p.gap { (row::count(skipped)) " skipped" } }
     };
-    Ok(Sample { rows, skipped, work })
+    Ok(Sample { rows, skipped, problems: search.problems(), work, selector: search.selector })
 }
 
 fn status(skipped: i64) -> Markup {
     html! {
         span { strong { "Live" } ", newest first" }
         @if skipped > 0 {
-            (ui::badge(Tone::Warning, &format!("{} skipped", list::count(skipped))))
+            (ui::badge(Tone::Warning, &format!("{} skipped", row::count(skipped))))
             (ui::muted("A busy topic is sampled. A search reads every record."))
         }
     }

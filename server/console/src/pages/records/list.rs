@@ -3,6 +3,8 @@
 use maud::{Markup, html};
 
 use super::{
+    filter::Filter,
+    formats,
     query::{BUDGET_MIB_MAX, PARTITIONS_MAX, Query, Start, url},
     source::Source,
 };
@@ -22,23 +24,25 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
     let name = params.required("topic")?;
     let topic = context.cluster.retry(async |cluster| cluster.topic(name, false).await).await?;
     let last = topic.partitions.last().map_or(0, |partition| partition.index);
-    let page = topic_heading::page(name, Tab::Records).asset("records.css").fixed(form(params, last));
-    let query = Query::parse(params).and_then(|query| {
+    let page = topic_heading::page(name, Tab::Records).asset("records.css");
+    let query = Query::parse(params, context.clock.wall_ms()).and_then(|query| {
         topic.select(Some(*query.chosen.start()))?;
+        query.selector(context)?;
         Ok(query)
     });
     Ok(match query {
         Ok(query) => page
             .asset("records.js")
+            .fixed(form(context, last, None))
             .fixed(further_partitions(params, &query, last))
             .fixed(list(params, &query)),
-        Err(error) => page.fixed(ui::notice(Tone::Danger, ui::text(&error.message))),
+        Err(error) => match Filter::parse(params) {
+            Err(problem) => page.fixed(form(context, last, Some(&problem))),
+            Ok(_) => page
+                .fixed(form(context, last, None))
+                .fixed(ui::notice(Tone::Danger, ui::message(&error.message))),
+        },
     })
-}
-
-/// `1,234 records`.
-pub(super) fn count(records: i64) -> String {
-    format!("{} {}", ui::number(records), if records == 1 { "record" } else { "records" })
 }
 
 pub(super) fn outages(source: &Source) -> Markup {
@@ -46,26 +50,47 @@ pub(super) fn outages(source: &Source) -> Markup {
     html! {
         @if source.is_controller_missing { (ui::no_controller()) }
         @if !numbers.is_empty() {
-            (ui::unavailable(&format!("the records of partitions without a leader: {}", numbers.join(", "))))
+            (ui::unavailable(&format!("the records of partitions without a leader that responds: {}", numbers.join(", "))))
         }
     }
 }
 
-fn form(params: &Params, last_partition: i32) -> Markup {
+fn form(context: &Context, last_partition: i32, filter_error: Option<&str>) -> Markup {
+    let params = &context.params;
     let text = |name, label| Field::text(name, label, params.text(name));
     let all = if last_partition == 0 { "0".to_owned() } else { format!("0-{last_partition}") };
     let budgets = [("", &*ui::size(BUDGET_MIB_MAX << 20)), ("64", "64 MiB"), ("1", "1 MiB")];
     let fields = html! {
         (ui::hidden("topic", params.text("topic")))
         (Field::select("from", "From", params.text("from"), &STARTS))
-        (text("at", "Offset or time (UTC)").placeholder("42 or 2026-01-31 12:00"))
+        (text("at", "Offset or time (UTC)").placeholder("42, 15m or 2026-01-31 12:00"))
         (text("partition", "Partitions").placeholder(&all))
         (text("text", "Contains").placeholder("any text"))
         (text("key", "Key").placeholder("whole key"))
         (text("header", "Header").placeholder("name=value"))
         (Field::select("budget", "Read up to", params.text("budget"), &budgets))
+        div.break {}
+        (formats::fields(params, &context.schemas))
+        (filter_field(params.text("filter"), filter_error))
     };
     ui::filters("/records", "Search", fields)
+}
+
+fn filter_field(expression: &str, error: Option<&str>) -> Markup {
+    const EXAMPLES: [&str; 3] =
+        ["value.total > 100", r#"key.startsWith("eu-")"#, r#"headers.source == "web""#];
+    html! {
+        div.field {
+            label for="field-filter" { "Filter" }
+            input #field-filter name="filter" type="text" value=(expression) placeholder="an expression in CEL"
+                aria-describedby="hint-filter" aria-invalid=[error.map(|_| "true")] autofocus[error.is_some()]
+                autocomplete="off" autocapitalize="off" spellcheck="false";
+            div #hint-filter {
+                @if let Some(error) = error { p.invalid role="alert" { (ui::message(error)) } }
+                p.hint { @for example in EXAMPLES { code { (example) } " " } }
+            }
+        }
+    }
 }
 
 fn further_partitions(params: &Params, query: &Query, last_partition: i32) -> Markup {

@@ -1,18 +1,36 @@
 //! The parameters of a list of records.
 
-use std::ops::RangeInclusive;
+use std::{ops::RangeInclusive, sync::Arc};
 
-use quorate_client::offsets::parse_datetime;
+use quorate_client::offsets::parse_time;
 
-use super::{cursor::Cursor, filter::Filter};
-use crate::{error::Error, params::Params, ui};
+use super::{
+    cursor::Cursor,
+    fields::FieldDecoder,
+    filter::Filter,
+    formats::{Formats, KEY_FORMAT, VALUE_FORMAT},
+    selector::Selector,
+};
+use crate::{context::Context, error::Error, params::Params, ui};
 
 /// A list sends a request for each partition, and its URL has an offset for each. Proxies accept URLs of 8 KB.
 pub(super) const PARTITIONS_MAX: i32 = 500;
 /// A few seconds of reading. A search of old records displaces as much of the page cache.
 pub(super) const BUDGET_MIB_MAX: usize = 1024;
 /// The fields of the form.
-const FIELDS: [&str; 8] = ["topic", "from", "at", "partition", "key", "header", "text", "budget"];
+pub(super) const FIELDS: [&str; 11] = [
+    "topic",
+    "from",
+    "at",
+    "partition",
+    "key",
+    "header",
+    "text",
+    "filter",
+    KEY_FORMAT,
+    VALUE_FORMAT,
+    "budget",
+];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Start {
@@ -30,24 +48,32 @@ pub(super) struct Query {
     pub(super) start: Start,
     /// The user's choice, which may extend beyond the topic.
     pub(super) chosen: RangeInclusive<i32>,
-    pub(super) filter: Filter,
+    pub(super) filter: Arc<Filter>,
+    pub(super) formats: Formats,
     pub(super) budget_bytes: usize,
     pub(super) cursor: Cursor,
 }
 
 impl Query {
-    pub(super) fn parse(params: &Params) -> Result<Self, Error> {
+    pub(super) fn parse(params: &Params, now_ms: i64) -> Result<Self, Error> {
         let chosen = partitions(params.text("partition").trim());
         let cursor = params.get("cursor").map_or(Some(Cursor::default()), Cursor::parse);
         Ok(Self {
             topic: params.required("topic")?.to_owned(),
-            start: start(params.text("from"), params.text("at").trim()).map_err(Error::invalid)?,
+            start: start(params.text("from"), params.text("at").trim(), now_ms).map_err(Error::invalid)?,
             chosen: chosen
                 .ok_or_else(|| Error::invalid("invalid partition: use a number, or a range such as 0-9"))?,
-            filter: Filter::new(params),
+            filter: Arc::new(Filter::parse(params).map_err(Error::invalid)?),
+            formats: Formats::parse(params)?,
             budget_bytes: params.number("budget")?.unwrap_or(BUDGET_MIB_MAX).clamp(1, BUDGET_MIB_MAX) << 20,
             cursor: cursor.ok_or_else(|| Error::invalid("the link has an invalid cursor: search again"))?,
         })
+    }
+
+    /// Fails for a format whose schema is not configured.
+    pub(super) fn selector(&self, context: &Context) -> Result<Selector, Error> {
+        let fields = FieldDecoder::new(&context.schemas, &self.topic, &self.formats, &context.clock);
+        Ok(Selector::new(self.filter.clone(), fields.map_err(Error::invalid)?))
     }
 
     /// The chosen partitions that fit into one list.
@@ -64,17 +90,15 @@ pub(super) fn url(path: &str, params: &Params, changes: &[(&str, &str)]) -> Stri
     ui::url(path, &pairs.filter(|(_, value)| !value.is_empty()).collect::<Vec<_>>())
 }
 
-fn start(from: &str, at: &str) -> Result<Start, String> {
+fn start(from: &str, at: &str, now_ms: i64) -> Result<Start, String> {
     match (from, at.parse::<i64>()) {
         ("" | "newest", _) => Ok(Start::Newest),
         ("live", _) => Ok(Start::Live),
         ("oldest", _) => Ok(Start::Offset(0)),
         ("offset", Ok(offset @ 0..)) => Ok(Start::Offset(offset)),
         ("offset", _) => Err("invalid offset: use a number from 0".to_owned()),
-        ("time", unix_ms) => {
-            let time = unix_ms.or_else(|_| parse_datetime(at));
-            // Negative timestamps have other meanings in ListOffsets.
-            time.map(|time| Start::Time(time.max(0))).map_err(|remedy| format!("invalid time: {remedy}"))
+        ("time", _) => {
+            parse_time(at, now_ms).map(Start::Time).map_err(|remedy| format!("invalid time: {remedy}"))
         }
         _ => Err("'from' must be newest, live, oldest, offset or time".to_owned()),
     }
@@ -103,10 +127,10 @@ mod tests {
             "1970-01-02 00:00:00.000 UTC",
             "1970-01-02T02:00:00+02:00",
         ] {
-            assert_eq!(start("time", at), Ok(Start::Time(86_400_000)), "{at}");
+            assert_eq!(start("time", at, 0), Ok(Start::Time(86_400_000)), "{at}");
         }
-        assert_eq!(start("time", "1969-12-31T23:59:59.999"), Ok(Start::Time(0)));
-        assert!(start("time", "noon").is_err());
+        assert_eq!(start("time", "1969-12-31T23:59:59.999", 0), Ok(Start::Time(0)));
+        assert!(start("time", "noon", 0).is_err());
     }
 
     proptest! {
@@ -116,14 +140,14 @@ mod tests {
         fn any_shown_time_is_read_back(unix_ms in 0..1_i64 << 47) {
             let html = ui::time(unix_ms).0;
             let shown = html.split(['<', '>']).nth(2).unwrap();
-            prop_assert_eq!(start("time", shown), Ok(Start::Time(unix_ms)));
+            prop_assert_eq!(start("time", shown, 0), Ok(Start::Time(unix_ms)));
         }
 
         #[test]
         fn an_accepted_query_is_within_the_limits(
             text in "topic=t&from=(offset|time)&at=-?[0-9]{1,20}&partition=(-?([0-9]{1,4}|2147483647)){0,2}&budget=[0-9]{0,20}",
         ) {
-            if let Ok(query) = Query::parse(&Params::parse(text.as_bytes()).unwrap()) {
+            if let Ok(query) = Query::parse(&Params::parse(text.as_bytes()).unwrap(), 0) {
                 prop_assert!(matches!(query.start, Start::Offset(0..) | Start::Time(0..)));
                 prop_assert!(*query.partitions().start() >= 0 && (1..=500).contains(&query.partitions().count()));
                 prop_assert!((1..=1 << 30).contains(&query.budget_bytes));

@@ -1,17 +1,16 @@
 //! The page of one record. An opened row of a list shows its element `record`.
 
 use maud::{Markup, html};
-use quorate_client::records::{Outcome, StoredRecord, TopicReader};
-use quorate_protocol::{
-    batch::{Batch, BatchHeader},
-    records::{Headers, Record},
-};
+use quorate_client::records::{Outcome, TopicReader};
+use quorate_protocol::records::{Headers, Record};
+use quorate_schemas::Field;
 
 use super::{
-    content::{Excerpt, Format},
-    decode::{self, Decoder},
+    content::{self, Excerpt, Format},
+    formats,
+    lookup::{self, Address, Found, Lookup},
+    problems::Problem,
     query, row,
-    scan::FETCH_BYTES_MAX,
 };
 use crate::{
     context::Context,
@@ -26,107 +25,128 @@ const KEY_BYTES_MAX: usize = 4 << 10;
 const FORMATS: [(Format, &str, &str); 3] =
     [(Format::Json, "json", "JSON"), (Format::Text, "text", "Text"), (Format::Hex, "hex", "Hex")];
 
-enum Lookup {
-    Found(Markup),
-    /// With the reason.
-    Missing(&'static str),
+/// The result of decoding a key or a value. The default is that of plain bytes.
+#[derive(Default)]
+struct Decoded {
+    text: Option<Excerpt>,
+    /// The type of the schema, its id and the message.
+    description: Option<String>,
+    problem: Option<Problem>,
+}
+
+impl Decoded {
+    fn new(field: &Field<'_>, bytes_max: usize) -> Self {
+        let text = content::decoded_text(field).map(|text| Excerpt::new(text.as_bytes(), bytes_max));
+        let kind = content::schema_kind(field).or(text.as_ref().map(|_| field.format()));
+        let id = field.schema_id().map(|id| format!("schema id {id}"));
+        let message = field.message().map(|name| format!("message {name}"));
+        let parts = Vec::from_iter([kind.map(str::to_owned), id, message].into_iter().flatten());
+        Self { text, description: (!parts.is_empty()).then(|| parts.join(", ")), problem: Problem::of(field) }
+    }
 }
 
 pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
-    let (params, quorate) = (&context.params, context.command());
-    let topic = params.required("topic")?;
-    let (Some(partition @ 0..), Some(offset @ 0..)) =
-        (params.number::<i32>("partition")?, params.number::<i64>("offset")?)
-    else {
-        return Err(Error::invalid("'partition' and 'offset' must be numbers from 0"));
-    };
-    let mut reader = TopicReader::open(&mut context.cluster, topic).await?;
-    let url = row::url(topic, partition, offset);
-    let _permit = decode::permit().await;
-    // As much as a list reads: above the last stable offset, only a later marker has the outcome of a transaction.
-    let lookup = match reader.read(&mut context.cluster, partition, offset, FETCH_BYTES_MAX).await {
-        Ok(fetched) => match fetched.iter().flat_map(|fetched| fetched.to_vec()).next() {
-            Some((batch, outcome)) => find(&batch, outcome, offset, &url, params.text("format")).await,
-            None => Ok(Lookup::Missing("It has been deleted, or has not been written yet.")),
-        },
-        Err(error) => Err(error),
-    };
-    let command = quorate
-        .words("consume")
-        .operand(topic)
-        .option("--partition", partition)
-        .option("--offset", offset)
-        .option("--max", 1);
-    let command = ui::command(&command.to_string());
-    let body = match lookup {
-        Ok(Lookup::Found(record)) => html! { (record) (command) },
+    let address = Address::parse(&context.params)?;
+    let mut fields = address.decoder(context)?;
+    let mut reader = TopicReader::open(&mut context.cluster, &address.topic).await?;
+    let consume = lookup::consume(&context.params, context.command());
+    let body = match address.read(context, &mut reader).await {
+        Ok(Lookup::Found(found)) => {
+            let decoded = found.decoded(&mut fields, |record| {
+                [
+                    Decoded::new(&record.key, KEY_BYTES_MAX),
+                    Decoded::new(&record.value, content::BLOCK_BYTES_MAX),
+                ]
+            });
+            let decoded = decoded.await;
+            let consume =
+                if matches!(decoded, Ok(None)) { consume } else { address.formats.options(consume) };
+            html! {
+                @if let Err(reason) = &decoded {
+                    (ui::notice(Tone::Warning, html! { "The record is not decoded: " (ui::message(reason)) }))
+                }
+                (parts(context, &address, &found, &decoded.ok().flatten().unwrap_or_default()))
+                (ui::command(&consume.to_string()))
+            }
+        }
         // The command would print the next record.
         Ok(Lookup::Missing(reason)) => ui::empty("No record at this offset", reason),
-        Err(error) => html! { (ui::unavailable(&error)) (command) },
+        Err(error) => html! { (context.failure(error).notice()) (ui::command(&consume.to_string())) },
     };
-    let onward = query::url("/records", params, &[("from", "offset"), ("at", &offset.to_string())]);
-    Ok(Page::new(Section::Topics, &format!("Partition {partition}, offset {offset}"))
-        .crumb(topic, &ui::url("/records", &[("topic", topic)]))
+    let params = &context.params;
+    let onward = query::url("/records", params, &[("from", "offset"), ("at", &address.offset.to_string())]);
+    let menus = html! {
+        @for name in ["topic", "partition", "offset"] { (ui::hidden(name, params.text(name))) }
+        (formats::fields(params, &context.schemas))
+    };
+    Ok(Page::new(Section::Topics, &address.title())
+        .crumb(&address.topic, &address.list_url())
         .actions(ui::button(&onward, "List from here", Tone::Neutral))
         .asset("records.css")
+        .fixed(html! { div.record-formats { (ui::filters("/record", "Decode", menus)) } })
         .fixed(html! { div.record.stack { (body) } }))
 }
 
-/// Renders the record with `offset`, or returns the reason why `batch` lacks it.
-async fn find(
-    batch: &Batch<'_>,
-    outcome: Outcome,
-    offset: i64,
-    url: &str,
-    format: &str,
-) -> Result<Lookup, String> {
-    let mut decoder = Decoder::default();
-    let payload = decoder.payload(batch).await?;
-    let mut found: Option<StoredRecord<'_>> = None;
-    decoder.visit(batch, &payload, &mut |stored| found.insert(stored).offset < offset).await?;
-    Ok(match found.filter(|stored| stored.offset == offset) {
-        None => Lookup::Missing("Compaction has removed it."),
-        Some(_) if batch.header().attributes.is_control() => {
-            Lookup::Missing("It is the marker that ends a transaction.")
+fn parts(context: &Context, address: &Address, found: &Found, [key, value]: &[Decoded; 2]) -> Markup {
+    let record = found.copy.stored().record;
+    html! {
+        @for (subject, decoded) in [("The key", key), ("The value", value)] {
+            @if let Some(problem) = &decoded.problem { (problem.notice(html! { (subject) }, context.schemas.has_registry())) }
         }
-        Some(stored) => Lookup::Found(html! {
-            div.record-parts {
-                (value(&stored.record, url, format))
-                div.stack { (facts(&stored, batch.header(), outcome, url)) (headers(stored.record.headers)) }
+        div.record-parts {
+            (value_card(&record, value, &address.url("/record"), context.params.text("format")))
+            div.stack { (details(address, found, [key, value])) (headers(record.headers)) }
+        }
+        @if !quorate_metadata::internal_topics::is_internal(&address.topic) {
+            div.toolbar {
+                (ui::button(&address.url("/record/send"), "Send again", Tone::Neutral))
+                (ui::button(&address.url("/record/edit"), "Edit and send", Tone::Neutral))
             }
-        }),
-    })
+        }
+    }
 }
 
-fn value(record: &Record<'_>, url: &str, requested: &str) -> Markup {
-    let Some(value) = record.value.map(Excerpt::long) else {
+/// The tabs after the decoded text have the stored bytes.
+fn value_card(record: &Record<'_>, decoded: &Decoded, url: &str, requested: &str) -> Markup {
+    let Some(bytes) = record.value.map(Excerpt::long) else {
         return ui::card("Value", ui::muted("Null. In a compacted topic, this record deletes its key."));
     };
-    let best = value.best_format();
-    let offered = FORMATS.iter().filter(|(format, ..)| *format != Format::Json || best == Format::Json);
-    let current =
-        offered.clone().find(|(_, name, _)| *name == requested).map_or(best, |(format, ..)| *format);
-    let tabs: Vec<_> = offered
-        .map(|(format, name, label)| (*label, format!("{url}&format={name}"), *format == current))
-        .collect();
-    ui::card_with("Value", ui::tabs(&tabs), value.block(current))
+    let best = bytes.best_format();
+    let mut views =
+        Vec::from_iter(decoded.text.iter().map(|text| (text, text.best_format(), "decoded", "Decoded")));
+    let offered = FORMATS.into_iter().filter(|(format, ..)| *format != Format::Json || best == Format::Json);
+    views.extend(offered.map(|(format, name, label)| (&bytes, format, name, label)));
+    let default = views.iter().find(|(_, format, ..)| decoded.text.is_some() || *format == best);
+    let current = views.iter().find(|(_, _, name, _)| *name == requested).or(default);
+    let tabs = views.iter().map(|(_, _, name, label)| {
+        (*label, format!("{url}&format={name}"), current.is_some_and(|current| current.2 == *name))
+    });
+    let block = current.map(|(excerpt, format, ..)| excerpt.block(*format));
+    ui::card_with("Value", ui::tabs(&Vec::from_iter(tabs)), block.unwrap_or_default())
 }
 
-fn facts(stored: &StoredRecord<'_>, batch: &BatchHeader, outcome: Outcome, url: &str) -> Markup {
-    let Record { key, value, .. } = stored.record;
+fn details(address: &Address, found: &Found, [key, value]: [&Decoded; 2]) -> Markup {
+    let (stored, batch) = (found.copy.stored(), &found.batch);
     let clock = if batch.attributes.is_log_append_time() { "LogAppendTime" } else { "CreateTime" };
     let codec = format!("{:?}", batch.codec().unwrap_or_default()).to_lowercase();
-    let mut facts = vec![
-        ("Key", field(key, KEY_BYTES_MAX)),
+    let key_bytes = field(stored.record.key, KEY_BYTES_MAX);
+    let mut facts = match &key.text {
+        Some(text) => vec![("Key", html! { span.mono { (text) } }), ("Key bytes", key_bytes)],
+        None => vec![("Key", key_bytes)],
+    };
+    for (label, decoded) in [("Key format", key), ("Value format", value)] {
+        facts.extend(decoded.description.as_ref().map(|description| (label, ui::text(description))));
+    }
+    facts.extend([
         ("Time", html! { (ui::time(stored.timestamp)) " " (ui::muted(clock)) }),
-        ("Value size", html! { (ui::size(value.unwrap_or_default().len())) }),
+        ("Value size", html! { (ui::size(stored.record.value.unwrap_or_default().len())) }),
         ("Compression", html! { (codec) }),
-    ];
+    ]);
     if batch.has_producer() {
         facts.push(("Producer", html! { "id " (batch.producer_id.0) ", epoch " (batch.producer_epoch) }));
     }
     if batch.attributes.is_transactional() {
-        let state = match outcome {
+        let state = match found.outcome {
             Outcome::Committed => "Committed",
             Outcome::Aborted => "Aborted: read_committed consumers skip this record",
             Outcome::Open => "Open: read_committed consumers wait for its end",
@@ -134,7 +154,9 @@ fn facts(stored: &StoredRecord<'_>, batch: &BatchHeader, outcome: Outcome, url: 
         };
         facts.push(("Transaction", html! { (state) }));
     }
-    let marks = html! { (row::marks(value.is_none(), outcome)) a href=(url) { "Permalink" } };
+    let marks = html! {
+        (row::marks(stored.record.value.is_none(), found.outcome)) a href=(address.url("/record")) { "Permalink" }
+    };
     ui::card_with("Details", marks, ui::facts(&facts))
 }
 

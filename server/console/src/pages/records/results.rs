@@ -1,14 +1,15 @@
 //! The stream of a search. Each event replaces the list, so a stream that starts again duplicates nothing.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use maud::{Markup, html};
-use quorate_client::offsets::{EARLIEST, LATEST};
 use serde_json::json;
 
 use super::{
+    cursor::Cursor,
     list,
     query::{Query, Start, url},
+    row,
     scan::{Direction, Scan},
     search::Search,
     source::Source,
@@ -28,14 +29,16 @@ enum State {
     /// The page is full, or all records are read.
     Complete,
     OutOfBudget,
-    Failed(String),
+    /// With the notice.
+    Failed(Markup),
 }
 
 pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(), Error> {
-    let mut query = Query::parse(&context.params)?;
+    let mut query = Query::parse(&context.params, context.clock.wall_ms())?;
+    let selector = query.selector(context)?;
     let mut source = Source::open(context, &mut query).await?;
     let scans = scans(context, &query, &mut source).await?;
-    let mut search = Search::new(scans, &query.filter, query.budget_bytes);
+    let mut search = Search::new(scans, selector, query.budget_bytes);
     let (total, deadline) = (search.unread_offsets(), context.clock.now().plus(TIME_BUDGET));
     loop {
         let next_report = context.clock.now().plus(PROGRESS_INTERVAL);
@@ -46,14 +49,17 @@ pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(),
             } else if context.clock.now() >= next_report {
                 break State::Running;
             } else if let Err(error) = source.advance(context, &mut search, index, deadline).await {
-                break State::Failed(error);
+                break State::Failed(context.failure(error).notice());
             }
+            search.await_schemas().await;
         };
         let is_last = !matches!(state, State::Running);
+        let problems =
+            search.problems().notices(&query.topic, &query.formats, context.schemas.has_registry());
         let update = json!({
-            "rows": html! { @for row in search.rows() { (row.render(&query.topic)) } }.0,
+            "rows": html! { @for row in search.rows() { (row.render(&query.topic, &query.formats)) } }.0,
             "status": status(&query, &search, total, &state).0,
-            "notices": html! { (list::outages(&source)) (ending(&query, &state)) }.0,
+            "notices": html! { (list::outages(&source)) (problems) (ending(&query, &state)) }.0,
             "footer": footer(context, &query, &search, &source, &state).0,
         });
         events.send_json(if is_last { "end" } else { "progress" }, &update).await;
@@ -64,12 +70,8 @@ pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(),
 }
 
 async fn scans(context: &mut Context, query: &Query, source: &mut Source) -> Result<Vec<Scan>, String> {
-    let first = if let Start::Time(time) = query.start { time } else { EARLIEST };
-    // In this order, a record that arrives between the requests is not skipped for want of a timestamp.
-    let ends = source.offsets(context, LATEST).await?;
-    let starts = source.offsets(context, first).await?;
-    let scans = ends.into_iter().zip(starts.into_values()).map(|((partition, end), start)| {
-        let start = if start < 0 { end } else { start.min(end) };
+    let ranges = source.ranges(context, query.start).await?;
+    let scans = ranges.into_iter().map(|(partition, Range { start, end })| {
         let position =
             |default| query.cursor.offsets.get(&partition).copied().unwrap_or(default).clamp(start, end);
         match query.start {
@@ -81,11 +83,11 @@ async fn scans(context: &mut Context, query: &Query, source: &mut Source) -> Res
     Ok(scans.collect())
 }
 
-fn status(query: &Query, search: &Search<'_>, total: i64, state: &State) -> Markup {
+fn status(query: &Query, search: &Search, total: i64, state: &State) -> Markup {
     let read = total - search.unread_offsets();
     html! {
         span {
-            strong { (list::count(search.rows().len() as i64)) }
+            strong { (row::count(search.rows().len() as i64)) }
             @if query.start == Start::Newest { ", newest first" } @else { ", oldest first" }
         }
         (ui::muted(format!("{} of {} offsets, {} read", ui::number(read), ui::number(total), ui::size(search.read_bytes()))))
@@ -105,11 +107,11 @@ fn ending(query: &Query, state: &State) -> Markup {
                 ),
             )
         }
-        State::Failed(error) => ui::unavailable(error),
+        State::Failed(notice) => notice.clone(),
     }
 }
 
-fn footer(context: &Context, query: &Query, search: &Search<'_>, source: &Source, state: &State) -> Markup {
+fn footer(context: &Context, query: &Query, search: &Search, source: &Source, state: &State) -> Markup {
     if search.unread_offsets() > 0 {
         let mut cursor = query.cursor.clone();
         cursor.offsets.extend(search.scans.iter().map(|scan| (scan.partition, scan.position())));
@@ -119,18 +121,46 @@ fn footer(context: &Context, query: &Query, search: &Search<'_>, source: &Source
             (State::Complete, _) => ("Newer records", Tone::Neutral),
             _ => ("Continue the search", Tone::Info),
         };
-        html! { div.toolbar { (ui::button(&next, label, tone)) } }
+        html! { div.toolbar { (ui::button(&next, label, tone)) (export_button(context, query, search)) } }
     } else if search.rows().len() > 0 || !source.offline.is_empty() {
-        html! {}
+        html! { div.toolbar { (export_button(context, query, search)) } }
     } else if query.filter.is_set() {
-        ui::empty("No matching records", "Keys and headers must match whole, and case matters.")
+        ui::empty("No matching records", "Keys and headers must match whole, and in their case.")
     } else if matches!(query.start, Start::Newest | Start::Offset(0)) && query.cursor.offsets.is_empty() {
         let command = context.command().words("produce").operand(&query.topic).value("--value", "hello");
+        let button = if context.is_read_only { "" } else { "with the button Produce, or " };
         ui::empty(
             "No records",
-            html! { "Write one with the button Produce, or from a terminal:" (ui::command(&command.to_string())) },
+            html! { "Write one " (button) "from a terminal:" (ui::command(&command.to_string())) },
         )
     } else {
         ui::empty("No further records", "The log has no record from this position on.")
+    }
+}
+
+/// The link has the range of the listed offsets in each partition.
+fn export_button(context: &Context, query: &Query, search: &Search) -> Markup {
+    let [mut starts, mut ends]: [Cursor; 2] = [query.cursor.clone(), query.cursor.clone()];
+    starts.offsets.clear();
+    ends.offsets.clear();
+    for row in search.rows() {
+        starts
+            .offsets
+            .entry(row.partition)
+            .and_modify(|start| *start = row.offset.min(*start))
+            .or_insert(row.offset);
+        ends.offsets
+            .entry(row.partition)
+            .and_modify(|end| *end = (row.offset + 1).max(*end))
+            .or_insert(row.offset + 1);
+    }
+    let (count, starts, ends) = (search.rows().len().to_string(), starts.to_string(), ends.to_string());
+    // The list has a notice about these records.
+    let skip = if search.problems().unchecked > 0 { "on" } else { "" };
+    let fields = [("listed", count.as_str()), ("starts", &starts), ("ends", &ends), ("skip", skip)];
+    html! {
+        @if search.rows().len() > 0 {
+            (ui::button(&url("/records/export", &context.params, &fields), "Export", Tone::Neutral))
+        }
     }
 }

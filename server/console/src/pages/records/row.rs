@@ -2,9 +2,14 @@
 
 use maud::{Markup, html};
 use quorate_client::records::{Outcome, StoredRecord};
-use quorate_protocol::batch::BatchHeader;
+use quorate_protocol::{batch::BatchHeader, records::Record};
+use quorate_schemas::{DecodedRecord, Field};
 
-use super::content::Excerpt;
+use super::{
+    content::{self, Excerpt},
+    formats::Formats,
+    problems::Problem,
+};
 use crate::ui::{self, Tone};
 
 const KEY_BYTES_MAX: usize = 64;
@@ -20,8 +25,7 @@ pub(super) struct Row {
 
 enum Content {
     Record {
-        key: Option<Excerpt>,
-        value: Option<Excerpt>,
+        cells: Cells,
         headers: usize,
         outcome: Outcome,
     },
@@ -29,16 +33,46 @@ enum Content {
     Unreadable(String),
 }
 
-impl Row {
-    pub(super) fn new(partition: i32, stored: &StoredRecord<'_>, outcome: Outcome) -> Self {
-        let StoredRecord { offset, timestamp, record } = *stored;
+/// The key and the value of a row.
+pub(super) struct Cells {
+    key: Option<Excerpt>,
+    value: Option<Excerpt>,
+    /// The type and the id of the value's schema.
+    schema: Option<String>,
+    problem: Option<Problem>,
+}
+
+impl Cells {
+    pub(super) fn of_bytes(record: &Record<'_>) -> Self {
         let key = record.key.map(|key| Excerpt::new(key, KEY_BYTES_MAX));
         let value = record.value.map(|value| Excerpt::new(value, VALUE_BYTES_MAX));
+        Self { key, value, schema: None, problem: None }
+    }
+
+    pub(super) fn of_decoded(record: &DecodedRecord<'_>) -> Self {
+        let excerpt = |field: &Field<'_>, bytes_max| match content::decoded_text(field) {
+            Some(text) => Some(Excerpt::new(text.as_bytes(), bytes_max)),
+            None => field.bytes().map(|bytes| Excerpt::new(bytes, bytes_max)),
+        };
+        let DecodedRecord { key, value, .. } = record;
+        let kind = content::schema_kind(value).unwrap_or("schema");
+        Self {
+            key: excerpt(key, KEY_BYTES_MAX),
+            value: excerpt(value, VALUE_BYTES_MAX),
+            schema: value.schema_id().map(|id| format!("{kind} {id}")),
+            problem: Problem::of(value).or_else(|| Problem::of(key)),
+        }
+    }
+}
+
+impl Row {
+    pub(super) fn new(partition: i32, stored: &StoredRecord<'_>, cells: Cells, outcome: Outcome) -> Self {
+        let StoredRecord { offset, timestamp, record } = *stored;
         Self {
             partition,
             offset,
             timestamp,
-            content: Content::Record { key, value, headers: record.headers.len(), outcome },
+            content: Content::Record { cells, headers: record.headers.len(), outcome },
         }
     }
 
@@ -47,20 +81,31 @@ impl Row {
         Self { partition, offset, timestamp: batch.max_timestamp, content: Content::Unreadable(text) }
     }
 
+    pub(super) fn problem(&self) -> Option<&Problem> {
+        match &self.content {
+            Content::Record { cells, .. } => cells.problem.as_ref(),
+            Content::Unreadable(_) => None,
+        }
+    }
+
     /// The key of the element is the URL of the record, whose page fills the region when the row is opened.
-    pub(super) fn render(&self, topic: &str) -> Markup {
+    pub(super) fn render(&self, topic: &str, formats: &Formats) -> Markup {
         html! {
-            details data-key=(url(topic, self.partition, self.offset)) {
+            details data-key=(url("/record", topic, (self.partition, self.offset), formats)) {
                 summary {
                     span.partition.numeric { (self.partition) }
                     span.offset.numeric { (self.offset) }
                     span.time { (ui::time(self.timestamp)) }
                     @match &self.content {
-                        Content::Record { key, value, headers, outcome } => {
+                        Content::Record { cells: Cells { key, value, schema, problem }, headers, outcome } => {
                             span.key { @if let Some(key) = key { (key) } }
                             span.value {
                                 (marks(value.is_none(), *outcome))
+                                @if let Some(problem) = problem {
+                                    span title=(ui::plain(&problem.reason)) { (ui::badge(Tone::Warning, "not decoded")) }
+                                }
                                 @if let Some(value) = value { (value) }
+                                @if let Some(schema) = schema { span.schema { (schema) } }
                                 @if *headers > 0 { span.headers { (ui::number(*headers)) " header" @if *headers > 1 { "s" } } }
                             }
                         }
@@ -76,8 +121,17 @@ impl Row {
     }
 }
 
-pub(super) fn url(topic: &str, partition: i32, offset: i64) -> String {
-    format!("{}&partition={partition}&offset={offset}", ui::url("/record", &[("topic", topic)]))
+/// The URL of a page about one record.
+pub(super) fn url(path: &str, topic: &str, (partition, offset): (i32, i64), formats: &Formats) -> String {
+    formats.url(
+        path,
+        &[("topic", topic), ("partition", &partition.to_string()), ("offset", &offset.to_string())],
+    )
+}
+
+/// `1,234 records`.
+pub(super) fn count(records: i64) -> String {
+    format!("{} {}", ui::number(records), if records == 1 { "record" } else { "records" })
 }
 
 pub(super) fn marks(is_tombstone: bool, outcome: Outcome) -> Markup {

@@ -25,7 +25,7 @@ pub(super) struct Scan {
     /// Shrinks from its start or from its end, by the direction.
     pub(super) unread: Range<i64>,
     pub(super) fetch_bytes: i32,
-    direction: Direction,
+    pub(super) direction: Direction,
     window: i64,
     /// The end of the last response that did not reach the position.
     short_end: i64,

@@ -3,34 +3,69 @@
 //! After every response, the page has exactly the matches that the scans have passed: a record that a better one displaces
 //! becomes unread again. So a search can end at any time, and another continues at its positions without gap or duplicate.
 
-use std::{collections::VecDeque, ops::Range};
+use std::{mem, ops::Range, time::Duration};
 
 use quorate_client::records::Outcome;
 use quorate_protocol::batch::Batch;
 
-use super::{decode::Decoder, filter::Filter, row::Row, scan::Scan};
+use super::{
+    copy::RecordCopy,
+    problems::Problems,
+    row::{Cells, Row},
+    scan::Scan,
+    selector::{CANDIDATES_MAX, Candidate, Selector},
+};
 
 pub(super) const PAGE_ROWS: usize = 50;
+/// Each round of candidates parses the batch from its start.
+const CANDIDATES_GROWTH: usize = 16;
+/// After this time a search releases its batch and its permit, and waits for the registry without them.
+const PERMIT_WAIT_MAX: Duration = Duration::from_millis(300);
+/// Longer than the timeouts of the registry's client.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The rank and the index of a scan. Lower ones come first on the page.
 type Order = (i64, usize);
 
-pub(super) struct Search<'a> {
+pub(super) struct Search {
     pub(super) scans: Vec<Scan>,
-    filter: &'a Filter,
     page: Vec<(Order, Row)>,
     budget_bytes: usize,
     fetched_bytes: usize,
-    pub(super) decoder: Decoder,
+    pub(super) selector: Selector,
+    /// Limits the time in which the filter decodes records.
+    pub(super) decoding_max: Duration,
+    problems: Problems,
+    /// The record whose schemas have not arrived in time.
+    awaited: Option<RecordCopy>,
+    /// The next record is read in any case, so that the search makes progress.
+    has_awaited: bool,
 }
 
-impl<'a> Search<'a> {
-    pub(super) fn new(scans: Vec<Scan>, filter: &'a Filter, budget_bytes: usize) -> Self {
-        Self { scans, filter, page: Vec::new(), budget_bytes, fetched_bytes: 0, decoder: Decoder::default() }
+impl Search {
+    pub(super) fn new(scans: Vec<Scan>, selector: Selector, budget_bytes: usize) -> Self {
+        Self {
+            scans,
+            page: Vec::new(),
+            budget_bytes,
+            fetched_bytes: 0,
+            selector,
+            decoding_max: Duration::MAX,
+            problems: Problems::default(),
+            awaited: None,
+            has_awaited: false,
+        }
     }
 
     pub(super) fn rows(&self) -> impl ExactSizeIterator<Item = &Row> {
         self.page.iter().map(|(_, row)| row)
+    }
+
+    pub(super) fn problems(&self) -> Problems {
+        let mut problems = self.problems.clone();
+        problems.undecoded =
+            self.rows().find_map(|row| Some(((row.partition, row.offset), row.problem()?.clone())));
+        problems
     }
 
     pub(super) fn unread_offsets(&self) -> i64 {
@@ -39,7 +74,7 @@ impl<'a> Search<'a> {
 
     /// Counts compressed batches with their decompressed size.
     pub(super) fn read_bytes(&self) -> usize {
-        self.fetched_bytes + self.decoder.added_bytes
+        self.fetched_bytes + self.selector.batches.added_bytes
     }
 
     pub(super) fn has_budget(&self) -> bool {
@@ -54,7 +89,7 @@ impl<'a> Search<'a> {
         fits(&self.page, first).then_some(first.1)
     }
 
-    /// Searches the response to the next fetch of a scan. Reads at least one batch, so that every search makes progress.
+    /// Searches the response to the next fetch of a scan. Reads at least one record, so that every search makes progress.
     pub(super) async fn absorb(
         &mut self,
         index: usize,
@@ -69,7 +104,8 @@ impl<'a> Search<'a> {
             batches.reverse();
         }
         for (batch, outcome) in &batches {
-            if !self.absorb_batch(index, batch, *outcome).await || !self.has_budget() || is_late() {
+            if !self.absorb_batch(index, (batch, *outcome), is_late).await || !self.has_budget() || is_late()
+            {
                 return;
             }
         }
@@ -78,26 +114,38 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns false if a match does not fit on the page.
-    async fn absorb_batch(&mut self, index: usize, batch: &Batch<'_>, outcome: Outcome) -> bool {
-        let Some(scan) = self.scans.get(index) else { return false };
+    /// Loads the schemas at which [`Search::absorb`] has stopped. Returns false if there are none.
+    pub(super) async fn await_schemas(&mut self) -> bool {
+        let Some(record) = self.awaited.take() else { return false };
+        self.selector.fields.load(record.partition, &record.stored(), REGISTRY_TIMEOUT).await;
+        self.has_awaited = true;
+        true
+    }
+
+    /// Returns false if the search ends inside the batch.
+    async fn absorb_batch(
+        &mut self,
+        index: usize,
+        (batch, outcome): (&Batch<'_>, Outcome),
+        is_late: &dyn Fn() -> bool,
+    ) -> bool {
         let header = batch.header();
         let offsets: Range<i64> = header.base_offset.0..header.next_offset().0;
         let is_marker = header.attributes.is_control();
-        if !is_marker {
-            let rows = matches(&mut self.decoder, self.filter, scan, batch, outcome).await;
-            let rows = rows.unwrap_or_else(|reason| {
-                // A cursor at the row's offset must leave the whole batch unread.
-                let offset = if scan.is_forward() {
-                    offsets.start.max(scan.unread.start)
-                } else {
-                    offsets.end.min(scan.unread.end) - 1
-                };
-                vec![Row::unreadable(scan.partition, offset, header, &reason)]
-            });
-            if !rows.into_iter().all(|row| self.offer(index, row)) {
-                return false;
-            }
+        let absorbed =
+            if is_marker { Ok(true) } else { self.absorb_records(index, (batch, outcome), is_late).await };
+        let Some(scan) = self.scans.get(index) else { return false };
+        // A cursor at the row's offset must leave the rest of the batch unread.
+        let offset = if scan.is_forward() {
+            offsets.start.max(scan.unread.start)
+        } else {
+            offsets.end.min(scan.unread.end) - 1
+        };
+        let partition = scan.partition;
+        if !absorbed
+            .unwrap_or_else(|reason| self.offer(index, Row::unreadable(partition, offset, header, &reason)))
+        {
+            return false;
         }
         if let Some(scan) = self.scans.get_mut(index) {
             scan.pass(&offsets);
@@ -107,6 +155,60 @@ impl<'a> Search<'a> {
             }
         }
         true
+    }
+
+    /// As [`Search::absorb_batch`]. The error is the reason why the batch cannot be read.
+    async fn absorb_records(
+        &mut self,
+        index: usize,
+        (batch, outcome): (&Batch<'_>, Outcome),
+        is_late: &dyn Fn() -> bool,
+    ) -> Result<bool, String> {
+        let payload = self.selector.batches.payload(batch).await?;
+        // One more than a page marks the start of the next.
+        let mut count = PAGE_ROWS + 1;
+        while let Some(scan) = self.scans.get(index) {
+            let found =
+                self.selector.candidates((batch, &payload), scan.unread.clone(), scan.direction, count);
+            let candidates = found.await?;
+            for candidate in &candidates {
+                if !self.absorb_candidate(index, candidate, outcome).await {
+                    return Ok(false);
+                }
+                if !candidate.is_match && (is_late() || self.selector.fields.busy >= self.decoding_max) {
+                    return Ok(false);
+                }
+            }
+            if candidates.len() < count {
+                break;
+            }
+            count = CANDIDATES_MAX.min(count * CANDIDATES_GROWTH);
+        }
+        Ok(true)
+    }
+
+    /// Returns false if the record remains unread: it does not fit on the page, or its schemas are awaited.
+    async fn absorb_candidate(&mut self, index: usize, candidate: &Candidate<'_>, outcome: Outcome) -> bool {
+        let Some(partition) = self.scans.get(index).map(|scan| scan.partition) else { return false };
+        let (stored, fields) = (&candidate.stored, &mut self.selector.fields);
+        let selected = if candidate.is_match && fields.decoder.is_plain(&stored.record) {
+            Ok(Some(Cells::of_bytes(&stored.record)))
+        } else if mem::take(&mut self.has_awaited) || fields.load(partition, stored, PERMIT_WAIT_MAX).await {
+            self.selector.select(partition, candidate, Cells::of_decoded).await
+        } else {
+            self.awaited = Some(RecordCopy::beginning(partition, stored));
+            return false;
+        };
+        let cells = selected.unwrap_or_else(|reason| {
+            self.problems.add_unchecked((partition, stored.offset), reason);
+            None
+        });
+        let is_read =
+            cells.is_none_or(|cells| self.offer(index, Row::new(partition, stored, cells, outcome)));
+        if is_read && let Some(scan) = self.scans.get_mut(index) {
+            scan.pass(&(stored.offset..stored.offset + 1));
+        }
+        is_read
     }
 
     /// Adds the next match of a scan, and removes the last row of an overfull page. Returns false if that is the new one.
@@ -128,37 +230,6 @@ impl<'a> Search<'a> {
 
 fn fits(page: &[(Order, Row)], order: Order) -> bool {
     page.get(PAGE_ROWS - 1).is_none_or(|(last, _)| order < *last)
-}
-
-/// The first unread matches of a batch in the direction of the scan. One more than a page marks the start of the next.
-async fn matches(
-    decoder: &mut Decoder,
-    filter: &Filter,
-    scan: &Scan,
-    batch: &Batch<'_>,
-    outcome: Outcome,
-) -> Result<Vec<Row>, String> {
-    let payload = decoder.payload(batch).await?;
-    if !filter.may_match(&payload) {
-        return Ok(Vec::new());
-    }
-    let (mut found, is_forward, Range { start, end }) =
-        (VecDeque::new(), scan.is_forward(), scan.unread.clone());
-    decoder
-        .visit(batch, &payload, &mut |stored| {
-            if stored.offset < start || stored.offset >= end || !filter.matches(&stored.record) {
-                return stored.offset < end;
-            }
-            if is_forward {
-                found.push_back(stored);
-                return found.len() <= PAGE_ROWS;
-            }
-            found.truncate(PAGE_ROWS);
-            found.push_front(stored);
-            true
-        })
-        .await?;
-    Ok(found.iter().map(|stored| Row::new(scan.partition, stored, outcome)).collect())
 }
 
 #[cfg(test)]

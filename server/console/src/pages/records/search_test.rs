@@ -1,14 +1,22 @@
 use std::{
     pin::pin,
+    sync::Arc,
     task::{Context, Waker},
 };
 
 use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
-use quorate_consensus::ids::{LeaderEpoch, Offset};
+use quorate_consensus::{
+    ids::{LeaderEpoch, Offset},
+    runtime::Clock,
+};
 use quorate_protocol::{batch::Batches, builder::BatchBuilder, compression::Codec};
+use quorate_schemas::Schemas;
 
 use super::{
-    super::{decode::DECOMPRESSED_BYTES_MAX, scan::Direction},
+    super::{
+        decode::DECOMPRESSED_BYTES_MAX, fields::FieldDecoder, filter::Filter, formats::Formats,
+        scan::Direction,
+    },
     *,
 };
 use crate::params::Params;
@@ -51,18 +59,33 @@ struct Pages {
     /// Partition, offset and timestamp.
     rows: Vec<(i32, i64, i64)>,
     count: usize,
+    unchecked: i64,
     fetches: usize,
     yields: usize,
 }
 
 fn read_all(logs: &[Log], direction: Direction, text: &str, budget_bytes: usize) -> Pages {
-    let (filter, mut pages) = (Filter::new(&Params::of(&[("text", text)])), Pages::default());
+    read_filtered(logs, direction, &[("text", text)], (budget_bytes, Duration::MAX))
+}
+
+fn read_filtered(
+    logs: &[Log],
+    direction: Direction,
+    fields: &[(&str, &str)],
+    (budget_bytes, decoding_max): (usize, Duration),
+) -> Pages {
+    let (filter, mut pages) = (Arc::new(Filter::parse(&Params::of(fields)).unwrap()), Pages::default());
     let mut unread: Vec<_> = logs.iter().map(|log| 0..log.end).collect();
     while unread.iter().any(|range| !range.is_empty()) {
         let scans =
             unread.iter().zip(0..).map(|(range, partition)| Scan::new(partition, range.clone(), direction));
-        let mut search = Search::new(scans.collect(), &filter, budget_bytes);
-        while let Some(index) = search.next_scan().filter(|_| search.has_budget()) {
+        let fields =
+            FieldDecoder::new(&Schemas::default(), "t", &Formats::default(), &Clock::system()).unwrap();
+        let mut search = Search::new(scans.collect(), Selector::new(filter.clone(), fields), budget_bytes);
+        search.decoding_max = decoding_max;
+        while let Some(index) =
+            search.next_scan().filter(|_| search.has_budget() && search.selector.fields.busy < decoding_max)
+        {
             let batches = logs[index].fetch(&search.scans[index]);
             let mut absorb = pin!(search.absorb(index, batches, &|| false));
             while absorb.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
@@ -74,6 +97,7 @@ fn read_all(logs: &[Log], direction: Direction, text: &str, budget_bytes: usize)
         assert!(search.rows().len() <= PAGE_ROWS);
         pages.rows.extend(search.rows().map(|row| (row.partition, row.offset, row.timestamp)));
         pages.count += 1;
+        pages.unchecked += search.problems().unchecked;
         unread = search.scans.into_iter().map(|scan| scan.unread).collect();
     }
     pages
@@ -118,7 +142,7 @@ fn a_backward_search_crosses_a_wide_gap_in_few_fetches() {
     let mut log = Log::default();
     for offset in [0, 1, 2, 1 << 40] {
         log.end = offset;
-        log.append(Codec::None, &[(0, &vec![0; 300_000])]);
+        log.append(Codec::None, &[(0, &vec![b'x'; 300_000])]);
     }
     let pages = read_all(&[log], Direction::Backward, "", usize::MAX);
     assert_eq!(pages.rows, [(0, 1 << 40, 0), (0, 2, 0), (0, 1, 0), (0, 0, 0)]);
@@ -142,4 +166,36 @@ fn a_batch_of_many_records_yields() {
     log.append(Codec::None, &[vec![(0, &b""[..]); 20_000], vec![(0, b"last")]].concat());
     let pages = read_all(&[log], Direction::Backward, "last", usize::MAX);
     assert_eq!((pages.rows, pages.yields), (vec![(0, 20_000, 0)], 19));
+}
+
+#[test]
+fn an_expression_may_end_a_search_at_any_record_and_its_errors_are_counted() {
+    let values = Vec::from_iter(
+        (0..300).map(|n| if n % 100 == 1 { "text".to_owned() } else { format!(r#"{{"n":{n}}}"#) }),
+    );
+    let mut logs = [Log::default()];
+    logs[0].append(Codec::None, &Vec::from_iter(values.iter().map(|value| (0, value.as_bytes()))));
+    for direction in [Direction::Forward, Direction::Backward] {
+        for (decoding_max, searches) in [(Duration::MAX, 2..3), (Duration::from_nanos(1), 290..302)] {
+            let pages = read_filtered(
+                &logs,
+                direction,
+                &[("filter", "value.n % 5 == 0")],
+                (usize::MAX, decoding_max),
+            );
+            let mut offsets = Vec::from_iter(pages.rows.iter().map(|row| row.1));
+            if direction == Direction::Backward {
+                offsets.reverse();
+            }
+            assert_eq!((offsets, pages.unchecked), (Vec::from_iter((0..300).step_by(5)), 3));
+            assert!(searches.contains(&pages.count), "{}", pages.count);
+        }
+    }
+}
+
+#[test]
+fn text_is_found_behind_the_escapes_of_json() {
+    let mut logs = [Log::default()];
+    logs[0].append(Codec::None, &[(0, br#"{"city":"Z\u00fcrich"}"#), (0, br#"{"city":"Gen\u00e8ve"}"#)]);
+    assert_eq!(read_all(&logs, Direction::Forward, "ZÜRICH", usize::MAX).rows, [(0, 0, 0)]);
 }

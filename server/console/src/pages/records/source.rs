@@ -1,6 +1,9 @@
 //! The requests of a search.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use quorate_client::{
     offsets::{EARLIEST, LATEST},
@@ -8,7 +11,11 @@ use quorate_client::{
 };
 use quorate_consensus::runtime::Moment;
 
-use super::{decode, query::Query, search::Search};
+use super::{
+    decode,
+    query::{Query, Start},
+    search::Search,
+};
 use crate::context::Context;
 
 /// The partitions of a query.
@@ -22,6 +29,9 @@ pub(super) struct Source {
 impl Source {
     /// Describes the topic, and binds the cursor of `query` to it.
     pub(super) async fn open(context: &mut Context, query: &mut Query) -> Result<Self, String> {
+        // A live tail outlasts the hang of a broker.
+        let unresponsive = context.cluster.unresponsive_brokers();
+        context.cluster.find_unresponsive(&unresponsive).await;
         let is_controller_missing = context.cluster.is_controller_missing().await;
         let reader = TopicReader::open(&mut context.cluster, &query.topic).await?;
         query.cursor.bind(reader.topic.id);
@@ -40,14 +50,43 @@ impl Source {
         context: &mut Context,
         timestamp: i64,
     ) -> Result<BTreeMap<i32, i64>, String> {
-        self.reader.offsets(&mut context.cluster, &self.online, timestamp).await
+        loop {
+            let offsets = self.reader.offsets(&mut context.cluster, &self.online, timestamp).await;
+            let partitions = self.reader.topic.partitions.iter();
+            let brokers = context.cluster.unresponsive_brokers();
+            let hanging = partitions.filter(|partition| brokers.contains(&partition.leader));
+            let hanging = BTreeSet::from_iter(hanging.map(|partition| partition.index));
+            if offsets.is_ok() || !self.online.iter().any(|index| hanging.contains(index)) {
+                return offsets;
+            }
+            self.offline.extend(self.online.extract_if(.., |index| hanging.contains(index)));
+            self.offline.sort_unstable();
+        }
     }
 
-    /// Fetches once for the scan with `index`, and searches the response until `deadline`.
+    /// The offsets of each partition with a leader, from its start or from the time of `start`.
+    pub(super) async fn ranges(
+        &mut self,
+        context: &mut Context,
+        start: Start,
+    ) -> Result<BTreeMap<i32, Range<i64>>, String> {
+        let first = if let Start::Time(time) = start { time } else { EARLIEST };
+        // In this order, a record that arrives between the requests is not skipped for want of a timestamp.
+        let ends = self.offsets(context, LATEST).await?;
+        let starts = self.offsets(context, first).await?;
+        let ranges = starts.into_iter().filter_map(|(partition, start)| {
+            let end = *ends.get(&partition)?;
+            Some((partition, if start < 0 { end } else { start.min(end) }..end))
+        });
+        Ok(ranges.collect())
+    }
+
+    /// Fetches once for the scan with `index`, and searches the response until `deadline`. The caller continues with
+    /// [`Search::await_schemas`].
     pub(super) async fn advance(
         &mut self,
         context: &mut Context,
-        search: &mut Search<'_>,
+        search: &mut Search,
         index: usize,
         deadline: Moment,
     ) -> Result<(), String> {

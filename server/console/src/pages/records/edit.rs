@@ -1,0 +1,235 @@
+//! The form that writes a changed copy of a record. A key, a value or a header that is not changed keeps its bytes.
+
+use maud::html;
+use quorate_client::records::Header;
+use quorate_protocol::{
+    builder::NewRecord,
+    records::{Record, RecordHeader},
+};
+use quorate_schemas::{Field, Format, Part, SchemaId};
+
+use super::{
+    content, draft, formats,
+    lookup::{Address, Found},
+    send,
+};
+use crate::{
+    action::{Action, Done},
+    command::Command,
+    context::Context,
+    error::Error,
+    params::Params,
+    ui::{self, Form, Page, Tone},
+};
+
+pub(super) const ACTION: Action = Action {
+    form: |context, form| Box::pin(page(context, form)),
+    command,
+    confirmation: None,
+    run: |context| Box::pin(run(context)),
+};
+
+/// The page has the text twice, and a browser submits it in up to three times as many bytes.
+const TEXT_BYTES_MAX: usize = 512 << 10;
+
+/// A key or a value as the form shows it.
+#[derive(Default)]
+struct Editable {
+    text: String,
+    format: Format,
+}
+
+impl Editable {
+    /// Text if a browser returns it unchanged, and otherwise hex.
+    fn of_bytes(bytes: &[u8], part: Part) -> Self {
+        let is_kept = |text: &&str| match part {
+            Part::Key => !text.contains(['\0', '\r', '\n']),
+            _ => {
+                !text.contains('\0')
+                    && (!text.contains('\r') || !text.replace("\r\n", "").contains(['\r', '\n']))
+            }
+        };
+        match str::from_utf8(bytes).ok().filter(is_kept) {
+            Some(text) => Self { text: text.to_owned(), format: Format::Auto },
+            None => Self { text: content::hex(bytes).replace(' ', ""), format: Format::Hex },
+        }
+    }
+
+    /// `None` if the field is not decoded, or cannot be encoded in the same way.
+    fn of_decoded(field: &Field<'_>, part: Part, read_as: &Format) -> Option<Self> {
+        let text = content::decoded_text(field)?;
+        let format = match (field.schema_id(), read_as) {
+            (_, format) if format.file().is_some() => format.clone(),
+            // An id in a header would remain there.
+            (Some(SchemaId::Number(id)), _) if field.bytes()?.get(1..5) == Some(&id.to_be_bytes()) => {
+                let message = field.message().map(|name| format!("#{name}")).unwrap_or_default();
+                format!("id:{id}{message}").parse().ok()?
+            }
+            (_, Format::Auto | Format::Schema { .. }) => return None,
+            (_, format) => format.clone(),
+        };
+        let indented = field
+            .datum()
+            .filter(|_| field.is_json() && part == Part::Value)
+            .map(|datum| format!("{datum:#}"));
+        Some(Self { text: indented.unwrap_or_else(|| text.into_owned()), format })
+    }
+}
+
+/// The record that is edited.
+struct Original {
+    found: Found,
+    /// The fields of the unchanged form.
+    fields: Params,
+    /// With their lines in the form.
+    headers: Vec<(String, Header)>,
+    /// The reason why a field is shown as hex.
+    problem: Option<String>,
+}
+
+impl Original {
+    async fn read(context: &mut Context, address: &Address) -> Result<Self, Error> {
+        let mut decoder = address.decoder(context)?;
+        let found = address.require(context).await?;
+        let too_large = || {
+            Error::invalid(format!(
+                "the form takes at most {} of text and {} headers: export the record, edit the file and run 'quorate produce --input jsonl'",
+                ui::size(TEXT_BYTES_MAX),
+                draft::HEADERS_MAX
+            ))
+        };
+        let record = found.copy.stored().record;
+        if record.headers.len() > draft::HEADERS_MAX || found.copy.bytes() > TEXT_BYTES_MAX {
+            return Err(too_large());
+        }
+        let formats = address.formats.clone();
+        let decoded = found.decoded(&mut decoder, move |record| {
+            let problem = record.value.problem().or(record.key.problem()).map(str::to_owned);
+            let key = Editable::of_decoded(&record.key, Part::Key, &formats.key);
+            (key, Editable::of_decoded(&record.value, Part::Value, &formats.value), problem)
+        });
+        let (key, value, problem) =
+            decoded.await.map_or_else(|problem| (None, None, Some(problem)), Option::unwrap_or_default);
+        let headers = Vec::from_iter(record.headers.map(header_line));
+        let fields = unchanged_fields(&record, key, value, &headers);
+        if fields.pairs().map(|(_, text)| text.len()).sum::<usize>() > TEXT_BYTES_MAX {
+            return Err(too_large());
+        }
+        Ok(Self { found, fields, headers, problem })
+    }
+
+    /// The bytes of the submitted key or value, and its format.
+    async fn encode(
+        &self,
+        context: &mut Context,
+        topic: &str,
+        part: Part,
+    ) -> Result<(Option<Vec<u8>>, Format), Error> {
+        let (params, record) = (&context.params, self.found.copy.stored().record);
+        let name = draft::format_name(params, part);
+        let is_own_format = name == draft::format_name(&self.fields, part);
+        // The record's own schema id is the only one that a visitor can use.
+        let own = name.parse().ok().filter(|_| is_own_format);
+        let format = match (own.map_or_else(|| formats::parse(part, &name), Ok), &self.problem) {
+            (Err(_), Some(problem)) => {
+                return Err(Error::unavailable(format!("nothing was written: {problem}")));
+            }
+            (format, _) => format?,
+        };
+        if is_own_format && draft::text(params, part) == draft::text(&self.fields, part) {
+            return Ok((if part == Part::Key { record.key } else { record.value }.map(Vec::from), format));
+        }
+        Ok((draft::encode(context, topic, part, &format).await?, format))
+    }
+}
+
+fn unchanged_fields(
+    record: &Record<'_>,
+    key: Option<Editable>,
+    value: Option<Editable>,
+    headers: &[(String, Header)],
+) -> Params {
+    let key = key.unwrap_or_else(|| Editable::of_bytes(record.key.unwrap_or_default(), Part::Key));
+    let value = value.unwrap_or_else(|| Editable::of_bytes(record.value.unwrap_or_default(), Part::Value));
+    let (key_format, value_format) = (formats::name(&key.format), formats::name(&value.format));
+    let lines = Vec::from_iter(headers.iter().map(|(line, _)| line.as_str())).join("\n");
+    let mut fields = vec![
+        ("key", key.text.as_str()),
+        ("value", &value.text),
+        ("headers", &lines),
+        (draft::format_field(Part::Key), &key_format),
+        (draft::format_field(Part::Value), &value_format),
+    ];
+    fields.extend(record.value.is_none().then_some(("tombstone", "on")));
+    fields.extend(value.text.contains('\r').then_some(("crlf", "on")));
+    Params::of(&fields)
+}
+
+/// Escapes the bytes that a line cannot have. A null value has no `=`.
+fn header_line(RecordHeader { name, value }: RecordHeader<'_>) -> (String, Header) {
+    let shown = |bytes: &[u8]| match str::from_utf8(bytes) {
+        Ok(text) if !text.contains(['\0', '\r', '\n']) => text.to_owned(),
+        _ => bytes.escape_ascii().to_string(),
+    };
+    let line = match value {
+        Some(value) => format!("{}={}", shown(name), shown(value)),
+        None => format!("{} (null)", shown(name)),
+    };
+    (line, (name.into(), value.map(Vec::from)))
+}
+
+async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
+    let address = Address::parse(&context.params)?;
+    let original = Original::read(context, &address).await?;
+    if !context.params.has(Form::ID_FIELD) {
+        context.params.merge(original.fields.clone());
+        form.command = command(&context.params, context.command());
+    }
+    let is_escaped = |(line, header): &(String, Header)| {
+        quorate_client::records::parse_header(line).as_ref() != Some(header)
+    };
+    let own = [Part::Key, Part::Value].map(|part| original.fields.text(draft::format_field(part)));
+    let fields = html! {
+        @if let Some(problem) = &original.problem {
+            (ui::notice(Tone::Warning, html! { "The record is not decoded: " (ui::message(problem)) }))
+        }
+        (draft::fields(context, own))
+        @if original.headers.iter().any(is_escaped) {
+            (ui::notice(Tone::Info, "Some headers are null or no plain text. The form keeps their bytes while their lines are unchanged. The command does not."))
+        }
+    };
+    Ok(send::form_page(&context.params, (&address, &original.found), ("Edit and send", &form), fields))
+}
+
+fn command(params: &Params, quorate: Command) -> String {
+    let (topic, partition) = send::target(params);
+    draft::command(params, quorate, topic, partition)
+}
+
+async fn run(context: &mut Context) -> Result<Done, Error> {
+    let (address, (topic, partition)) =
+        (Address::parse(&context.params)?, send::parse_target(&context.params)?);
+    let original = Original::read(context, &address).await?;
+    let headers = draft::headers(&context.params, &original.headers)?;
+    let (key, key_format) = original.encode(context, &topic, Part::Key).await?;
+    let (value, value_format) = original.encode(context, &topic, Part::Value).await?;
+    let record = NewRecord { timestamp: context.clock.wall_ms(), key, value, headers };
+    draft::write(context, (&topic, partition), record, &draft::reading(key_format, value_format)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_that_a_browser_would_change_are_edited_as_hex() {
+        let is_hex = |bytes: &[u8], part| Editable::of_bytes(bytes, part).format == Format::Hex;
+        for text in ["", "a\nb", "a\r\nb\r\n", "\u{1b}ä"] {
+            assert!(!is_hex(text.as_bytes(), Part::Value), "{text:?}");
+        }
+        for bytes in [&b"\0"[..], b"a\r", b"a\r\nb\n", b"\xff"] {
+            assert!(is_hex(bytes, Part::Value), "{bytes:?}");
+        }
+        assert_eq!(Editable::of_bytes(b"a\n", Part::Key).text, "610a");
+    }
+}
