@@ -188,6 +188,11 @@ applications: ## exactly-once applications under kills (APPLICATIONS="streams fl
 queues: deps ## the share consumers of Java and franz-go under kills (BROKER=kafka runs Apache Kafka), and a poison record
 	$(ECOSYSTEM) share_groups::
 
+.PHONY: schemas
+schemas: ## exchanges records with confluent-kafka's serializers through Apicurio Registry
+	tests/install.sh apicurio
+	SCHEMA_REGISTRY=apicurio $(TEST) --test cli --test clusters serializers::
+
 .PHONY: migration
 migration: ## mirrors from Kafka 2.8, 3.9, 4.4 and Quorate, and back (NAME=streams selects tests, CLIENTS=all adds clients)
 	tests/install.sh migration
