@@ -17,6 +17,7 @@ mod machine;
 mod migration;
 mod options;
 mod report;
+mod schemas;
 mod security;
 mod single_node;
 mod soak;
@@ -48,7 +49,7 @@ const REPEATS: usize = 5;
 const RDKAFKA_FLAGS: [&str; 3] = ["-q", "-T", "0"];
 
 /// The steps that only print their figures.
-const STEPS: [(&str, fn()); 23] = [
+const STEPS: [(&str, fn()); 25] = [
     ("start", start),
     ("dev", dev),
     ("memory", memory),
@@ -71,6 +72,8 @@ const STEPS: [(&str, fn()); 23] = [
     ("transaction-failover", transactions::failover),
     ("transaction-state", transactions::reads_and_memory),
     ("console", console::table),
+    ("console-pages", console::first_pages),
+    ("schemas", schemas::table),
     ("migration", migration::table),
 ];
 
@@ -112,7 +115,9 @@ fn dev() {
             command.args(["dev", "--nodes", nodes, "--port", &free_ports(30).to_string(), "--data-dir"]);
             command.arg(directory.path().join("data")).stdin(Stdio::null()).stdout(Stdio::piped());
             let begun = Instant::now();
-            let mut dev = Background(command.spawn().expect("the binary"));
+            let mut dev = Background(
+                quorate_tests::command::without_profile(&mut command).spawn().expect("the binary"),
+            );
             let mut lines =
                 BufReader::new(dev.0.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
             assert!(lines.any(|line| line.starts_with("ready in")), "the cluster has not started");

@@ -63,11 +63,7 @@ struct Round {
 }
 
 pub(super) fn table() {
-    let configs = format!("{ENABLE_CONSOLE}quorate.durability=replicated\n");
-    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, &configs);
-    cluster.wait_ready();
-    let pids = cluster.ids().into_iter().map(|id| cluster.node(id).pid()).collect();
-    let console = Console { pids, port: cluster.node(1).http_port(), cluster };
+    let console = Console::start();
     println!("the console of three empty nodes");
     console.idle("before the first page");
     console.pages();
@@ -81,7 +77,26 @@ pub(super) fn table() {
     console.idle("after the last page has closed");
 }
 
+/// The part of [`table`] without a producer.
+pub(super) fn first_pages() {
+    let console = Console::start();
+    println!("the console of three empty nodes");
+    console.idle("before the first page");
+    console.pages();
+    println!("with 10,000 topics, 100,000 partitions and 1,000 groups");
+    console.fill(0..TOPICS);
+    console.pages();
+}
+
 impl Console {
+    fn start() -> Self {
+        let configs = format!("{ENABLE_CONSOLE}quorate.durability=replicated\n");
+        let mut cluster = Cluster::start_with(3, &Backend::Raftrs, &configs);
+        cluster.wait_ready();
+        let pids = cluster.ids().into_iter().map(|id| cluster.node(id).pid()).collect();
+        Self { pids, port: cluster.node(1).http_port(), cluster }
+    }
+
     /// Creates numbered topics. Each of the first ones gets a group with an offset for each partition.
     fn fill(&self, numbers: Range<usize>) {
         let bootstrap = self.cluster.bootstrap();
