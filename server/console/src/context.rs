@@ -1,11 +1,12 @@
 //! The input of a view, an action or a stream.
 
-use std::{any::Any, time::Duration};
+use std::{any::Any, collections::BTreeSet, time::Duration};
 
-use quorate_client::ClusterClient;
+use quorate_client::{ClusterClient, FailureCause};
 use quorate_consensus::runtime::Clock;
+use quorate_schemas::Schemas;
 
-use crate::{command::Command, params::Params};
+use crate::{command::Command, error::Error, params::Params};
 
 pub(crate) struct Context {
     /// Has the user's login. Each run of a live view may get another one.
@@ -19,12 +20,32 @@ pub(crate) struct Context {
     /// False while the browser waits for the document.
     pub(crate) is_live: bool,
     pub(crate) bootstrap_server: String,
+    /// The router rejects the actions and removes their buttons. This is for the text around those.
+    pub(crate) is_read_only: bool,
+    pub(crate) schemas: Schemas,
+    /// The brokers that were unresponsive when an earlier run read a part that this one shows again.
+    pub(crate) missing_brokers: BTreeSet<i32>,
 }
 
 impl Context {
     /// Begins a command line for this cluster.
     pub(crate) fn command(&self) -> Command {
-        Command::new(&self.bootstrap_server)
+        Command::new(&self.bootstrap_server).with_registry(self.schemas.registry_urls())
+    }
+
+    /// Gives an error of the client library the cause of the request that has just failed.
+    pub(crate) fn classify(&self, error: Error) -> Error {
+        match self.cluster.failure_cause() {
+            Some(cause) if error.cause == Some(FailureCause::Rejected) => {
+                Error::of_cluster(cause, error.message)
+            }
+            _ => error,
+        }
+    }
+
+    /// As [`Context::classify`], for a page that shows the error itself.
+    pub(crate) fn failure(&self, problem: String) -> Error {
+        self.classify(problem.into())
     }
 
     /// The time to wait for the slowest broker. A document goes out without its data, and the live view adds it.

@@ -7,6 +7,7 @@
 //! | view | returns a page | `GET PATH`; `GET /live/PATH` repeats it and sends the regions that change |
 //! | action | a form, its command line, and the change | `GET PATH`, `POST /command/PATH`, `POST PATH` |
 //! | stream | sends events of its own | `GET PATH` |
+//! | file | writes a download | `GET PATH` |
 //!
 //! `server` has all that concerns HTTP: guards, logins, limits and event streams.
 #![forbid(unsafe_code)]
@@ -15,6 +16,7 @@
 mod action;
 mod command;
 mod context;
+mod download;
 mod error;
 mod events;
 mod pages;
@@ -23,4 +25,4 @@ mod route;
 mod server;
 pub mod ui;
 
-pub use server::{Console, Settings};
+pub use server::{Console, Options, Settings};

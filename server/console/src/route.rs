@@ -1,12 +1,23 @@
 //! Binds a path to the function of a page.
 
+use std::time::Duration;
+
 use futures_util::future::LocalBoxFuture;
 
-use crate::{action::Action, context::Context, error::Error, events::Events, ui::Page};
+use crate::{action::Action, context::Context, download::Download, error::Error, events::Events, params::Params, ui::Page};
 
 pub(crate) type View = fn(&mut Context) -> LocalBoxFuture<'_, Result<Page, Error>>;
 /// The future is dropped when the tab closes or the session ends.
 pub(crate) type Stream = for<'a> fn(&'a mut Context, &'a Events) -> LocalBoxFuture<'a, Result<(), Error>>;
+
+pub(crate) struct File {
+    pub(crate) name: fn(&Params) -> String,
+    pub(crate) content_type: &'static str,
+    /// Includes the waits for the browser.
+    pub(crate) timeout: Duration,
+    /// The future is dropped when the download is cancelled or the session ends.
+    pub(crate) write: for<'a> fn(&'a mut Context, &'a mut Download) -> LocalBoxFuture<'a, Result<(), Error>>,
+}
 
 pub(crate) struct Route {
     pub(crate) path: &'static str,
@@ -17,6 +28,7 @@ pub(crate) enum Handler {
     View(View),
     Action(Action),
     Stream(Stream),
+    File(File),
 }
 
 impl Route {
@@ -31,4 +43,12 @@ impl Route {
     pub(crate) const fn stream(path: &'static str, stream: Stream) -> Self {
         Self { path, handler: Handler::Stream(stream) }
     }
+
+    pub(crate) const fn file(path: &'static str, file: File) -> Self {
+        Self { path, handler: Handler::File(file) }
+    }
+}
+
+pub(crate) fn find(routes: &'static [&[Route]], path: &str) -> Option<&'static Handler> {
+    routes.iter().copied().flatten().find(|route| route.path == path).map(|route| &route.handler)
 }

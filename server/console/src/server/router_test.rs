@@ -4,6 +4,7 @@ use std::{cell::Cell, convert::Infallible};
 
 use axum::body::{Body, to_bytes};
 use futures_util::{FutureExt as _, StreamExt as _, future::join_all, stream};
+use quorate_client::AttemptError;
 use quorate_security::sasl::Mechanism;
 use tokio::task::LocalSet;
 
@@ -12,6 +13,7 @@ use crate::{
     action::{Action, Done},
     context::Context,
     pages,
+    server::forms::{FORM_BYTES_MAX, LARGE_BYTES_MAX, SMALL_FORM_BYTES},
     ui::{Page, Section},
 };
 
@@ -20,6 +22,21 @@ const SECOND: Duration = Duration::from_secs(1);
 const ROUTES: &[Route] = &[
     Route::view("/count", |context| Box::pin(count(context))),
     Route::view("/hang", |_| Box::pin(std::future::pending())),
+    Route::view("/fail", |context| Box::pin(fail(context))),
+    Route::stream("/fail/stream", |context, _| Box::pin(fail(context).map(|page| page.map(drop)))),
+    Route::action(
+        "/fail/action",
+        Action {
+            form: |_, form| {
+                let text =
+                    format!("{} {} on {}", form.error.unwrap_or_default(), form.command, thread_name());
+                Box::pin(async { Ok(Page::new(Section::Topics, "form").fixed(text)) })
+            },
+            command: |_, _| format!("quoted on {}", thread_name()),
+            confirmation: None,
+            run: |context| Box::pin(fail(context).map(|page| page.and(Err(Error::internal())))),
+        },
+    ),
     Route::action(
         "/delete",
         Action {
@@ -46,6 +63,20 @@ async fn count(context: &mut Context) -> Result<Page, Error> {
     Ok(Page::new(Section::Topics, "count").live("count", *count).live("constant", 0))
 }
 
+/// The message is the same for each cause.
+async fn fail(context: &mut Context) -> Result<Page, Error> {
+    let error = match context.params.text("cause") {
+        "denial" => AttemptError::Denied,
+        "outage" => AttemptError::Retriable,
+        _ => AttemptError::Fatal,
+    };
+    Ok(context.cluster.retry(async |_| Err(error(format!("failed on {}", thread_name())))).await?)
+}
+
+fn thread_name() -> String {
+    format!("{:?}", std::thread::current().id())
+}
+
 async fn delete(context: &mut Context) -> Result<Done, Error> {
     context.clock.sleep(2 * SECOND).await;
     RUNS.set(RUNS.get() + 1);
@@ -59,8 +90,13 @@ fn with_router(routes: &'static [&[Route]], mechanisms: &[Mechanism], test: impl
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     RUNS.set(0);
     let test = async {
-        test(Router::new(routes, settings, Runtime { clock: Clock::simulated(0).0, ..Runtime::real() }))
-            .await;
+        test(Router::new(
+            routes,
+            settings,
+            Options::default(),
+            Runtime { clock: Clock::simulated(0).0, ..Runtime::real() },
+        ))
+        .await;
     };
     LocalSet::new().block_on(&tokio, test.boxed_local());
 }
@@ -120,7 +156,9 @@ fn streams_and_requests_are_limited_separately() {
         let streams = join_all((0..3).map(|_| router.get("/live/hang"))).await;
         assert_eq!(streams.iter().map(Response::status).collect::<Vec<_>>(), [200, 200, 503]);
         let pages = join_all((0..=REQUESTS_MAX).map(|_| router.get("/hang"))).await;
-        assert_eq!(pages.iter().filter(|page| page.status() == 503).count(), 1);
+        assert!(pages.iter().all(|page| page.status() == 503));
+        let pages = join_all(pages.into_iter().map(text)).await;
+        assert_eq!(pages.iter().filter(|page| page.contains("other requests are in progress")).count(), 1);
         drop(streams);
         router.clock.sleep(SECOND).await;
         assert_eq!(router.get("/live/hang").await.status(), 200);
@@ -130,7 +168,7 @@ fn streams_and_requests_are_limited_separately() {
 #[test]
 fn an_action_runs_only_for_a_complete_and_confirmed_form_and_outlasts_its_tab() {
     with_router(&[ROUTES], &[], async |router| {
-        let large = "confirm=a&b=".to_owned() + &"x".repeat(documents::FORM_BYTES_MAX);
+        let large = "confirm=a&b=".to_owned() + &"x".repeat(FORM_BYTES_MAX);
         for (body, status) in [("", 400), ("confirm=b", 400), (&large, 413)] {
             assert_eq!(router.post("/delete?name=a", body).await, status);
         }
@@ -141,6 +179,68 @@ fn an_action_runs_only_for_a_complete_and_confirmed_form_and_outlasts_its_tab() 
         assert!(router.clock.timeout(SECOND, router.post("/delete?name=a", "confirm=a")).await.is_err());
         assert_eq!(router.post("/delete?name=a%0Ab", r"confirm=a\nb").await, 303);
         assert_eq!(RUNS.get(), 2);
+    });
+}
+
+async fn text(response: Response) -> String {
+    String::from_utf8(to_bytes(response.into_body(), usize::MAX).await.unwrap().into()).unwrap()
+}
+
+#[test]
+fn a_denial_and_an_outage_differ_in_documents_streams_and_actions() {
+    with_router(&[ROUTES], &[], async |router| {
+        for (cause, status, words, event) in [
+            ("denial", 403, "ask an administrator", "denied"),
+            ("outage", 503, "quorate doctor", "problem"),
+            ("rejection", 424, "failed on", "problem"),
+        ] {
+            let page = router.get(&format!("/fail?cause={cause}")).await;
+            let form = router.send("POST", &format!("/fail/action?cause={cause}"), Body::empty(), 1).await;
+            assert_eq!([page.status(), form.status()], [status; 2]);
+            let (page, form) = (text(page).await, text(form).await);
+            assert!(page.contains(words) && form.contains(words), "{page} {form}");
+            assert_eq!(page.contains("/retry/fail"), status != 403);
+            assert_eq!(form.contains("Nothing was changed"), status == 503);
+            for path in ["/live/fail", "/fail/stream"] {
+                let events = router.events(&format!("{path}?cause={cause}"), 9).await;
+                assert!(names(&events)[0] == event && events.contains(words), "{events}");
+                assert_eq!(names(&events).len() > 1, path == "/live/fail" && status != 403, "{events}");
+            }
+        }
+    });
+}
+
+#[test]
+fn only_small_forms_are_processed_on_the_thread_of_the_console() {
+    with_router(&[ROUTES], &[], async |router| {
+        for (path, steps) in [("/fail/action", 3), ("/command/fail/action", 1)] {
+            for (bytes, own_steps) in [(SMALL_FORM_BYTES, steps), (SMALL_FORM_BYTES + 1, 0)] {
+                let page = text(router.send("POST", path, "x".repeat(bytes).into(), 1).await).await;
+                let counts = ["ThreadId", &thread_name()].map(|name| page.matches(name).count());
+                assert_eq!(counts, [steps, own_steps], "{page}");
+            }
+        }
+    });
+}
+
+#[test]
+fn slow_uploads_hold_only_the_memory_of_their_bytes() {
+    with_router(&[ROUTES], &[], async |router| {
+        let stalled = |count: usize, bytes: usize| {
+            let body =
+                move || stream::iter([Ok::<_, Infallible>("x".repeat(bytes))]).chain(stream::pending());
+            join_all((0..count).map(|_| router.send("POST", "/delete", Body::from_stream(body()), 1)))
+        };
+        let others = async || {
+            router.clock.sleep(SECOND).await;
+            let large = router.post("/command/delete", &"x".repeat(FORM_BYTES_MAX)).await;
+            [router.get("/delete").await.status(), router.post("/command/delete", "a=b").await, large]
+        };
+        let many = stalled(4 * REQUESTS_MAX, 2 * SMALL_FORM_BYTES);
+        assert_eq!(tokio::join!(many, others()).1, [200; 3]);
+        let large = stalled(LARGE_BYTES_MAX / FORM_BYTES_MAX, FORM_BYTES_MAX);
+        assert_eq!(tokio::join!(large, others()).1, [200, 200, 503]);
+        assert_eq!(others().await, [200; 3]);
     });
 }
 
@@ -186,5 +286,22 @@ fn every_page_has_a_path_of_its_own_and_needs_a_session() {
                 );
             }
         }
+    });
+}
+
+#[test]
+fn the_read_only_mode_rejects_every_action_before_it_runs() {
+    with_router(pages::ROUTES, &[], async |mut router| {
+        router.options = Rc::new(Options { is_read_only: true, ..Options::default() });
+        let routes = pages::ROUTES.iter().copied().flatten();
+        let actions = Vec::from_iter(routes.filter(|route| matches!(route.handler, Handler::Action(_))));
+        assert!(actions.len() > 20);
+        for Route { path, .. } in actions {
+            assert_eq!(router.get(path).await.status(), 403, "{path}");
+            for prefix in ["", COMMAND] {
+                assert_eq!(router.post(&format!("{prefix}{path}"), "name=a&confirm=a").await, 403, "{path}");
+            }
+        }
+        assert_eq!(router.post("/logout", "").await, 303);
     });
 }

@@ -1,5 +1,6 @@
 //! The configuration of the console.
 
+use quorate_schemas::Schemas;
 use quorate_security::sasl::Mechanism;
 use quorate_tls::Connector;
 
@@ -19,4 +20,14 @@ pub struct Settings {
     pub hosts: Vec<String>,
     /// The limit of the HTTP listener.
     pub connections_max: usize,
+}
+
+/// The optional features. The default permits changes, and has no schema registry.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Rejects every action, whatever the permissions of the user.
+    pub is_read_only: bool,
+    /// The schema registry and the local schema files.
+    pub schemas: Schemas,
 }

@@ -9,7 +9,11 @@ use tokio::{
     task::{LocalSet, spawn_local},
 };
 
-use super::{response, router::Router, settings::Settings};
+use super::{
+    response,
+    router::Router,
+    settings::{Options, Settings},
+};
 use crate::{error::Error, pages};
 
 /// Further requests wait in their connections, which the listener limits.
@@ -33,9 +37,21 @@ impl Console {
     /// # Errors
     /// If the thread or its event loop cannot be created.
     pub fn start(settings: Settings, network: Arc<dyn Network>) -> io::Result<Self> {
-        let event_loop = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        Self::start_with(settings, Options::default(), network)
+    }
+
+    /// As [`Console::start`], with optional features.
+    ///
+    /// # Errors
+    /// If the thread or its event loop cannot be created.
+    pub fn start_with(settings: Settings, options: Options, network: Arc<dyn Network>) -> io::Result<Self> {
+        let event_loop = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .thread_name("console-form")
+            .thread_stack_size(STACK_BYTES)
+            .build()?;
         let (sender, calls) = mpsc::channel(QUEUE_MAX);
-        let run = move || LocalSet::new().block_on(&event_loop, serve(settings, network, calls));
+        let run = move || LocalSet::new().block_on(&event_loop, serve(settings, options, network, calls));
         thread::Builder::new().name("console".to_owned()).stack_size(STACK_BYTES).spawn(run)?;
         Ok(Self(sender))
     }
@@ -49,8 +65,14 @@ impl Console {
     }
 }
 
-async fn serve(settings: Settings, network: Arc<dyn Network>, mut calls: mpsc::Receiver<Call>) {
-    let router = Rc::new(Router::new(pages::ROUTES, settings, Runtime { network, ..Runtime::real() }));
+async fn serve(
+    settings: Settings,
+    options: Options,
+    network: Arc<dyn Network>,
+    mut calls: mpsc::Receiver<Call>,
+) {
+    let router =
+        Rc::new(Router::new(pages::ROUTES, settings, options, Runtime { network, ..Runtime::real() }));
     while let Some(Call { request, peer, mut reply }) = calls.recv().await {
         let router = router.clone();
         spawn_local(async move {

@@ -1,6 +1,6 @@
 //! Cards, tiles, badges and the other small components.
 
-use maud::{Markup, Render, html};
+use maud::{Markup, PreEscaped, Render, html};
 
 use super::user_text::{is_invisible_in_block, message, plain, text, text_block};
 
@@ -141,6 +141,16 @@ pub fn button(href: &str, label: &str, tone: Tone) -> Markup {
     html! { a.button.(tone.class()) href=(href) { (label) } }
 }
 
+/// Removes each [`button`] whose path `is_removed`. Text from users is escaped, so it cannot contain the tags.
+pub(super) fn without_buttons(markup: &Markup, is_removed: &dyn Fn(&str) -> bool) -> Markup {
+    let kept = markup.0.split_inclusive("</a>").map(|part| {
+        let Some((before, button)) = part.rsplit_once("<a class=\"button") else { return part };
+        let path = button.split_once(" href=\"").and_then(|(_, href)| href.split(['?', '"']).next());
+        if path.is_some_and(is_removed) { before } else { part }
+    });
+    PreEscaped(kept.collect())
+}
+
 /// Links to the views of one subject: label, URL, and `true` for the current one.
 pub fn tabs(tabs: &[(&str, String, bool)]) -> Markup {
     html! {
@@ -161,6 +171,14 @@ mod tests {
         for (fraction, percent) in [(f64::NAN, 0), (-1.0, 0), (0.29, 29), (0.999, 99), (7.0, 100)] {
             assert!(progress("", fraction, Tone::Info).0.contains(&format!(">{percent} %<")), "{fraction}");
         }
+    }
+
+    #[test]
+    fn only_the_buttons_of_a_path_are_removed() {
+        let name = r#"<a class="button" href="/a">"#;
+        let kept = html! { (name) a href="/b" { (name) } (button("/ab?x=/a", "B", Tone::Info)) };
+        let all = html! { (button("/a", "A", Tone::Info)) (kept) (button("/a?b=c", "A", Tone::Danger)) "." };
+        assert_eq!(without_buttons(&all, &|path| path == "/a").0, kept.0 + ".");
     }
 
     #[test]

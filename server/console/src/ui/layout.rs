@@ -26,6 +26,7 @@ pub fn document(page: &Page, chrome: &Chrome<'_>) -> Markup {
         header.sidebar {
             a.brand href="/" { (brand()) }
             span #connection {}
+            @if page.is_read_only { span.badge.warning.read-only title="This console cannot change the cluster" { "Read-only" } }
             button.menu-button type="button" popovertarget="menu" { "Menu" }
             div #menu popover { (navigation(page.section)) (account(chrome)) }
         }

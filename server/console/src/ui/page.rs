@@ -2,7 +2,7 @@
 
 use maud::{Markup, Render, html};
 
-use super::blocks::{Tone, failure, notice};
+use super::blocks::{Tone, failure, notice, without_buttons};
 use super::section::Section;
 use super::user_text::{link, text};
 
@@ -12,6 +12,8 @@ pub struct Page {
     pub(super) section: Option<Section>,
     pub(super) title: String,
     pub(super) assets: Vec<&'static str>,
+    pub(super) is_read_only: bool,
+    pub(crate) is_denial: bool,
     crumbs: Vec<Markup>,
     lead: Markup,
     actions: Markup,
@@ -69,6 +71,34 @@ impl Page {
             self.parts.insert(0, (Some("no-controller"), no_controller()));
         }
         self
+    }
+
+    /// Appends the explanation of a missing permission, which stands for the whole content.
+    pub(crate) fn denial(self, part: impl Render) -> Self {
+        Self { is_denial: true, ..self.fixed(part) }
+    }
+
+    /// Puts a warning above the parts if there are brokers whose data is missing.
+    pub(crate) fn with_unresponsive(mut self, brokers: &[i32]) -> Self {
+        let names = Vec::from_iter(brokers.iter().map(i32::to_string)).join(", ");
+        let (finding, owner) = match brokers {
+            [] => return self,
+            [_] => (format!("Broker {names} does not respond: "), "its"),
+            _ => (format!("Brokers {names} do not respond: "), "their"),
+        };
+        let (label, path) = Section::Overview.link();
+        let warning =
+            html! { strong { (finding) } (owner) " data is missing on this page · " (link(path, label)) };
+        self.parts.insert(0, (Some("unresponsive"), notice(Tone::Warning, warning)));
+        self
+    }
+
+    /// Marks the document, and removes the buttons that lead to the path of an action.
+    pub(crate) fn read_only(mut self, is_action: &dyn Fn(&str) -> bool) -> Self {
+        for part in self.parts.iter_mut().map(|(_, part)| part).chain([&mut self.actions]) {
+            *part = without_buttons(part, is_action);
+        }
+        Self { is_read_only: true, ..self }
     }
 
     pub fn is_live(&self) -> bool {
