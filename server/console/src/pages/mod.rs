@@ -2,13 +2,17 @@
 
 mod access;
 mod acls;
+mod configs;
 mod consensus;
 mod groups;
+mod list;
 mod mirrors;
 mod overview;
 mod paced;
+mod preview;
 mod quotas;
 mod reassignments;
+mod recent;
 mod records;
 mod replicas;
 mod runbook;
@@ -23,6 +27,7 @@ use crate::route::Route;
 
 pub(crate) const ROUTES: &[&[Route]] = &[
     acls::ROUTES,
+    configs::ROUTES,
     consensus::ROUTES,
     groups::ROUTES,
     mirrors::ROUTES,

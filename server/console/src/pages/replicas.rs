@@ -10,3 +10,8 @@ pub(super) fn broker_ids(brokers: &[i32]) -> Markup {
         [first, others @ ..] => html! { (first) @for broker in others { ", " (broker) } },
     }
 }
+
+/// Sorts the smallest ISR first.
+pub(super) fn isr_key(isr: &[i32]) -> (usize, &[i32]) {
+    (isr.len(), isr)
+}

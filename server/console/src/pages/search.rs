@@ -2,12 +2,18 @@
 
 use maud::{Markup, html};
 
+use super::list;
 use crate::{params::Params, ui};
 
 /// The parameter `q`, which matches a part of a name in any case.
 pub(super) struct Search<'a> {
     pub(super) text: &'a str,
     lowercase: String,
+}
+
+/// The search field of `path`, which keeps the order of its table and the parameters in `kept`.
+pub(super) fn field(params: &Params, path: &str, label: &str, kept: &[&str]) -> Markup {
+    ui::search(path, label, params.text("q"), &list::kept(params, kept))
 }
 
 impl<'a> Search<'a> {

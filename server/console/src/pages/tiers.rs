@@ -1,18 +1,24 @@
 //! Tiered storage on the overview and on the page of a topic. Those pages do not depend on these requests.
 
-use std::{collections::BTreeSet, slice, time::Duration};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    slice,
+    time::Duration,
+};
 
 use maud::{Markup, html};
 use quorate_client::{
-    ClusterClient, TopicDescription,
+    ClusterClient,
     status::{self, PartitionTiers, TierRunbook, TierUsage},
     terminal::plural::plural,
 };
 
-use super::runbook;
+use super::{list::List, runbook};
 use crate::{
     context::Context,
-    ui::{self, Table, Tone},
+    params::Params,
+    ui::{self, Tone},
 };
 
 /// Empty for a cluster without a bucket.
@@ -46,32 +52,45 @@ pub(super) async fn of_topic(context: &mut Context, name: &String) -> Option<Mar
     })
 }
 
-/// The card with the tiers of the partitions in `topic`; empty if it is not tiered.
+/// The card with the tiers of partitions of the topic in `params`; empty if it is not tiered. It has the same page as the
+/// table of the partitions, and their order unless it has its own.
 pub(super) async fn of_partitions(
     cluster: &mut ClusterClient,
-    topic: &TopicDescription,
+    params: &Params,
+    indexes: &[i32],
     wait: Duration,
 ) -> Markup {
-    if topic.partitions.is_empty() || !status::is_tiered(cluster, &topic.name).await {
+    let name = params.text("name");
+    if indexes.is_empty() || !status::is_tiered(cluster, name).await {
         return Markup::default();
     }
-    let keys = BTreeSet::from_iter(topic.partitions.iter().map(|one| (topic.name.clone(), one.index)));
+    let columns = |found: &BTreeMap<i32, PartitionTiers>| {
+        let offset = |index: &i32, of: fn(&PartitionTiers) -> i64| {
+            found.get(index).map(of).filter(|offset| *offset >= 0)
+        };
+        let usage = |index: &i32| found.get(index).map(|one| &one.usage);
+        List::new(params, &["name", "state"], indexes.iter().copied())
+            .parameter("tiers-sort")
+            .column("Partition", |index| *index)
+            .detail("Uploads", |index| usage(index).map(|usage| Reverse((usage.stopped, usage.lag_ms))))
+            .detail("#Log start", |index| offset(index, |one| one.log_start))
+            .detail("#Local start", |index| offset(index, |one| one.local_start))
+            .detail("#Tiered end", |index| offset(index, |one| one.tiered_end))
+            .detail("#Local", |index| Some(usage(index)?.local_bytes))
+            .detail("#Remote", |index| Some(usage(index)?.remote_bytes))
+            .detail("#Upload lag", |index| Some(usage(index)?.lag_bytes))
+    };
+    let keys = BTreeSet::from_iter(
+        columns(&BTreeMap::new()).to_describe().iter().map(|index| (name.to_owned(), *index)),
+    );
     let found = status::partition_tiers(cluster, &keys, wait).await.unwrap_or_default();
-    let columns = [
-        "Partition",
-        "Uploads",
-        "#Log start",
-        "#Local start",
-        "#Tiered end",
-        "#Local",
-        "#Remote",
-        "#Upload lag",
-    ];
-    let mut table = Table::new("Tiers", &columns);
-    for key in &keys {
-        let cell = |value: fn(&PartitionTiers) -> Markup| found.get(key).map_or_else(ui::absent, value);
+    let found = BTreeMap::from_iter(found.into_iter().map(|((_, index), one)| (index, one)));
+    let list = columns(&found);
+    let mut table = list.table("Tiers");
+    for index in list.page() {
+        let cell = |value: fn(&PartitionTiers) -> Markup| found.get(index).map_or_else(ui::absent, value);
         table.row(&[
-            &key.1,
+            index,
             &cell(|one| state(&one.usage)),
             &cell(|one| offset(one.log_start)),
             &cell(|one| offset(one.local_start)),

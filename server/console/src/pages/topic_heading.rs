@@ -9,6 +9,7 @@ use crate::ui::{self, Page, Section, Tone};
 pub(super) enum Tab {
     Partitions,
     Records,
+    Consumers,
     Configs,
     Transactions,
 }
@@ -18,6 +19,7 @@ impl Tab {
         let (path, parameter) = match self {
             Self::Partitions => ("/topic", "name"),
             Self::Records => ("/records", "topic"),
+            Self::Consumers => ("/topic/consumers", "name"),
             Self::Configs => ("/topic/configs", "name"),
             Self::Transactions => ("/topic/transactions", "name"),
         };
@@ -25,22 +27,28 @@ impl Tab {
     }
 }
 
-const TABS: [(Tab, &str); 4] = [
+const TABS: [(Tab, &str); 5] = [
     (Tab::Partitions, "Partitions"),
     (Tab::Records, "Records"),
+    (Tab::Consumers, "Consumers"),
     (Tab::Configs, "Configs"),
     (Tab::Transactions, "Transactions"),
 ];
 
 /// Begins a page with the name of the topic, its actions and its tabs.
 pub(super) fn page(topic: &str, current: Tab) -> Page {
+    let button = |path, label, tone| ui::button(&ui::url(path, &[("name", topic)]), label, tone);
+    let replication = button("/topic/replication", "Change replication", Tone::Neutral);
     let actions = html! {
         @if is_internal(topic) {
             (ui::badge(Tone::Neutral, "internal"))
+            (replication)
         } @else {
             (ui::button(&ui::url("/records/produce", &[("topic", topic)]), "Produce", Tone::Info))
-            (ui::button(&ui::url("/topic/add-partitions", &[("name", topic)]), "Add partitions", Tone::Neutral))
-            (ui::button(&ui::url("/topic/delete", &[("name", topic)]), "Delete", Tone::Danger))
+            (button("/topic/add-partitions", "Add partitions", Tone::Neutral))
+            (replication)
+            (button("/topic/delete-records", "Delete records", Tone::Danger))
+            (button("/topic/delete", "Delete", Tone::Danger))
         }
     };
     let tabs = TABS.map(|(tab, label)| (label, tab.url(topic), tab == current));

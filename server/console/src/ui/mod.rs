@@ -28,4 +28,5 @@ pub use lists::{Paging, search, url};
 pub use page::{Page, error_page, no_controller};
 pub use section::Section;
 pub use table::Table;
+pub(crate) use table::{Order, SortLink};
 pub use user_text::{is_invisible, link, message, plain, text, text_block, text_cut};

@@ -9,7 +9,24 @@ pub struct Table<'a> {
     label: &'a str,
     /// The title and the class of each column.
     columns: Vec<(&'a str, Option<&'static str>)>,
+    /// By column; empty for a table that does not sort.
+    links: Vec<Option<SortLink>>,
     rows: Vec<Markup>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Order {
+    Ascending,
+    Descending,
+}
+
+/// The link in the title of a column.
+pub(crate) struct SortLink {
+    pub(crate) url: String,
+    /// The id of the title that the table is sorted by. The next page scrolls to it, and gives it the focus.
+    pub(crate) anchor: &'static str,
+    /// `None` unless the table is sorted by this column.
+    pub(crate) order: Option<Order>,
 }
 
 impl<'a> Table<'a> {
@@ -20,7 +37,11 @@ impl<'a> Table<'a> {
             Some(title) => (title, Some("numeric")),
             None => (title, title.is_empty().then_some("buttons")),
         });
-        Self { label, columns: columns.collect(), rows: Vec::new() }
+        Self { label, columns: columns.collect(), links: Vec::new(), rows: Vec::new() }
+    }
+
+    pub(crate) fn sortable(self, links: impl Iterator<Item = Option<SortLink>>) -> Self {
+        Self { links: links.collect(), ..self }
     }
 
     /// Appends a row. Its first cell and its button identify it when the page is updated.
@@ -44,11 +65,27 @@ impl Render for Table<'_> {
         html! {
             div.table.wide[self.columns.len() > NARROW_COLUMNS_MAX] {
                 table aria-label=(self.label) {
-                    thead { tr { @for (title, class) in &self.columns {
-                        th scope="col" class=[class] aria-label=[title.is_empty().then_some("Actions")] { (title) }
+                    thead { tr { @for (index, (title, class)) in self.columns.iter().enumerate() {
+                        (heading(title, *class, self.links.get(index).and_then(Option::as_ref)))
                     } } }
                     tbody { @for row in &self.rows { (row) } }
                 }
+            }
+        }
+    }
+}
+
+fn heading(title: &str, class: Option<&str>, link: Option<&SortLink>) -> Markup {
+    let order = link.and_then(|link| link.order).map(|order| match order {
+        Order::Ascending => "ascending",
+        Order::Descending => "descending",
+    });
+    html! {
+        th scope="col" class=[class] aria-label=[title.is_empty().then_some("Actions")] aria-sort=[order] {
+            @if let Some(SortLink { url, anchor, .. }) = link {
+                a id=[order.and(Some(anchor))] href={ (url) "#" (anchor) } { (title) }
+            } @else {
+                (title)
             }
         }
     }

@@ -62,7 +62,7 @@ fn removal_command(params: &Params, quorate: Command) -> String {
         || acls::parse_host(params.text("host")).is_err()
         || (params.text("type"), params.text("pattern")) == ("Cluster", "Prefixed");
     if is_foreign {
-        return "# 'quorate acl' cannot name this ACL of another tool: use kafka-acls --remove".to_owned();
+        return "# 'quorate acl' cannot name this ACL of another tool: use 'quorate tool kafka-acls --remove'".to_owned();
     }
     arguments(params, quorate.words("acl remove"))
 }

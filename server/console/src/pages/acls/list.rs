@@ -12,9 +12,14 @@ use super::fields;
 use crate::{
     context::Context,
     error::Error,
-    pages::{access::denied, paced::Paced, search::Search},
+    pages::{
+        access::denied,
+        list::{self, List},
+        paced::Paced,
+        search::Search,
+    },
     params::Params,
-    ui::{self, Field, Page, Paging, Section, Table, Tone},
+    ui::{self, Field, Page, Section, Table, Tone},
 };
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
@@ -25,7 +30,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     }
     let params = &context.params.clone();
     let Some(list) = Paced::request(context, async |cluster| read(cluster, params).await).await? else {
-        return Ok(page.fixed(denied(context, "list ACLs", "Describe")));
+        return Ok(page.denial(denied(context, "list ACLs", "Describe")));
     };
     let content = html! { (list.notice()) (list.value) };
     let user = params.get("user").map(|user| ("user", user));
@@ -40,24 +45,27 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
 async fn read(cluster: &mut ClusterClient, params: &Params) -> Result<(Markup, usize), AttemptError> {
     let mut all = acls::list(cluster, None).await?;
     acls::sort_by_principal(&mut all);
-    let found = find(&all, params);
-    let paging = Paging::new(params.get("page"), found.len());
+    let (table, links) = table(params, &["user", "type", "q"], find(&all, params));
     let empty = if all.is_empty() {
         ui::empty("No ACLs", "Only super.users have access, unless allow.everyone.if.no.acl.found is set.")
     } else {
         ui::empty("No matches", "No ACL applies to this user and resource.")
     };
-    let content = html! {
-        (table(paging.slice(&found)).or(empty))
-        (paging.links("/acls", &["user", "type", "q"].map(|name| (name, params.text(name)))))
-    };
-    Ok((content, all.len()))
+    Ok((html! { (table.or(empty)) (links) }, all.len()))
 }
 
-pub(super) fn table(acls: &[&Acl]) -> Table<'static> {
-    let mut table =
-        Table::new("ACLs", &["Principal", "Permission", "Operation", "Resource", "Name", "Host", ""]);
-    for acl in acls {
+/// Returns one page, and the links to the others.
+pub(super) fn table(params: &Params, kept: &[&str], acls: Vec<&Acl>) -> (Table<'static>, Markup) {
+    let list = List::new(params, kept, acls)
+        .initial("Principal", |acl| &acl.principal)
+        .column("Permission", |acl| acl.permission.name())
+        .column("Operation", |acl| acl.operation.name())
+        .column("Resource", |acl| acl.resource_type.name())
+        .column("Name", |acl| &acl.name)
+        .column("Host", |acl| acl.host.as_str())
+        .unsorted("");
+    let mut table = list.table("ACLs");
+    for acl in list.page() {
         let tone = if acl.permission == PermissionType::Allow { Tone::Good } else { Tone::Danger };
         let is_prefix = acl.pattern_type == PatternType::Prefixed;
         table.row(&[
@@ -70,7 +78,7 @@ pub(super) fn table(acls: &[&Acl]) -> Table<'static> {
             &ui::button(&ui::url("/acl/remove", &fields::query(acl)), "Remove", Tone::Danger),
         ]);
     }
-    table
+    (table, list.links())
 }
 
 /// Includes the wildcards and prefixes that cover the user and the resource.
@@ -91,6 +99,7 @@ fn filters(params: &Params) -> Markup {
     let mut kinds = vec![("", "Any")];
     kinds.extend(ResourceType::VALUES.map(|kind| (kind.name(), kind.name())));
     let fields = html! {
+        @for (name, value) in list::kept(params, &[]) { (ui::hidden(name, value)) }
         (Field::text("user", "User", params.text("user")).placeholder("Any"))
         (Field::select("type", "Resource type", params.text("type"), &kinds))
         (Field::text("q", "Resource name", params.text("q")).placeholder("Any"))

@@ -18,7 +18,7 @@ use crate::{
     error::Error,
     pages::access::{denied, permitted},
     params::Params,
-    ui::{self, Field, Page, Paging, Section, Tone},
+    ui::{self, Field, Page, Section, Tone},
 };
 
 const PATH: &str = "/acls/why";
@@ -68,13 +68,13 @@ async fn answer(context: &mut Context) -> Result<Markup, String> {
     };
     let operands = [params.text("user"), question.operation.name(), &resource];
     let command = operands.into_iter().fold(context.command().words("acl why"), Command::operand);
-    let covering: Vec<_> = explanation.acls.iter().collect();
-    let paging = Paging::new(params.get("page"), covering.len());
+    let kept = ["user", "operation", "type", "name", "host"];
+    let (table, links) = table(params, &kept, explanation.acls.iter().collect());
     Ok(html! {
         (ui::card("Decision", decision(&question, &explanation)))
         (ui::card("Equivalent command", ui::command(&command.option("--host", params.text("host")).to_string())))
-        (ui::card("ACLs that cover the resource", table(paging.slice(&covering)).or(ui::muted("None."))))
-        (paging.links(PATH, &["user", "operation", "type", "name", "host"].map(|name| (name, params.text(name)))))
+        (ui::card("ACLs that cover the resource", table.or(ui::muted("None."))))
+        (links)
     })
 }
 

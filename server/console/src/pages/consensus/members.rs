@@ -8,14 +8,21 @@ use quorate_client::{
 use quorate_metadata::report::NodeReport;
 
 use crate::{
-    pages::runbook,
-    ui::{self, Table, Tone},
+    pages::{list::List, runbook},
+    params::Params,
+    ui::{self, Tone},
 };
 
-pub(super) fn render(status: &QuorumStatus) -> Markup {
-    let mut table =
-        Table::new("Members", &["Node", "Role", "Address", "#Lag in entries", "#Last contact", "Problem"]);
-    for member in &status.members {
+pub(super) fn render(status: &QuorumStatus, params: &Params) -> Markup {
+    let list = List::new(params, &["broker"], &status.members)
+        .column("Node", |member| member.node)
+        .column("Role", |member| member.role.name())
+        .optional("Address", |member| member.endpoint.as_ref())
+        .optional("#Lag in entries", |member| member.lag)
+        .optional("#Last contact", |member| member.last_contact_ms)
+        .optional("Problem", |member| member.problem.as_ref());
+    let mut table = list.table("Members");
+    for member in list.all() {
         table.row(&[
             &member.node,
             &ui::badge(tone(member), member.role.name()),
@@ -31,9 +38,14 @@ pub(super) fn render(status: &QuorumStatus) -> Markup {
 }
 
 /// Lists the voters in the report of any node. Only a leader has their lag.
-pub(super) fn without_leader(report: Option<&NodeReport>) -> Markup {
-    let mut table = Table::new("Members", &["Node", "Role", "Address"]);
-    for (node, endpoint) in report.iter().flat_map(|report| &report.voters) {
+pub(super) fn without_leader(report: Option<&NodeReport>, params: &Params) -> Markup {
+    let voters = report.into_iter().flat_map(|report| &report.voters);
+    let list = List::new(params, &["broker"], voters)
+        .column("Node", |&(node, _)| node)
+        .unsorted("Role")
+        .column("Address", |&(_, endpoint)| endpoint);
+    let mut table = list.table("Members");
+    for (node, endpoint) in list.all() {
         table.row(&[node, &ui::badge(Tone::Neutral, Role::Voter.name()), &ui::text(endpoint)]);
     }
     ui::card("Members", table.or(ui::unavailable("only the active controller reports them")))

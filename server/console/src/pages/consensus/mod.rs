@@ -13,7 +13,7 @@ use quorate_client::{
     status::{self, ClusterStatus, Runbook},
 };
 
-use super::runbook;
+use super::{access::denied, runbook};
 use crate::{
     context::Context,
     error::Error,
@@ -29,13 +29,11 @@ async fn view(context: &mut Context) -> Result<Page, Error> {
         .lead("The log of the cluster's metadata. Records do not pass through it.");
     let Some((cluster, quorum)) = context.cluster.retry(async |client| observe(client, wait).await).await?
     else {
-        return Ok(
-            page.live("state", ui::unavailable("this page needs the permission Describe on the cluster"))
-        );
+        return Ok(page.denial(denied(context, "describe the metadata log", "Describe")));
     };
     let members = match &quorum.status {
-        Ok(status) => members::render(status),
-        Err(_) => members::without_leader(quorum.report.as_ref()),
+        Ok(status) => members::render(status, &context.params),
+        Err(_) => members::without_leader(quorum.report.as_ref(), &context.params),
     };
     let history = html! {
         (elections::render(&cluster, observer))

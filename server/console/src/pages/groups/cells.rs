@@ -5,6 +5,9 @@ use quorate_client::groups::{DetailedReport, Report, TotalLag};
 
 use crate::ui::{self, Tone};
 
+/// The parameters of a group's page that the links of its tables keep.
+pub(super) const KEPT: [&str; 3] = ["id", "tab", "q"];
+
 pub(super) fn group_url(id: &str) -> String {
     ui::url("/group", &[("id", id)])
 }
@@ -20,6 +23,10 @@ pub(super) fn state(state: &str) -> Markup {
         _ => Tone::Warning,
     };
     ui::badge(tone, state)
+}
+
+pub(super) fn incomplete_list() -> Markup {
+    ui::notice(Tone::Warning, "Groups may be missing: a partition of __consumer_offsets has no leader.")
 }
 
 pub(super) fn member_count(report: &Report) -> Markup {
@@ -53,7 +60,10 @@ pub(super) fn offset(offset: Option<i64>, absent: &str) -> Markup {
 pub(super) fn total_lag(detailed: &DetailedReport) -> (String, Option<String>) {
     let TotalLag { known, never_committed, leaderless } = detailed.total_lag();
     let terms = Terms::of(detailed.is_share());
-    let counted = [(never_committed, terms.absent), (leaderless, terms.unavailable)];
+    let is_silent =
+        detailed.report.partitions.iter().any(|partition| detailed.is_leader_unresponsive(partition));
+    let unavailable = if is_silent { "without a response" } else { terms.unavailable };
+    let counted = [(never_committed, terms.absent), (leaderless, unavailable)];
     let counted = counted.into_iter().filter(|(count, _)| *count > 0);
     let missing = counted
         .map(|(count, reason)| format!("{} {reason}", ui::number(count)))

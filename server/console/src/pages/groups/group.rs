@@ -10,19 +10,24 @@ use super::{cells, history::History, members, partitions, streams};
 use crate::{
     context::Context,
     error::Error,
-    pages::{paced::Paced, search::Search},
+    pages::{
+        paced::Paced,
+        search::{self, Search},
+    },
     params::Params,
-    ui::{self, Page, Paging, Section, Tone},
+    ui::{self, Page, Section, Tone},
 };
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let id = &context.params.string("id")?.to_owned();
     let page = Page::new(Section::Groups, id);
     let (params, now_ms) = (&context.params.clone(), context.clock.wall_ms());
+    let wait = context.broker_wait();
     let tab = params.get("tab").unwrap_or("partitions");
     let mut history = std::mem::take(context.memory.get::<History>());
     let paced = Paced::request(context, async |cluster| {
         let Some(report) = groups::detailed_report(cluster, id).await? else { return Ok((None, 0)) };
+        history.load(cluster, id, &report, now_ms, wait).await;
         let regions = regions(&report, params, tab, &mut history, now_ms);
         Ok((Some((regions, report.streams.is_some())), report.report.partitions.len()))
     })
@@ -30,7 +35,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     *context.memory.get::<History>() = history;
     let Some(paced) = paced? else {
         let remedy = "This needs an ACL that allows Describe on the group and on its topics.";
-        return Ok(page.fixed(ui::empty("You may not describe this group", remedy)));
+        return Ok(page.denial(ui::empty("You may not describe this group", remedy)));
     };
     let ([summary, charts, rows], has_topology) =
         paced.value.as_ref().ok_or_else(|| Error::not_found(format!("unknown group '{id}'")))?;
@@ -41,14 +46,16 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         .map(|(label, name)| (label, ui::url("/group", &[("id", id), ("tab", name)]), name == tab));
     let tabs = Vec::from_iter(tabs);
     let actions = html! {
+        (ui::button(&ui::url("/group/configs", &[("id", id)]), "Configs", Tone::Neutral))
         (ui::button(&ui::url("/group/reset", &[("id", id)]), "Reset offsets", Tone::Neutral))
+        (ui::button(&ui::url("/group/delete-offsets", &[("id", id)]), "Delete offsets", Tone::Danger))
         (ui::button(&ui::url("/group/delete", &[("id", id)]), "Delete", Tone::Danger))
     };
     Ok(page
         .actions(actions)
         .live("summary", html! { (summary) (paced.notice()) })
         .live("charts", charts)
-        .fixed(html! { (ui::tabs(&tabs)) (ui::search("/group", label, params.text("q"), &[("id", id), ("tab", tab)])) })
+        .fixed(html! { (ui::tabs(&tabs)) (search::field(params, "/group", label, &["id", "tab"])) })
         .live("rows", rows))
 }
 
@@ -62,30 +69,22 @@ fn regions(
 ) -> [Markup; 3] {
     let (report, search) = (&detailed.report, Search::new(params));
     let all = || report.partitions.iter().collect();
-    let (table, paging, charted) = match (tab, &detailed.streams) {
+    let (table, charted) = match (tab, &detailed.streams) {
         ("members", details) => {
             let found = members::find(report, &search);
-            let paging = Paging::new(params.get("page"), found.len());
-            let table = match details.as_ref().filter(|_| !found.is_empty()) {
-                Some(details) => streams::members(details, paging.slice(&found)),
-                None => members::table(report, paging.slice(&found), &search),
-            };
-            (table, paging, all())
+            match details.as_ref().filter(|_| !found.is_empty()) {
+                Some(details) => (streams::members(details, found, params), all()),
+                None => (members::table(report, found, params), all()),
+            }
         }
-        ("topology", Some(details)) => {
-            let found = streams::find(details, &search);
-            let paging = Paging::new(params.get("page"), found.len());
-            (streams::topology(paging.slice(&found), &search), paging, all())
-        }
+        ("topology", Some(details)) => (streams::topology(streams::find(details, &search), params), all()),
         _ => {
             let found = partitions::find(detailed, &search, tab == "lagging");
-            let paging = Paging::new(params.get("page"), found.len());
-            (partitions::table(detailed, paging.slice(&found), &search), paging, found)
+            (partitions::table(detailed, &found, params), found)
         }
     };
     history.record(now_ms, detailed, charted);
-    let kept = [("id", params.text("id")), ("tab", tab), ("q", search.text)];
-    [summary(detailed), history.charts(), html! { (table) (paging.links("/group", &kept)) }]
+    [summary(detailed), history.charts(), table]
 }
 
 fn summary(detailed: &DetailedReport) -> Markup {

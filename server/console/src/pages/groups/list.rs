@@ -1,127 +1,130 @@
 //! `/groups`: the groups with their members and lag.
 
-use std::collections::BTreeMap;
-
 use maud::{Markup, html};
-use quorate_client::{
-    AttemptError, ClusterClient,
-    groups::{self, DetailedReport, GroupList, Report},
-};
-use quorate_protocol::errors::ErrorCode;
+use quorate_client::{AttemptError, ClusterClient, groups};
+use quorate_protocol::bodies::list_groups_response::ListedGroup;
 
-use super::cells;
+use super::{
+    cells,
+    summary::{Summaries, Summary},
+};
 use crate::{
     context::Context,
     error::Error,
-    pages::{access::denied, paced::Paced, search::Search},
-    ui::{self, Page, Paging, Section, Table, Tone},
+    pages::{
+        access::denied,
+        list::{List, ROWS_PER_REQUEST},
+        paced::Paced,
+        search::{self, Search},
+    },
+    params::Params,
+    ui::{self, Page, Section},
 };
 
-/// More topics would make a row several lines high.
-const TOPICS_MAX: usize = 2;
-
-/// The cells for topics, members and lag.
-type Details = [Markup; 3];
+/// The groups of the page.
+struct Listed {
+    groups: Vec<ListedGroup>,
+    /// The number of groups on all pages.
+    matches: usize,
+    notices: Markup,
+    /// Empty unless they decide the order.
+    summaries: Summaries,
+}
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let page = Page::new(Section::Groups, "Groups")
         .lead("The consumer, share and streams groups that you may describe.");
     let params = context.params.clone();
-    let search = Search::new(&params);
-    let Some(listed) =
-        Paced::request(context, async |cluster| read_list(cluster, &search, params.get("page")).await)
-            .await?
+    let Some(listed) = Paced::request(context, async |cluster| read_list(cluster, &params).await).await?
     else {
-        return Ok(page.fixed(denied(context, "list groups", "Describe")));
+        return Ok(page.denial(denied(context, "list groups", "Describe")));
     };
-    let (list, paging) = &listed.value;
-    let ids: Vec<String> = list.groups.keys().cloned().collect();
+    let Listed { groups, matches, notices, summaries } = &listed.value;
     // The first response does not wait for the lag, as one group may consume every partition of the cluster.
-    let reports = if context.is_live && !ids.is_empty() {
-        Paced::request(context, async |cluster| read_details(cluster, &ids).await).await
+    let reports = if context.is_live && !groups.is_empty() && summaries.is_empty() {
+        Paced::request(context, async |cluster| summarize(cluster, &Vec::from_iter(groups)).await).await
     } else {
         Ok(None)
     };
-    let mut table = Table::new("Groups", &["Group", "State", "Protocol", "Topics", "#Members", "#Lag"]);
-    let pending = without_details("…");
-    for (id, group) in &list.groups {
-        let [topics, members, lag] =
-            reports.iter().flatten().find_map(|reports| reports.value.get(id)).unwrap_or(&pending);
+    let summaries = reports.iter().flatten().next().map_or(summaries, |reports| &reports.value);
+    let list = columns(&params, Vec::from_iter(groups), summaries).page_of(Some(*matches));
+    let (mut table, pending) = (list.table("Groups"), Summary::unknown("…"));
+    for group in list.page() {
+        let (id, protocol) = (group.group_id.as_str(), ui::text(&group.group_type.to_lowercase()));
         let (link, state) = (ui::link(&cells::group_url(id), id), cells::state(&group.group_state));
-        table.row(&[&link, &state, &ui::text(&group.group_type.to_lowercase()), topics, members, lag]);
+        let summary = summaries.get(id).unwrap_or(&pending);
+        table.row(&[
+            &link,
+            &state,
+            &protocol,
+            &summary.topics_cell(),
+            &summary.members_cell(),
+            &summary.lag_cell,
+        ]);
     }
     let first = html! {
         p { "A group appears when its first consumer joins it:" }
         (ui::command(&context.command().words("consume TOPIC --group GROUP").to_string()))
     };
     let content = html! {
-        @if !list.is_complete {
-            (ui::notice(Tone::Warning, "Groups may be missing: a partition of __consumer_offsets has no leader."))
-        }
+        (notices)
         (listed.notice())
         @match &reports {
             Ok(Some(reports)) => { (reports.notice()) }
             Ok(None) => {}
-            Err(error) => { (ui::unavailable(error)) }
+            Err(problem) => { (context.failure(problem.clone()).notice()) }
         }
-        (table.or(search.empty("No groups", first)))
-        (paging.links("/groups", &[("q", search.text)]))
+        (table.or(Search::new(&params).empty("No groups", first)))
+        (list.links())
     };
-    Ok(page.fixed(ui::search("/groups", "Search groups", search.text, &[])).live("groups", content))
+    Ok(page.fixed(search::field(&params, "/groups", "Search groups", &[])).live("groups", content))
 }
 
-/// Returns the groups of one page, and the number of all.
-async fn read_list(
-    cluster: &mut ClusterClient,
-    search: &Search<'_>,
-    page: Option<&str>,
-) -> Result<((GroupList, Paging), usize), AttemptError> {
-    let all = groups::list(cluster).await?;
-    let found: Vec<_> = all.groups.iter().filter(|(id, _)| search.matches(id)).collect();
-    let paging = Paging::new(page, found.len());
-    let groups = paging.slice(&found).iter().map(|&(id, group)| (id.clone(), group.clone())).collect();
-    Ok(((GroupList { groups, is_complete: all.is_complete }, paging), all.groups.len()))
+fn columns<'a>(
+    params: &'a Params,
+    groups: Vec<&'a ListedGroup>,
+    summaries: &Summaries,
+) -> List<'a, &'a ListedGroup> {
+    let summary = |group: &ListedGroup| summaries.get(group.group_id.as_str());
+    List::new(params, &["q"], groups)
+        .initial("Group", |group| group.group_id.as_str())
+        .column("State", |group| group.group_state.as_str())
+        .column("Protocol", |group| group.group_type.to_lowercase())
+        .detail("Topics", |group| summary(group)?.topics.first())
+        .detail("#Members", |group| summary(group)?.members)
+        .detail("#Lag", |group| summary(group)?.lag)
 }
 
-/// Returns the details of each group, and the number of their partitions.
-async fn read_details(
-    cluster: &mut ClusterClient,
-    ids: &[String],
-) -> Result<(BTreeMap<String, Details>, usize), AttemptError> {
-    let (mut details, mut partitions) = (BTreeMap::new(), 0);
-    for (id, report) in groups::detailed_reports(cluster, ids).await? {
-        partitions += report.as_ref().map_or(0, |detailed| detailed.report.partitions.len());
-        let row = match report {
-            Ok(detailed) => [topics(&detailed.report), cells::member_count(&detailed.report), lag(&detailed)],
-            Err(ErrorCode::GROUP_AUTHORIZATION_FAILED) => without_details("no permission"),
-            Err(_) => without_details("not available"),
-        };
-        details.insert(id, row);
-        tokio::task::yield_now().await;
+/// Also returns the number of groups and partitions that were read.
+async fn read_list(cluster: &mut ClusterClient, params: &Params) -> Result<(Listed, usize), AttemptError> {
+    let (all, search) = (groups::list(cluster).await?, Search::new(params));
+    let found = Vec::from_iter(all.groups.values().filter(|group| search.matches(&group.group_id)));
+    let (mut list, mut summaries, mut read) =
+        (columns(params, found.clone(), &Summaries::new()), Summaries::new(), 0);
+    if list.is_sorted_by_detail() {
+        (summaries, read) = summarize(cluster, list.to_describe()).await?;
+        read += summaries.len();
+        list = columns(params, found, &summaries);
     }
-    Ok((details, partitions))
+    let groups = Vec::from_iter(list.page().iter().copied().cloned());
+    summaries.retain(|id, _| groups.iter().any(|group| group.group_id.as_str() == id));
+    let notices = html! { @if !all.is_complete { (cells::incomplete_list()) } };
+    Ok((Listed { groups, matches: list.all().len(), notices, summaries }, all.groups.len() + read))
 }
 
-fn without_details(reason: &str) -> Details {
-    [ui::absent(), ui::absent(), ui::muted(reason)]
-}
-
-fn topics(report: &Report) -> Markup {
-    let mut names: Vec<&str> = report.partitions.iter().map(|partition| partition.topic.as_str()).collect();
-    names.dedup();
-    html! {
-        span {
-            @for (position, name) in names.iter().take(TOPICS_MAX).enumerate() {
-                @if position > 0 { ", " }
-                (cells::topic(name))
-            }
-            @if names.len() > TOPICS_MAX { span.muted { " and " (ui::number(names.len() - TOPICS_MAX)) " more" } }
-            @if names.is_empty() { (ui::absent()) }
+/// Also returns the number of the groups' partitions.
+async fn summarize(
+    cluster: &mut ClusterClient,
+    groups: &[&ListedGroup],
+) -> Result<(Summaries, usize), AttemptError> {
+    let (mut summaries, mut partitions) = (Summaries::new(), 0);
+    for groups in groups.chunks(ROWS_PER_REQUEST) {
+        let ids = Vec::from_iter(groups.iter().map(|group| group.group_id.to_string()));
+        for (id, report) in groups::detailed_reports(cluster, &ids).await? {
+            partitions += report.as_ref().map_or(0, |detailed| detailed.report.partitions.len());
+            summaries.insert(id, Summary::new(&report));
+            tokio::task::yield_now().await;
         }
     }
-}
-
-fn lag(report: &DetailedReport) -> Markup {
-    let (lag, missing) = cells::total_lag(report);
-    html! { span { @if let Some(missing) = missing { (ui::badge(Tone::Warning, &missing)) " " } (lag) } }
+    Ok((summaries, partitions))
 }

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use quorate_client::groups::{Member, Report};
 
+use super::cells::KEPT;
 use crate::{
-    pages::search::Search,
-    ui::{self, Table},
+    pages::{list::List, search::Search},
+    params::Params,
+    ui,
 };
 
 /// Limits the height of a row. The table of partitions has the whole assignment.
@@ -21,19 +23,29 @@ pub(super) fn find<'a>(report: &'a Report, search: &Search<'_>) -> Vec<&'a Membe
     report.group.iter().flat_map(|group| &group.members).filter(matches).collect()
 }
 
-pub(super) fn table(report: &Report, members: &[&Member], search: &Search<'_>) -> Markup {
+pub(super) fn table(report: &Report, members: Vec<&Member>, params: &Params) -> Markup {
     if report.group.is_none() {
         return ui::empty("You may not list the members", "This needs Describe on all topics of the group.");
     }
-    let mut table = Table::new("Members", &["Member", "Client id", "Instance id", "Host", "Assignment"]);
-    for member in members {
+    let list = List::new(params, &KEPT, members)
+        .initial("Member", |member| &member.id)
+        .column("Client id", |member| &member.client_id)
+        .optional("Instance id", |member| member.instance.as_ref())
+        .column("Host", |member| &member.host)
+        .optional("Assignment", |member| member.assignment.as_ref().map(count));
+    let mut table = list.table("Members");
+    for member in list.page() {
         let [id, client, host] = [&member.id, &member.client_id, &member.host].map(|name| ui::text(name));
         let instance = member.instance.as_deref().map_or_else(ui::absent, ui::text);
         table.row(&[&id, &client, &instance, &host, &assignment(member)]);
     }
-    table
-        .or(search
-            .empty("No members", "The consumers have stopped, or they select their partitions themselves."))
+    let reason = "The consumers have stopped, or they select their partitions themselves.";
+    html! { (table.or(Search::new(params).empty("No members", reason))) (list.links()) }
+}
+
+/// The number of partitions or tasks.
+pub(super) fn count(assignment: &BTreeMap<String, Vec<i32>>) -> usize {
+    assignment.values().map(Vec::len).sum()
 }
 
 fn assignment(member: &Member) -> Markup {

@@ -1,14 +1,15 @@
 //! The table of a group's partitions.
 
-use std::cmp::Reverse;
+use std::{cell::LazyCell, cmp::Reverse, collections::BTreeMap};
 
 use maud::{Markup, html};
 use quorate_client::groups::{DetailedReport, LogEnd, PartitionLag, Report};
 
-use super::cells::{self, Terms};
+use super::cells::{self, KEPT, Terms};
 use crate::{
-    pages::search::Search,
-    ui::{self, Table, Tone},
+    pages::{list::List, search::Search},
+    params::Params,
+    ui::{self, Tone},
 };
 
 pub(super) fn find<'a>(
@@ -29,14 +30,27 @@ pub(super) fn sort_by_lag(report: &DetailedReport, partitions: &mut [&PartitionL
     partitions.sort_by_cached_key(|partition| Reverse(report.lag(partition)));
 }
 
-pub(super) fn table(detailed: &DetailedReport, partitions: &[&PartitionLag], search: &Search<'_>) -> Markup {
+pub(super) fn table(detailed: &DetailedReport, partitions: &[&PartitionLag], params: &Params) -> Markup {
     let terms = Terms::of(detailed.is_share());
-    let titles = ["Topic", "#Partition", "Client id", terms.column, "#Log end offset", "#Lag"];
-    let mut table = Table::new("Partitions", &titles);
-    for partition in partitions {
+    let clients = LazyCell::new(|| first_owners(&detailed.report));
+    let list = List::new(params, &KEPT, partitions.iter().copied())
+        .column("Topic", |one| &one.topic)
+        .column("#Partition", |one| one.index)
+        .optional("Client id", |one| clients.get(&(one.topic.as_str(), one.index)).copied())
+        .optional(terms.column, |one| one.committed)
+        .optional(
+            "#Log end offset",
+            |one| if let LogEnd::Offset(end) = one.log_end { Some(end) } else { None },
+        )
+        .optional("#Lag", |one| detailed.lag(one));
+    let mut table = list.table("Partitions");
+    for partition in list.page() {
         let owner = owners(&detailed.report, partition);
         let end = match partition.log_end {
             LogEnd::Offset(end) => html! { (ui::number(end)) },
+            LogEnd::NoLeader if detailed.is_leader_unresponsive(partition) => {
+                ui::badge(Tone::Warning, "no response")
+            }
             LogEnd::NoLeader => ui::badge(Tone::Danger, "no leader"),
             LogEnd::Deleted => ui::badge(Tone::Neutral, "topic deleted"),
         };
@@ -51,10 +65,19 @@ pub(super) fn table(detailed: &DetailedReport, partitions: &[&PartitionLag], sea
             &lag(partition, detailed.lag(partition)),
         ]);
     }
-    table.or(search.empty(
-        "No partitions",
-        "The group has no offset and no assignment in a topic that you may describe.",
-    ))
+    let reason = "The group has no offset and no assignment in a topic that you may describe.";
+    html! { (table.or(Search::new(params).empty("No partitions", reason))) (list.links()) }
+}
+
+/// The client id that [`owners`] shows for each assigned partition.
+fn first_owners(report: &Report) -> BTreeMap<(&str, i32), &str> {
+    let mut owners = BTreeMap::new();
+    for member in report.group.iter().flat_map(|group| &group.members).rev() {
+        for (topic, indexes) in member.assignment.iter().flatten() {
+            owners.extend(indexes.iter().map(|index| ((topic.as_str(), *index), member.client_id.as_str())));
+        }
+    }
+    owners
 }
 
 /// The members of a share group may have the same partition.

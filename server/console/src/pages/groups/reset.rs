@@ -2,19 +2,23 @@
 
 use maud::{Markup, html};
 use quorate_client::{
-    groups::reset::{Plan, Reset, Target, TopicPartitions},
+    groups::reset::{Plan, Reset, Target},
     offsets::parse_datetime,
     terminal::plural::plural,
 };
 
-use super::cells::{self, Terms, group_url};
+use super::{
+    cells::{self, Terms, group_url},
+    selection,
+};
 use crate::{
     action::{Action, Done},
     command::Command,
     context::Context,
     error::Error,
+    pages::list::List,
     params::Params,
-    ui::{self, Field, Form, Page, Paging, Section, Table, Tone},
+    ui::{self, Field, Form, Page, Section, Tone},
 };
 
 pub(super) const ACTION: Action = Action {
@@ -51,33 +55,36 @@ async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
     let page = Page::new(Section::Groups, "Reset offsets").crumb(id, &group_url(id));
     Ok(page
         .lead("Stop the consumers of the group first. A preview changes nothing.")
-        .fixed(selection(params))
+        .fixed(filters(params))
         .fixed(result))
 }
 
-fn selection(params: &Params) -> Markup {
+fn filters(params: &Params) -> Markup {
     let fields = html! {
-        (ui::hidden("id", params.text("id")))
-        (Field::text("topics", "Topics", params.text("topics")).placeholder("All with offsets"))
+        (selection::fields(params))
         (Field::select("to", "Target", params.text("to"), &TARGETS))
         (Field::text("value", "Time, offset or shift", params.text("value")))
     };
     html! {
         (ui::filters(PATH, "Preview", fields))
         p.hint {
-            "Topics are separated by spaces and may have partitions: " code { "orders:0,1 payments" } ". "
-            "A time is in UTC: " code { "2026-01-31T12:00:00" } ". A negative shift moves back."
+            (selection::hint())
+            " A time is in UTC: " code { "2026-01-31T12:00:00" } ". A negative shift moves back."
         }
     }
 }
 
 fn preview(plan: &Plan, params: &Params) -> Markup {
-    let resets: Vec<_> = plan.resets.iter().collect();
-    let paging = Paging::new(params.get("page"), resets.len());
     let terms = Terms::of(plan.is_share());
-    let titles = ["Topic", "#Partition", terms.column, "#New offset", "#New lag", "Note"];
-    let mut table = Table::new("Preview", &titles);
-    for ((topic, index), reset) in paging.slice(&resets) {
+    let list = List::new(params, &["id", "topics", "to", "value"], &plan.resets)
+        .initial("Topic", |&((topic, _), _)| topic)
+        .column("#Partition", |((_, index), _)| *index)
+        .optional(terms.column, |(_, reset)| reset.from)
+        .column("#New offset", |(_, reset)| reset.to)
+        .column("#New lag", |(_, reset)| reset.lag())
+        .unsorted("Note");
+    let mut table = list.table("Preview");
+    for ((topic, index), reset) in list.page() {
         let [to, lag] = [reset.to, reset.lag()].map(ui::number);
         table.row(&[
             &cells::topic(topic),
@@ -99,21 +106,21 @@ fn preview(plan: &Plan, params: &Params) -> Markup {
     let tiles = [
         ui::stat("Read again", sum(|reset| Some(reset.from?.saturating_sub(reset.to))), hint, Tone::Neutral),
         ui::stat("Skipped", sum(|reset| Some(reset.to.saturating_sub(reset.from?))), hint, Tone::Neutral),
-        ui::stat("New lag", sum(|reset| Some(reset.lag())), plural(resets.len(), "partition"), Tone::Neutral),
+        ui::stat(
+            "New lag",
+            sum(|reset| Some(reset.lag())),
+            plural(plan.resets.len(), "partition"),
+            Tone::Neutral,
+        ),
     ];
     // The start offset of a share group does not show which records it has finished.
     let tiles = Vec::from_iter(tiles.into_iter().skip(if plan.is_share() { 2 } else { 0 }));
-    let kept = ["id", "topics", "to", "value"].map(|name| (name, params.text(name)));
-    html! { (ui::stats(&tiles)) (table) (paging.links(PATH, &kept)) }
+    html! { (ui::stats(&tiles)) (table) (list.links()) }
 }
 
 fn command(params: &Params, quorate: Command) -> String {
-    let (topics, value) = (params.text("topics").trim(), params.text("value").trim());
-    let command = quorate
-        .words("group reset-offsets")
-        .operand(params.text("id"))
-        .flag("--all-topics", topics.is_empty());
-    let command = topics.split_whitespace().fold(command, |command, topic| command.option("--topic", topic));
+    let value = params.text("value").trim();
+    let command = selection::flags(params, quorate.words("group reset-offsets").operand(params.text("id")));
     let command = match target(params) {
         Ok(Target::Earliest) => command.flag("--to-earliest", true),
         Ok(Target::Latest) => command.flag("--to-latest", true),
@@ -136,8 +143,7 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
 
 async fn plan(Context { cluster, params, .. }: &mut Context) -> Result<Plan, Error> {
     let id = params.string("id")?;
-    let scope = params.string("topics")?.split_whitespace().map(str::parse);
-    let scope = scope.collect::<Result<Vec<TopicPartitions>, _>>().map_err(Error::invalid)?;
+    let scope = selection::scope(params)?;
     let target = target(params).map_err(Error::invalid)?;
     Ok(cluster.retry(async |cluster| Plan::new(cluster, id, &scope, target).await).await?)
 }

@@ -3,10 +3,14 @@
 use maud::{Markup, html};
 use quorate_client::groups::{Member, StreamsDetails, Subtopology};
 
-use super::{cells, members::indexes};
+use super::{
+    cells::{self, KEPT},
+    members::{count, indexes},
+};
 use crate::{
-    pages::search::Search,
-    ui::{self, Table, Tone},
+    pages::{list::List, search::Search},
+    params::Params,
+    ui::{self, Tone},
 };
 
 /// Limits the height of a row or a notice. `quorate group describe` prints all.
@@ -20,16 +24,22 @@ pub(super) fn missing_topics(details: &StreamsDetails) -> Markup {
     ui::notice(Tone::Warning, html! { "No task is assigned until these topics exist:" (topics) })
 }
 
-pub(super) fn members(details: &StreamsDetails, members: &[&Member]) -> Markup {
-    let titles = ["Member", "Client id", "Host", "Process", "Active tasks", "Standby tasks"];
-    let mut table = Table::new("Members", &titles);
-    for (member, own) in members.iter().filter_map(|member| Some((member, details.members.get(&member.id)?)))
-    {
+pub(super) fn members(details: &StreamsDetails, members: Vec<&Member>, params: &Params) -> Markup {
+    let members = members.into_iter().filter_map(|member| Some((member, details.members.get(&member.id)?)));
+    let list = List::new(params, &KEPT, members)
+        .initial("Member", |(member, _)| &member.id)
+        .column("Client id", |(member, _)| &member.client_id)
+        .column("Host", |(member, _)| &member.host)
+        .column("Process", |(_, own)| &own.process_id)
+        .column("Active tasks", |(_, own)| count(&own.active))
+        .column("Standby tasks", |(_, own)| count(&own.standby));
+    let mut table = list.table("Members");
+    for (member, own) in list.page() {
         let [id, client, host, process] =
             [&member.id, &member.client_id, &member.host, &own.process_id].map(|name| ui::text(name));
         table.row(&[&id, &client, &host, &process, &indexes(&own.active), &indexes(&own.standby)]);
     }
-    html! { (table) p.hint { "A task is a subtopology with a partition of its source topics." } }
+    html! { (table) (list.links()) p.hint { "A task is a subtopology with a partition of its source topics." } }
 }
 
 pub(super) fn find<'a>(details: &'a StreamsDetails, search: &Search<'_>) -> Vec<&'a Subtopology> {
@@ -40,15 +50,20 @@ pub(super) fn find<'a>(details: &'a StreamsDetails, search: &Search<'_>) -> Vec<
     details.subtopologies.iter().filter(matches).collect()
 }
 
-pub(super) fn topology(parts: &[&Subtopology], search: &Search<'_>) -> Markup {
-    let mut table =
-        Table::new("Topology", &["Subtopology", "Source topics", "Repartition sinks", "Changelogs"]);
-    for part in parts {
+pub(super) fn topology(parts: Vec<&Subtopology>, params: &Params) -> Markup {
+    let list = List::new(params, &KEPT, parts)
+        .initial("Subtopology", |part| (part.id.len(), &part.id))
+        .optional("Source topics", |part| part.sources.first())
+        .optional("Repartition sinks", |part| part.repartition_sinks.first())
+        .optional("Changelogs", |part| part.changelogs.first());
+    let mut table = list.table("Topology");
+    for part in list.page() {
         let [sources, sinks, changelogs] = [&part.sources, &part.repartition_sinks, &part.changelogs]
             .map(|names| topics(names, cells::topic));
         table.row(&[&ui::text(&part.id), &sources, &sinks, &changelogs]);
     }
-    table.or(search.empty("No topology", "The first member of the group sends it."))
+    let empty = Search::new(params).empty("No topology", "The first member of the group sends it.");
+    html! { (table.or(empty)) (list.links()) }
 }
 
 fn topics(names: &[String], render: fn(&str) -> Markup) -> Markup {

@@ -19,7 +19,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let base = context.command();
     Ok(match Paced::request(context, async |cluster| read(cluster, &base).await).await? {
         Some(list) => page.live("mirrors", html! { (list.notice()) (list.value) }),
-        None => page.fixed(denied(context, "describe mirrors", "Describe")),
+        None => page.denial(denied(context, "describe mirrors", "Describe")),
     })
 }
 

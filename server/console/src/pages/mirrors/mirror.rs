@@ -15,9 +15,15 @@ use crate::{
     command::Command,
     context::Context,
     error::Error,
-    pages::{access::denied, paced::Paced, search::Search, topic_heading::Tab},
+    pages::{
+        access::denied,
+        list::{List, float_key},
+        paced::Paced,
+        search::{self, Search},
+        topic_heading::Tab,
+    },
     params::Params,
-    ui::{self, Page, Paging, Section, Table, Tone},
+    ui::{self, Page, Section, Tone},
 };
 
 /// The regions above and below the search.
@@ -33,7 +39,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let page = Page::new(Section::Mirrors, name);
     let Some(parts) = Paced::request(context, async |cluster| read(cluster, &params, &base).await).await?
     else {
-        return Ok(page.fixed(denied(context, "describe mirrors", "Describe")));
+        return Ok(page.denial(denied(context, "describe mirrors", "Describe")));
     };
     let Some(Parts { summary, topics }) = &parts.value else {
         return Ok(page
@@ -41,7 +47,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     };
     Ok(page
         .live("summary", html! { (parts.notice()) (summary) })
-        .fixed(ui::search("/mirror", "Search by topic", params.text("q"), &[("name", name)]))
+        .fixed(search::field(&params, "/mirror", "Search by topic", &["name"]))
         .live("topics", topics))
 }
 
@@ -64,9 +70,14 @@ fn topics(mirror: &MirrorStatus, params: &Params) -> Markup {
     let search = Search::new(params);
     let mut topics = Vec::from_iter(mirror.topics.iter().filter(|topic| search.matches(&topic.name)));
     topics.sort_by_key(|topic| topic.halts().next().is_none());
-    let paging = Paging::new(params.get("page"), topics.len());
-    let mut table = Table::new("Topics", &["Topic", "State", "#Partitions", "Copied", "#Lag"]);
-    for topic in paging.slice(&topics) {
+    let list = List::new(params, &["name", "q"], topics)
+        .column("Topic", |topic| &topic.name)
+        .column("State", |topic| summary::state(topic).0)
+        .column("#Partitions", |topic| topic.partitions.len())
+        .optional("Copied", |topic| copied(topic).map(float_key))
+        .optional("#Lag", |topic| topic.state.is_copy().then(|| topic.lag()));
+    let mut table = list.table("Topics");
+    for topic in list.page() {
         let (state, tone) = summary::state(topic);
         let lag = summary::lag(topic.lag(), topic.is_lag_known() && topic.halts().next().is_none());
         table.row(&[
@@ -84,7 +95,7 @@ fn topics(mirror: &MirrorStatus, params: &Params) -> Markup {
     }
     let body = html! {
         (table.or(search.empty("No topics", "The source has none that match the patterns.")))
-        (paging.links("/mirror", &[("name", &mirror.spec.name), ("q", search.text)]))
+        (list.links())
     };
     ui::card_with("Topics", summary::badges(mirror), body)
 }

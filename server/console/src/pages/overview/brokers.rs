@@ -5,22 +5,35 @@ use std::time::Duration;
 use maud::{Markup, Render as _, html};
 use quorate_client::status::{Absence, BrokerStatus, ClusterStatus, Disk, NodeStatus};
 
-use crate::ui::{self, Table, Tone};
+use crate::{
+    pages::{configs, list::List},
+    params::Params,
+    ui::{self, Tone},
+};
 
 /// The share of a disk from which the alert QuorateDiskFilling fires.
 const FILLING_SHARE: f64 = 0.85;
 
-pub(super) fn render(cluster: &ClusterStatus) -> Markup {
+pub(super) fn render(cluster: &ClusterStatus, params: &Params) -> Markup {
     let controller = cluster.newest().and_then(|status| status.controller);
-    let mut table = Table::new(
-        "Brokers",
-        &["Broker", "State", "Address", "Rack", "#Leaders", "#Replicas", "Disks", "Process"],
-    );
-    for broker in &cluster.brokers {
+    let list = List::new(params, &[], &cluster.brokers)
+        .initial("Broker", |broker| broker.node)
+        .column("State", |broker| state(broker).1)
+        .column("Address", |broker| &broker.endpoint)
+        .optional("Rack", |broker| broker.rack.as_ref())
+        .optional("#Leaders", |broker| Some(broker.status.as_ref().ok()?.counts.led))
+        .optional("#Replicas", |broker| Some(broker.status.as_ref().ok()?.counts.replicas))
+        .optional("Disks", |broker| {
+            broker.status.as_ref().ok()?.disks.iter().map(|disk| disk.free_bytes).min()
+        })
+        .optional("Process", |broker| Some(broker.status.as_ref().ok()?.uptime_ms));
+    let mut table = list.table("Brokers");
+    for broker in list.all() {
         let reported = |cell: fn(&NodeStatus) -> Markup| broker.status.as_ref().map_or(ui::absent(), cell);
+        let (tone, label) = state(broker);
         table.row(&[
-            &broker.node,
-            &html! { (state(broker)) @if controller == Some(broker.node) { " " (ui::badge(Tone::Info, "controller")) } },
+            &configs::broker_link(broker.node),
+            &html! { (ui::badge(tone, label)) @if controller == Some(broker.node) { " " (ui::badge(Tone::Info, "controller")) } },
             &ui::text(&broker.endpoint),
             &broker.rack.as_deref().map_or(ui::absent(), ui::text),
             &reported(|status| ui::number(status.counts.led).render()),
@@ -29,18 +42,18 @@ pub(super) fn render(cluster: &ClusterStatus) -> Markup {
             &reported(process),
         ]);
     }
-    ui::card("Brokers", table)
+    ui::card_with("Brokers", ui::button("/cluster/configs", "Configs", Tone::Neutral), table)
 }
 
-fn state(broker: &BrokerStatus) -> Markup {
+fn state(broker: &BrokerStatus) -> (Tone, &str) {
     match &broker.status {
-        Ok(status) if !status.is_ready => ui::badge(Tone::Warning, &status.state),
-        _ if broker.is_fenced => ui::badge(Tone::Danger, "fenced"),
-        Ok(status) => ui::badge(Tone::Good, &status.state),
-        Err(Absence::NotRequested) => ui::badge(Tone::Neutral, "registered"),
-        Err(Absence::EarlierRelease) => ui::badge(Tone::Neutral, "earlier release"),
-        Err(Absence::Late) => ui::badge(Tone::Warning, "no response yet"),
-        Err(Absence::Failed(_)) => ui::badge(Tone::Danger, "unreachable"),
+        Ok(status) if !status.is_ready => (Tone::Warning, &status.state),
+        _ if broker.is_fenced => (Tone::Danger, "fenced"),
+        Ok(status) => (Tone::Good, &status.state),
+        Err(Absence::NotRequested) => (Tone::Neutral, "registered"),
+        Err(Absence::EarlierRelease) => (Tone::Neutral, "earlier release"),
+        Err(Absence::Late) => (Tone::Warning, "no response yet"),
+        Err(Absence::Failed(_)) => (Tone::Danger, "unreachable"),
     }
 }
 

@@ -1,9 +1,13 @@
 //! The problems of the cluster, each once, with its runbook.
 
 use maud::{Markup, html};
-use quorate_client::status::{Absence, BrokerStatus, ClusterStatus, NodeStatus, Runbook, Warning};
+use quorate_client::{
+    FailureCause,
+    status::{Absence, BrokerStatus, ClusterStatus, NodeStatus, Runbook, Warning},
+};
 
 use crate::{
+    error::Error,
     pages::runbook,
     ui::{self, Tone},
 };
@@ -17,7 +21,7 @@ pub(super) fn render(cluster: &ClusterStatus) -> Markup {
             (runbook::notice(tone(warning), &subject, &warning.text, warning))
         }
         @if !cluster.is_allowed {
-            (ui::unavailable("health, traffic and disks need the permission Describe on the cluster"))
+            (Error::of_cluster(FailureCause::Denied, "health, traffic and disks need Describe on the cluster").notice())
         } @else if problems.is_empty() && unknown == 0 {
             (ui::notice(Tone::Good, html! { strong { "Healthy. " } "All brokers are ready, and report no warning." }))
         } @else if problems.is_empty() {

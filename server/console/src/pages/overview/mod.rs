@@ -7,7 +7,6 @@ mod traffic;
 use maud::{Markup, html};
 use quorate_client::status::{self, Absence, BrokerStatus, ClusterStatus, Counts, NodeStatus};
 
-use self::traffic::History;
 use crate::{
     context::Context,
     error::Error,
@@ -27,12 +26,11 @@ async fn view(context: &mut Context) -> Result<Page, Error> {
         if newest.counts.topics == 0 {
             page = page.fixed(first_record(context));
         }
-        let history = context.memory.get::<History>();
-        history.sample(context.clock.wall_ms(), &cluster);
-        let (charts, tiers) = (history.charts(), super::tiers::of_cluster(context).await);
+        let (charts, tiers) =
+            (traffic::charts(context, &cluster).await, super::tiers::of_cluster(context).await);
         page = page.live("totals", totals(&cluster, newest)).live("tiers", tiers).live("traffic", charts);
     }
-    Ok(page.live("brokers", brokers::render(&cluster)))
+    Ok(page.live("brokers", brokers::render(&cluster, &context.params)))
 }
 
 fn first_record(context: &Context) -> Markup {

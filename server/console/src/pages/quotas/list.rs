@@ -8,9 +8,14 @@ use super::entity;
 use crate::{
     context::Context,
     error::Error,
-    pages::{access::denied, paced::Paced, search::Search},
+    pages::{
+        access::denied,
+        list::{List, float_key},
+        paced::Paced,
+        search::{self, Search},
+    },
     params::Params,
-    ui::{self, Page, Paging, Section, Table, Tone},
+    ui::{self, Page, Section, Tone},
 };
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
@@ -18,12 +23,12 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         .lead("Each broker applies the most specific quota of a client to its own traffic.");
     let params = &context.params.clone();
     let Some(list) = Paced::request(context, async |cluster| read(cluster, params).await).await? else {
-        return Ok(page.fixed(denied(context, "list quotas", "DescribeConfigs")));
+        return Ok(page.denial(denied(context, "list quotas", "DescribeConfigs")));
     };
     let content = html! { (list.notice()) (list.value) };
     Ok(page
         .actions(ui::button("/quota/set", "Set quota", Tone::Info))
-        .fixed(ui::search("/quotas", "Search quotas", params.text("q"), &[]))
+        .fixed(search::field(params, "/quotas", "Search quotas", &[]))
         .live("quotas", content))
 }
 
@@ -31,11 +36,16 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
 async fn read(cluster: &mut ClusterClient, params: &Params) -> Result<(Markup, usize), AttemptError> {
     let all = quotas::list(cluster).await?;
     let search = Search::new(params);
-    let found: Vec<_> =
-        all.iter().filter(|(entity, key, _)| search.matches(&format!("{entity} {key}"))).collect();
-    let paging = Paging::new(params.get("page"), found.len());
-    let mut table = Table::new("Quotas", &["User", "Client id", "IP address", "Quota", "#Limit", ""]);
-    for (entity, key, value) in paging.slice(&found) {
+    let found = all.iter().filter(|(entity, key, _)| search.matches(&format!("{entity} {key}")));
+    let list = List::new(params, &["q"], found)
+        .optional("User", |quota| quota.0.user.as_ref())
+        .optional("Client id", |quota| quota.0.client_id.as_ref())
+        .optional("IP address", |quota| quota.0.ip.as_ref())
+        .column("Quota", |quota| quota.1.name())
+        .column("#Limit", |quota| float_key(quota.2))
+        .unsorted("");
+    let mut table = list.table("Quotas");
+    for (entity, key, value) in list.page() {
         let [user, client_id, ip] =
             [&entity.user, &entity.client_id, &entity.ip].map(Option::as_ref).map(name);
         let change =
@@ -55,7 +65,7 @@ async fn read(cluster: &mut ClusterClient, params: &Params) -> Result<(Markup, u
     }
     let content = html! {
         (table.or(search.empty("No quotas", "No client is throttled. A quota keeps one client from slowing the others.")))
-        (paging.links("/quotas", &[("q", search.text)]))
+        (list.links())
     };
     Ok((content, all.len()))
 }

@@ -1,37 +1,67 @@
 //! The table of reassignments, with the reasons why some do not complete.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use maud::{Markup, html};
 use quorate_client::{
-    AttemptError, ClusterClient,
+    AttemptError, ClusterClient, PartitionDescription, TopicDescription,
+    offsets::TopicPartition,
     reassign::{self, Move},
     status,
     terminal::plural::plural,
 };
+use quorate_protocol::status::TOPICS_MAX;
 
 use super::progress::Progress;
 use crate::{
     context::Context,
     error::Error,
-    pages::{access::denied, paced::Paced, replicas::broker_ids, search::Search, topic_heading::Tab},
+    pages::{
+        access::denied,
+        list::{List, float_key},
+        paced::Paced,
+        replicas::{broker_ids, isr_key},
+        search::{self, Search},
+        topic_heading::Tab,
+    },
     params::Params,
-    ui::{self, Page, Paging, Section, Table, Tone},
+    ui::{self, Page, Section, Tone},
 };
 
 /// One stopped broker holds up many partitions, all with the same remedy.
 const OBSTACLES_MAX: usize = 2;
 
+#[derive(Default)]
+struct Details {
+    topics: BTreeMap<String, TopicDescription>,
+    sizes: BTreeMap<TopicPartition, BTreeMap<i32, u64>>,
+    /// The reason why the topics are missing.
+    problem: Option<Error>,
+}
+
+impl Details {
+    fn partition(&self, one: &Move) -> Option<&PartitionDescription> {
+        self.topics.get(&one.topic)?.partitions.get(usize::try_from(one.index).ok()?)
+    }
+
+    fn progress(&self, one: &Move) -> Option<Progress> {
+        Progress::of(one, self.partition(one)?, self.sizes.get(&(one.topic.clone(), one.index))?)
+    }
+}
+
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let (params, wait) = (context.params.clone(), context.broker_wait());
     let page = Page::new(Section::Reassignments, "Reassignments");
     let list = Paced::request(context, async |cluster| read(cluster, &params, wait).await).await?;
-    let Some(list) = list else { return Ok(page.fixed(denied(context, "list reassignments", "Describe"))) };
+    let Some(list) = list else { return Ok(page.denial(denied(context, "list reassignments", "Describe"))) };
     if list.entries == 0 {
         return Ok(page.live("reassignments", empty(context)));
     }
     Ok(page
-        .fixed(ui::search("/reassignments", "Search by topic", params.text("q"), &[]))
+        .fixed(search::field(&params, "/reassignments", "Search by topic", &[]))
         .live("reassignments", html! { (list.notice()) (list.value) }))
 }
 
@@ -52,37 +82,13 @@ async fn read(
     let mut moves = reassign::ongoing(cluster).await?;
     let (total, search) = (moves.len(), Search::new(params));
     moves.retain(|one| search.matches(&one.topic));
-    let paging = Paging::new(params.get("page"), moves.len());
-    let (table, partitions) = match paging.slice(&moves) {
-        [] => (search.empty("No reassignments", ""), 0),
-        shown => table(cluster, shown, wait).await?,
-    };
-    let body = html! { (table) (paging.links("/reassignments", &[("q", search.text)])) };
-    let cancel = ui::button("/reassignments/cancel", "Cancel all", Tone::Danger);
-    let title = format!("{} in progress", plural(total, "reassignment"));
-    Ok((ui::card_with(&title, cancel, body), total + partitions))
-}
-
-async fn table(
-    cluster: &mut ClusterClient,
-    moves: &[Move],
-    wait: Duration,
-) -> Result<(Markup, usize), AttemptError> {
-    let key = |one: &Move| (one.topic.clone(), one.index);
-    let stopped = reassign::stopped_brokers(moves, &reassign::running_brokers(cluster).await?);
-    let sizes = status::replica_sizes(cluster, &moves.iter().map(key).collect(), wait).await?;
-    // The list needs a permission on the cluster only, and the progress one on the topics.
-    let names = BTreeSet::from_iter(moves.iter().map(|one| one.topic.clone()));
-    let described = cluster.retry(async |cluster| cluster.existing_topics(&names).await).await;
-    let topics = described.as_deref().unwrap_or_default();
-
-    let mut table = Table::new("Reassignments", &["Partition", "From", "To", "ISR", "Progress", "#Copied"]);
-    let mut obstacles = Vec::new();
-    for one in moves {
-        let topic = topics.iter().find(|topic| topic.name == one.topic);
-        let partition = topic.and_then(|topic| topic.partitions.get(usize::try_from(one.index).ok()?));
+    let details = describe(cluster, columns(params, &moves, &Details::default()).to_describe(), wait).await?;
+    let list = columns(params, &moves, &details);
+    let stopped = reassign::stopped_brokers(&moves, &reassign::running_brokers(cluster).await?);
+    let (mut table, mut obstacles) = (list.table("Reassignments"), Vec::new());
+    for one in list.page() {
+        let (partition, progress) = (details.partition(one), details.progress(one));
         let obstacle = partition.and_then(|partition| reassign::obstacle(one, partition, &stopped));
-        let progress = partition.and_then(|partition| Progress::of(one, partition, sizes.get(&key(one))?));
         let name = format!("{}-{}", one.topic, one.index);
         let bar = match &progress {
             _ if obstacle.is_some() => ui::badge(Tone::Warning, "stalled"),
@@ -99,12 +105,50 @@ async fn table(
         ]);
         obstacles.extend(obstacle);
     }
-    let part = html! {
-        @if let Err(problem) = &described { (ui::unavailable(problem)) }
+    let body = html! {
+        @if let Some(problem) = &details.problem { (problem.notice()) }
         @for obstacle in obstacles.iter().take(OBSTACLES_MAX) { (ui::notice(Tone::Warning, ui::message(obstacle))) }
-        (table)
+        (table.or(search.empty("No reassignments", "")))
+        (list.links())
     };
-    Ok((part, topics.iter().map(|topic| topic.partitions.len()).sum()))
+    let cancel = ui::button("/reassignments/cancel", "Cancel all", Tone::Danger);
+    let title = format!("{} in progress", plural(total, "reassignment"));
+    let partitions: usize = details.topics.values().map(|topic| topic.partitions.len()).sum();
+    Ok((ui::card_with(&title, cancel, body), total + partitions))
+}
+
+fn columns<'a>(params: &'a Params, moves: &'a [Move], details: &Details) -> List<'a, &'a Move> {
+    List::new(params, &["q"], moves)
+        .initial("Partition", |one| (&one.topic, one.index))
+        .column("From", |one| &one.from)
+        .column("To", |one| &one.to)
+        .detail("ISR", |one| details.partition(one).map(|partition| isr_key(&partition.isr)))
+        .detail("Progress", |one| Some(float_key(details.progress(one)?.fraction())))
+        .detail("#Copied", |one| Some(details.progress(one)?.copied_bytes))
+}
+
+async fn describe(
+    cluster: &mut ClusterClient,
+    moves: &[&Move],
+    wait: Duration,
+) -> Result<Details, AttemptError> {
+    let mut details = Details::default();
+    if moves.is_empty() {
+        return Ok(details);
+    }
+    for moves in moves.chunks(TOPICS_MAX) {
+        let partitions = moves.iter().map(|one| (one.topic.clone(), one.index)).collect();
+        details.sizes.extend(status::replica_sizes(cluster, &partitions, wait).await?);
+    }
+    // The list needs a permission on the cluster only, and the progress one on the topics.
+    let names = BTreeSet::from_iter(moves.iter().map(|one| one.topic.clone()));
+    match cluster.retry(async |cluster| cluster.existing_topics(&names).await).await {
+        Ok(topics) => details.topics.extend(topics.into_iter().map(|topic| (topic.name.clone(), topic))),
+        Err(problem) => {
+            details.problem = cluster.failure_cause().map(|cause| Error::of_cluster(cause, problem))
+        }
+    }
+    Ok(details)
 }
 
 fn copied(progress: Progress) -> Markup {

@@ -42,8 +42,7 @@ fn command(params: &Params, quorate: Command) -> String {
 
 async fn run(context: &mut Context) -> Result<Done, Error> {
     let name = context.params.required("name")?;
-    let total =
-        context.params.number("partitions")?.ok_or_else(|| Error::invalid("'partitions' is required"))?;
+    let total = context.params.required_number("partitions")?;
     topics::add_partitions(&mut context.cluster, name, total).await?;
     Ok(Done {
         location: Tab::Partitions.url(name),

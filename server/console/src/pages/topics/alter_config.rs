@@ -1,18 +1,20 @@
 //! Sets or deletes one config of a topic.
 
 use maud::html;
-use quorate_client::topics;
-use quorate_metadata::configs::keys::topic::{CLEANUP_POLICY, REMOTE_STORAGE_ENABLE};
+use quorate_client::{resource_configs::Resource, topics};
+use quorate_metadata::configs::keys::topic::REMOTE_STORAGE_ENABLE;
 
-use super::configs;
 use crate::{
     action::{Action, Done},
     command::Command,
     context::Context,
     error::Error,
-    pages::topic_heading::{Tab, action_page},
+    pages::{
+        configs::Edit,
+        topic_heading::{Tab, action_page},
+    },
     params::Params,
-    ui::{self, Field, Form, Page, Tone},
+    ui::{self, Form, Page, Tone},
 };
 
 pub(super) const ACTION: Action = Action {
@@ -22,35 +24,17 @@ pub(super) const ACTION: Action = Action {
     run: |context| Box::pin(run(context)),
 };
 
-const WARNING: &str = "Records that the new value does not retain are deleted. This cannot be undone.";
 const TIERED_WARNING: &str = "Switching this off deletes the topic's records in the bucket, and needs remote.log.delete.on.disable=true. \
      To keep them and only stop the uploads, set remote.log.copy.disable=true instead.";
 
 async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
-    let (name, key) = (context.params.required("name")?, context.params.required("key")?);
-    let described =
-        context.cluster.retry(async |cluster| topics::describe_configs(cluster, name).await).await;
-    let current = described.iter().flatten().find(|config| config.key == key);
-    let mut value = context.params.text("value");
-    if let Some(current) = current.filter(|_| !context.params.has("value")) {
-        value = &current.value;
-        form.command = command_with(&context.params, value, context.command());
-    }
-    let inherit = Field::checkbox("inherit", "Inherit from the brokers", context.params.has("inherit"))
-        .hint("Deletes the topic's own setting.");
-    let fields = html! {
-        @if let Err(problem) = &described { (ui::unavailable(problem)) }
-        @if let Some(current) = current {
-            p { (ui::message(&current.documentation)) }
-            (ui::facts(&[("Current", configs::value(current)), ("Source", configs::source(current))]))
-        }
-        @if key.starts_with("retention.") || key == CLEANUP_POLICY.name { (ui::notice(Tone::Warning, WARNING)) }
-        @if key == REMOTE_STORAGE_ENABLE.name && current.is_some_and(|current| current.value == "true") {
-            (ui::notice(Tone::Warning, TIERED_WARNING))
-        }
-        (Field::text("value", "Value", value))
-        @if context.params.has("inherit") || current.is_none_or(|current| current.is_override()) { (inherit) }
-    };
+    let topic = Resource::Topic(context.params.required("name")?.to_owned());
+    let edit = Edit::read(context, &topic).await?;
+    let (name, key) = (context.params.text("name"), context.params.text("key"));
+    form.command = command_with(&context.params, &edit.value, context.command());
+    let is_on = edit.current.as_ref().is_some_and(|current| current.value.as_deref() == Some("true"));
+    let advice = html! { @if key == REMOTE_STORAGE_ENABLE.name && is_on { (ui::notice(Tone::Warning, TIERED_WARNING)) } };
+    let fields = edit.fields("Inherit from the brokers", advice);
     let back = Tab::Configs.url(name);
     Ok(action_page(name, key).crumb("Configs", &back).fixed(ui::form(&form, "Save", &back, fields)))
 }
@@ -69,9 +53,7 @@ fn command_with(params: &Params, value: &str, quorate: Command) -> String {
 }
 
 async fn run(context: &mut Context) -> Result<Done, Error> {
-    let params = &context.params;
-    let (name, key) = (params.required("name")?, params.required("key")?);
-    let value = if params.has("inherit") { None } else { Some(params.string("value")?) };
+    let (name, (key, value)) = (context.params.required("name")?, Edit::change(&context.params)?);
     topics::alter_configs(&mut context.cluster, name, &[(key, value)]).await?;
     Ok(Done { location: Tab::Configs.url(name), notice: format!("Altered {key} of topic '{name}'.") })
 }

@@ -1,18 +1,30 @@
-//! The list of topics, which a broker searches and pages.
+//! The list of topics. A broker searches and pages it in the order of the names. Another order needs all topics.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, mem, time::Duration};
 
 use maud::{Markup, Render, html};
 use quorate_client::{
-    ClusterClient,
-    status::{self, TopicList, TopicSearch, TopicSummary, TopicTiers},
+    AttemptError, ClusterClient,
+    status::{self, TierUsage, TopicCount, TopicList, TopicSearch, TopicSummary, TopicTiers},
 };
+use quorate_consensus::runtime::Clock;
+use quorate_protocol::status::TOPICS_MAX;
 
-use super::usage::{Sample, or_absent};
+use super::{
+    counts::{self, Count},
+    usage::{Previous, Sample, or_absent},
+};
 use crate::{
     context::Context,
     error::Error,
-    pages::{search::Search, tiers, topic_heading::Tab},
+    pages::{
+        access::denied,
+        list::{self, COMPARED_ROWS_MAX, List, SORT, float_key},
+        paced::Paced,
+        search::{self, Search},
+        tiers,
+        topic_heading::Tab,
+    },
     params::Params,
     ui::{self, Page, Paging, Section, Table, Tone},
 };
@@ -20,62 +32,156 @@ use crate::{
 /// Stands for the number of matches until a response has it.
 const MATCHES_MAX: usize = i32::MAX as usize;
 
-pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
-    let params = context.params.clone();
-    let requested = Paging::new(params.get("page"), MATCHES_MAX);
-    let mut found = search(&mut context.cluster, &params, &requested).await?;
-    let paging = Paging::new(params.get("page"), found.matches as usize);
-    if paging.range().start < requested.range().start {
-        found = search(&mut context.cluster, &params, &paging).await?;
+#[derive(Default)]
+struct Details {
+    sample: Sample,
+    counts: BTreeMap<String, TopicCount>,
+    tiered: BTreeMap<String, TopicTiers>,
+}
+
+impl Details {
+    fn count(&self, topic: &TopicSummary) -> Option<Count> {
+        Count::of_topic(self.counts.get(&topic.name)?)
     }
-    let names = Vec::from_iter(found.topics.iter().map(|topic| topic.name.clone()));
-    let sample = Sample::take(context, &names).await?;
-    let wait = context.broker_wait();
-    let tiered = status::topic_tiers(&mut context.cluster, &names, wait).await.unwrap_or_default();
 
-    let query = ("q", params.text("q"));
-    let internal = params.get("internal").map(|value| ("internal", value));
-    let toggle = match internal {
-        Some(_) => ui::button(&ui::url("/topics", &[query]), "Hide internal", Tone::Neutral),
-        None => ui::button(&ui::url("/topics", &[query, ("internal", "on")]), "Show internal", Tone::Neutral),
+    fn bytes(&self, topic: &TopicSummary) -> Option<u64> {
+        Some(self.sample.usage(&topic.name)?.leader_bytes)
+    }
+
+    fn tiers(&self, topic: &TopicSummary) -> Option<&TierUsage> {
+        Some(&self.tiered.get(&topic.name)?.usage)
+    }
+}
+
+pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
+    context.params.string("q")?;
+    let (params, clock, wait) = (context.params.clone(), context.clock.clone(), context.broker_wait());
+    let (mut previous, empty) = (mem::take(context.memory.get::<Previous>()), empty(context));
+    let read = async |cluster: &mut ClusterClient| {
+        read(cluster, &params, (&clock, wait), &mut previous, &empty).await
     };
-    let list = html! {
-        (table(&found.topics, &sample, &tiered).or(empty(context)))
-        (paging.links("/topics", &[&[query], internal.as_slice()].concat()))
-        (sample.warning())
-    };
-    Ok(Page::new(Section::Topics, "Topics")
+    let topics = Paced::request(context, read).await;
+    *context.memory.get::<Previous>() = previous;
+    let page = Page::new(Section::Topics, "Topics");
+    let Some(topics) = topics? else { return Ok(page.denial(denied(context, "list topics", "Describe"))) };
+
+    let mut query = list::kept(&params, &["q"]);
+    query.extend(params.get("internal").is_none().then_some(("internal", "on")));
+    let label = if params.get("internal").is_some() { "Hide internal" } else { "Show internal" };
+    let toggle = ui::button(&ui::url("/topics", &query), label, Tone::Neutral);
+    Ok(page
         .actions(html! { (toggle) (ui::button("/topic/create", "Create topic", Tone::Info)) })
-        .fixed(ui::search("/topics", "Search topics", query.1, internal.as_slice()))
-        .live("topics", list))
+        .fixed(search::field(&params, "/topics", "Search topics", &["internal"]))
+        .live("topics", html! { (topics.notice()) (topics.value) }))
 }
 
-async fn search(cluster: &mut ClusterClient, params: &Params, paging: &Paging) -> Result<TopicList, Error> {
-    let search = TopicSearch {
-        text: params.string("q")?.trim().to_owned(),
-        include_internal: params.get("internal").is_some(),
-        skip: paging.range().start as u64,
-        limit: paging.range().len() as u64,
+/// Returns the table, and the number of topics that were read for it.
+async fn read(
+    cluster: &mut ClusterClient,
+    params: &Params,
+    (clock, wait): (&Clock, Duration),
+    previous: &mut Previous,
+    empty: &Markup,
+) -> Result<(Markup, usize), AttemptError> {
+    let is_by_name = matches!(params.text(SORT), "" | "name");
+    let found =
+        if is_by_name { search_page(cluster, params).await? } else { search_all(cluster, params).await? };
+    let total = is_by_name.then_some(found.matches as usize);
+    let undescribed = columns(params, &found.topics, &Details::default()).page_of(total);
+    let names = Vec::from_iter(undescribed.to_describe().iter().map(|topic| topic.name.clone()));
+    let details = Details {
+        sample: Sample::take(cluster, &names, (clock.now(), wait), previous).await?,
+        counts: status::topic_counts(cluster, &names, wait).await?,
+        tiered: status::topic_tiers(cluster, &names, wait).await.unwrap_or_default(),
     };
-    Ok(cluster.retry(async |cluster| status::search_topics(cluster, &search).await).await?)
+    let list = columns(params, &found.topics, &details).page_of(total);
+    let content = html! {
+        (table(&list, &details).or(empty))
+        (list.links())
+        @if !is_by_name && found.matches > COMPARED_ROWS_MAX as u64 { (list::too_long()) }
+        (details.sample.warning())
+        (counts::legend(list.page().iter().filter_map(|topic| details.count(topic))))
+    };
+    Ok((content, found.topics.len()))
 }
 
-fn table(topics: &[TopicSummary], sample: &Sample, tiered: &BTreeMap<String, TopicTiers>) -> Table<'static> {
-    let sizes: &[&str] = if tiered.is_empty() { &["#Size"] } else { &["#Local", "#Remote"] };
-    let columns =
-        [&["Name", "State", "#Partitions", "#Replicas"][..], sizes, &["#Records", "#Produced", "#Consumed"]];
-    let mut table = Table::new("Topics", &columns.concat());
-    for topic in topics {
-        let (rates, usage) = (sample.rates(&topic.name), tiered.get(&topic.name).map(|tiers| &tiers.usage));
+async fn search_page(cluster: &mut ClusterClient, params: &Params) -> Result<TopicList, AttemptError> {
+    let requested = Paging::new(params.get("page"), MATCHES_MAX).range();
+    let found = search(cluster, params, requested.start, requested.len()).await?;
+    let existing = Paging::new(params.get("page"), found.matches as usize).range();
+    if existing.start < requested.start {
+        return search(cluster, params, existing.start, existing.len()).await;
+    }
+    Ok(found)
+}
+
+async fn search_all(cluster: &mut ClusterClient, params: &Params) -> Result<TopicList, AttemptError> {
+    let mut all = search(cluster, params, 0, TOPICS_MAX).await?;
+    for skip in (TOPICS_MAX..COMPARED_ROWS_MAX.min(all.matches as usize)).step_by(TOPICS_MAX) {
+        let next = search(cluster, params, skip, TOPICS_MAX).await?.topics;
+        // A topic that is created between two requests shifts the later ones.
+        let last = all.topics.last().map(|topic| topic.name.clone()).unwrap_or_default();
+        all.topics.extend(next.into_iter().filter(|topic| topic.name > last));
+    }
+    Ok(all)
+}
+
+async fn search(
+    cluster: &mut ClusterClient,
+    params: &Params,
+    skip: usize,
+    limit: usize,
+) -> Result<TopicList, AttemptError> {
+    let search = TopicSearch {
+        text: params.text("q").trim().to_owned(),
+        include_internal: params.get("internal").is_some(),
+        skip: skip as u64,
+        limit: limit as u64,
+    };
+    status::search_topics(cluster, &search).await
+}
+
+fn columns<'a>(
+    params: &'a Params,
+    topics: &'a [TopicSummary],
+    details: &Details,
+) -> List<'a, &'a TopicSummary> {
+    let rates = |topic: &TopicSummary| details.sample.rates(&topic.name);
+    let list = List::new(params, &["q", "internal"], topics)
+        .initial("Name", |topic| &topic.name)
+        .column("State", |topic| std::cmp::Reverse((topic.offline, topic.under_replicated)))
+        .column("#Partitions", |topic| topic.partitions)
+        .column("#Replicas", |topic| topic.replication_factor)
+        .detail("#Records", |topic| Some(details.count(topic)?.offsets));
+    let local = |topic: &&TopicSummary| details.bytes(topic);
+    // The column that sorts stays, whether or not the details show a tiered topic.
+    let has_tiers = match params.text(SORT).trim_start_matches('-') {
+        "local" | "remote" => true,
+        sorted => sorted != "size" && !details.tiered.is_empty(),
+    };
+    let list = if has_tiers {
+        list.detail("#Local", local).detail("#Remote", |topic| Some(details.tiers(topic)?.remote_bytes))
+    } else {
+        list.detail("#Size", local)
+    };
+    list.detail("#Record rate", |topic| Some(float_key(rates(topic)?.produced_records)))
+        .detail("#Produced", |topic| Some(float_key(rates(topic)?.produced_bytes)))
+        .detail("#Consumed", |topic| Some(float_key(rates(topic)?.fetched_bytes)))
+}
+
+fn table(list: &List<'_, &TopicSummary>, details: &Details) -> Table<'static> {
+    let mut table = list.table("Topics");
+    for topic in list.page() {
+        let (rates, usage) = (details.sample.rates(&topic.name), details.tiers(topic));
         let mut cells = vec![
             ui::link(&Tab::Partitions.url(&topic.name), &topic.name),
             html! { (state(topic)) @if let Some(badge) = usage.and_then(tiers::warning) { " " (badge) } },
             ui::number(topic.partitions).render(),
             topic.replication_factor.render(),
-            or_absent(sample.usage(&topic.name).map(|usage| ui::size(usage.leader_bytes))),
+            counts::cell(details.count(topic)),
+            or_absent(details.bytes(topic).map(ui::size)),
         ];
-        cells
-            .extend((!tiered.is_empty()).then(|| or_absent(usage.map(|usage| ui::size(usage.remote_bytes)))));
+        cells.extend(list.has("#Remote").then(|| or_absent(usage.map(|usage| ui::size(usage.remote_bytes)))));
         cells.extend([
             or_absent(rates.map(|rates| ui::rate(rates.produced_records))),
             or_absent(rates.map(|rates| ui::byte_rate(rates.produced_bytes))),

@@ -3,10 +3,13 @@
 mod add_partitions;
 mod alter_config;
 mod configs;
+mod counts;
 mod create;
 mod delete;
+mod delete_records;
 mod list;
 mod partitions;
+mod replication;
 mod traffic;
 mod usage;
 
@@ -20,4 +23,6 @@ pub(super) const ROUTES: &[Route] = &[
     Route::action("/topic/alter-config", alter_config::ACTION),
     Route::action("/topic/add-partitions", add_partitions::ACTION),
     Route::action("/topic/delete", delete::ACTION),
+    Route::action("/topic/delete-records", delete_records::ACTION),
+    Route::action("/topic/replication", replication::ACTION),
 ];

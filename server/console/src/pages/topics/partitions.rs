@@ -1,37 +1,46 @@
 //! The main page of a topic: its size, its traffic and its partitions.
 
-use std::{collections::BTreeSet, slice, time::Duration};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    slice,
+    time::Duration,
+};
 
 use maud::{Markup, html};
 use quorate_client::{
     AttemptError, ClusterClient, PartitionDescription, TopicDescription,
-    offsets::{EARLIEST, LATEST, list_offsets},
-    status,
+    offsets::{EARLIEST, LATEST, list_available_offsets},
+    status::{self, PartitionCount},
 };
-use quorate_consensus::runtime::Clock;
 
 use super::{
-    traffic::Traffic,
-    usage::{Sample, or_absent},
+    counts::{self, Count},
+    traffic,
+    usage::{Previous, Sample, or_absent},
 };
 use crate::{
     context::Context,
     error::Error,
     pages::{
+        list::{self, List},
         mirrors::topic_note,
         paced::Paced,
-        replicas::broker_ids,
+        replicas::{broker_ids, isr_key},
         tiers,
         topic_heading::{self, Tab},
     },
     params::Params,
-    ui::{self, Page, Paging, Table, Tone},
+    ui::{self, Page, Tone},
 };
 
-/// Limits the time for which a leader that hangs delays the page.
-const OFFSETS_TIMEOUT: Duration = Duration::from_secs(1);
+/// By the indexes of the partitions.
+type Counts = BTreeMap<i32, PartitionCount>;
 
-#[derive(Clone, Copy, PartialEq)]
+/// In the count of a leader that has not reported its size.
+const UNKNOWN_BYTES: u64 = u64::MAX;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum State {
     InSync,
     UnderReplicated,
@@ -68,35 +77,42 @@ impl State {
 }
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
-    let (params, clock, wait) = (context.params.clone(), context.clock.clone(), context.broker_wait());
+    let (params, wait) = (context.params.clone(), context.broker_wait());
     let name = params.required("name")?.to_owned();
     let page = topic_heading::page(&name, Tab::Partitions);
-    let partitions =
-        Paced::request(context, async |cluster| read(cluster, &params, &clock, wait).await).await?;
+    let partitions = Paced::request(context, async |cluster| read(cluster, &params, wait).await).await?;
     let Some(partitions) = partitions else {
         return Ok(
-            page.fixed(ui::empty("You may not describe this topic", "This needs Describe on the topic."))
+            page.denial(ui::empty("You may not describe this topic", "This needs Describe on the topic."))
         );
     };
-    let sample = Sample::take(context, slice::from_ref(&name)).await?;
+    let (names, previous, clock) = (slice::from_ref(&name), context.memory.get::<Previous>(), &context.clock);
+    let totals = context.cluster.retry(async |cluster| {
+        let counts = status::topic_counts(cluster, names, wait).await?;
+        Ok((counts, Sample::take(cluster, names, (clock.now(), wait), previous).await?))
+    });
+    let (counts, sample) = totals.await?;
     let mirror = topic_note(context, &name).await;
     let tiers = tiers::of_topic(context, &name).await;
-    let traffic = context.memory.get::<Traffic>();
-    traffic.push(context.clock.wall_ms(), sample.rates(&name));
-    let size = html! {
-        @if let Some(usage) = sample.usage(&name) {
-            p {
-                strong { (ui::size(usage.leader_bytes)) } @if tiers.is_some() { " of local records, " } @else { " of records, " }
-                (ui::size(usage.replica_bytes)) " with all replicas"
-            }
-        }
-        (sample.warning())
-    };
+    let charts = traffic::charts(context, &name, sample.rates(&name)).await;
+    let (count, usage) = (counts.get(&name).and_then(Count::of_topic), sample.usage(&name));
+    let [own, all] = [usage.map(|usage| usage.leader_bytes), usage.map(|usage| usage.replica_bytes)];
+    let size = if tiers.is_some() { "of local records" } else { "of one replica" };
+    let totals = ui::stats(&[
+        ui::stat(
+            "Records",
+            counts::cell(count),
+            count.map_or("no leader reports them", Count::hint),
+            Tone::Neutral,
+        ),
+        ui::stat("Size", or_absent(own.map(ui::size)), size, Tone::Neutral),
+        ui::stat("On disk", or_absent(all.map(ui::size)), "with all replicas", Tone::Neutral),
+    ]);
     Ok(page
         .live("mirror", mirror)
-        .live("size", size)
+        .live("size", html! { (totals) (sample.warning()) })
         .live("tiers", tiers.unwrap_or_default())
-        .live("traffic", traffic.charts())
+        .live("traffic", charts)
         .live("partitions", html! { (partitions.notice()) (partitions.value) }))
 }
 
@@ -104,25 +120,72 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
 async fn read(
     cluster: &mut ClusterClient,
     params: &Params,
-    clock: &Clock,
     wait: Duration,
 ) -> Result<(Markup, usize), AttemptError> {
     let (name, state) = (params.text("name"), params.text("state"));
     let mut topic = cluster.topic(name, false).await?;
-    let (total, filters) = (topic.partitions.len(), filters(&topic, state));
+    let (total, filters) = (topic.partitions.len(), filters(&topic, params));
     topic.partitions.retain(|partition| state.is_empty() || State::of(partition).name() == state);
-    let paging = Paging::new(params.get("page"), topic.partitions.len());
-    topic.partitions = paging.slice(&topic.partitions).to_vec();
-    let table = table(cluster, &topic, clock, wait).await?;
-    let body = html! { (table) (paging.links("/topic", &[("name", name), ("state", state)])) };
-    let tiers = tiers::of_partitions(cluster, &topic, wait).await;
-    Ok((html! { (ui::card_with("Partitions", filters, body)) (tiers) }, total))
+    let indexes =
+        |partitions: &[&PartitionDescription]| Vec::from_iter(partitions.iter().map(|one| one.index));
+    let described = indexes(columns(params, &topic, &Counts::new()).to_describe());
+    let mut counts = status::partition_counts(cluster, name, &described, wait).await?;
+    let list = columns(params, &topic, &counts);
+    let missing = list.page().iter().filter(|one| one.leader >= 0 && !counts.contains_key(&one.index));
+    let missing = BTreeSet::from_iter(missing.map(|one| (name.to_owned(), one.index)));
+    let listed =
+        if missing.is_empty() { Counts::new() } else { listed(cluster, &topic, &missing, wait).await? };
+    counts.extend(listed);
+    let card = ui::card_with("Partitions", filters, table(name, &list, &counts));
+    let tiers = tiers::of_partitions(cluster, params, &indexes(list.all()), wait).await;
+    Ok((html! { (card) (tiers) }, total + described.len()))
+}
+
+/// Counts by ListOffsets, for leaders of an earlier release. It does not show whether a log has gaps.
+async fn listed(
+    cluster: &mut ClusterClient,
+    topic: &TopicDescription,
+    partitions: &BTreeSet<(String, i32)>,
+    wait: Duration,
+) -> Result<Counts, AttemptError> {
+    let starts = list_available_offsets(cluster, slice::from_ref(topic), partitions, EARLIEST).await?;
+    let ends = list_available_offsets(cluster, slice::from_ref(topic), partitions, LATEST).await?;
+    let sizes = status::replica_sizes(cluster, partitions, wait).await?;
+    let counts = topic.partitions.iter().filter_map(|one| {
+        let (key, mut count) = ((topic.name.clone(), one.index), PartitionCount::default());
+        (count.log_start, count.high_watermark, count.has_gaps) =
+            (*starts.get(&key)?, *ends.get(&key)?, true);
+        count.bytes = sizes
+            .get(&key)
+            .and_then(|replicas| replicas.get(&one.leader))
+            .map_or(UNKNOWN_BYTES, |bytes| *bytes);
+        Some((one.index, count))
+    });
+    Ok(counts.collect())
+}
+
+fn columns<'a>(
+    params: &'a Params,
+    topic: &'a TopicDescription,
+    counts: &Counts,
+) -> List<'a, &'a PartitionDescription> {
+    List::new(params, &["name", "state"], &topic.partitions)
+        .initial("Partition", |one| one.index)
+        .column("State", |one| Reverse(State::of(one)))
+        .optional("Leader", |one| (one.leader >= 0).then_some(one.leader))
+        .column("Replicas", |one| &one.replicas)
+        .column("ISR", |one| isr_key(&one.isr))
+        .detail("#Start offset", |one| Some(counts.get(&one.index)?.log_start))
+        .detail("#End offset", |one| Some(counts.get(&one.index)?.high_watermark))
+        .detail("#Records", |one| Some(counts.get(&one.index)?.offsets()))
+        .detail("#Size", |one| Some(counts.get(&one.index)?.bytes))
 }
 
 /// The numbers of all partitions and of those with a problem, as links that select them.
-fn filters(topic: &TopicDescription, selected: &str) -> Markup {
+fn filters(topic: &TopicDescription, params: &Params) -> Markup {
+    let selected = params.text("state");
     let filter = |label: &str, state: &str, count: usize| {
-        let href = ui::url("/topic", &[("name", &topic.name), ("state", state)]);
+        let href = ui::url("/topic", &[list::kept(params, &["name"]), vec![("state", state)]].concat());
         let label = format!("{} {label}", ui::number(count));
         if state == selected { ui::muted(label) } else { ui::button(&href, &label, Tone::Neutral) }
     };
@@ -135,46 +198,29 @@ fn filters(topic: &TopicDescription, selected: &str) -> Markup {
     }
 }
 
-/// `topic` has only the partitions of this page.
-async fn table(
-    cluster: &mut ClusterClient,
-    topic: &TopicDescription,
-    clock: &Clock,
-    wait: Duration,
-) -> Result<Markup, AttemptError> {
-    let key = |partition: &PartitionDescription| (topic.name.clone(), partition.index);
-    let sizes = status::replica_sizes(cluster, &topic.partitions.iter().map(key).collect(), wait).await?;
-    let led: BTreeSet<_> =
-        topic.partitions.iter().filter(|partition| partition.leader >= 0).map(key).collect();
-    // Not retried: the leaders are most useful while one of them fails, and the next tick has the new ones.
-    let offsets = async {
-        let starts = list_offsets(cluster, slice::from_ref(topic), &led, EARLIEST).await.ok()?;
-        Some([starts, list_offsets(cluster, slice::from_ref(topic), &led, LATEST).await.ok()?])
-    };
-    let offsets = clock.timeout(OFFSETS_TIMEOUT, offsets).await.ok().flatten();
-
-    let columns =
-        ["Partition", "State", "Leader", "Replicas", "ISR", "#Start offset", "#End offset", "#Size"];
-    let mut table = Table::new("Partitions", &columns);
-    for partition in &topic.partitions {
-        let (key, index, state) = (key(partition), partition.index.to_string(), State::of(partition));
-        let range = offsets.as_ref().and_then(|[starts, ends]| starts.get(&key).zip(ends.get(&key)));
-        let size = sizes.get(&key).and_then(|replicas| replicas.get(&partition.leader));
+fn table(topic: &str, list: &List<'_, &PartitionDescription>, counts: &Counts) -> Markup {
+    let mut table = list.table("Partitions");
+    for partition in list.page() {
+        let (index, state, count) =
+            (partition.index.to_string(), State::of(partition), counts.get(&partition.index));
+        let is_silent = count.is_none() && partition.leader >= 0;
         table.row(&[
-            &ui::link(&ui::url("/records", &[("topic", &topic.name), ("partition", &index)]), &index),
+            &ui::link(&ui::url("/records", &[("topic", topic), ("partition", &index)]), &index),
             &ui::badge(state.tone(), state.name()),
             &leader(partition),
             &broker_ids(&partition.replicas),
             &broker_ids(&partition.isr),
-            &or_absent(range.map(|(start, _)| ui::number(*start))),
-            &or_absent(range.map(|(_, end)| ui::number(*end))),
-            &or_absent(size.copied().map(ui::size)),
+            &or_absent(count.map(|count| ui::number(count.log_start))),
+            &if is_silent {
+                ui::muted("no response")
+            } else {
+                or_absent(count.map(|count| ui::number(count.high_watermark)))
+            },
+            &counts::cell(count.map(Count::of_partition)),
+            &or_absent(count.map(|count| count.bytes).filter(|bytes| *bytes != UNKNOWN_BYTES).map(ui::size)),
         ]);
     }
-    Ok(html! {
-        @if offsets.is_none() { (ui::unavailable("the offsets, because a leader has changed or does not respond")) }
-        (table.or(ui::empty("No partition is in this state", "")))
-    })
+    html! { (table.or(ui::empty("No partition is in this state", ""))) (list.links()) }
 }
 
 fn leader(partition: &PartitionDescription) -> Markup {

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use quorate_client::status::{self, TopicUsage, Usage};
-use quorate_consensus::runtime::Moment;
-
-use crate::{
-    context::Context,
-    error::Error,
-    ui::{self, Tone},
+use quorate_client::{
+    AttemptError, ClusterClient,
+    status::{self, TopicUsage, Usage},
 };
+use quorate_consensus::runtime::Moment;
+use quorate_protocol::status::TOPICS_MAX;
+
+use crate::ui::{self, Tone};
 
 /// All per second.
 #[derive(Clone, Copy)]
@@ -20,19 +20,32 @@ pub(super) struct Rates {
     pub(super) fetched_bytes: f64,
 }
 
+/// The counters of the last tick, which a page keeps in its memory.
+pub(super) type Previous = Option<(Moment, Usage)>;
+
 /// The counters of this tick, and those of the previous one with their age.
+#[derive(Default)]
 pub(super) struct Sample {
     current: Usage,
     previous: Option<(Duration, Usage)>,
 }
 
 impl Sample {
-    pub(super) async fn take(context: &mut Context, topics: &[String]) -> Result<Self, Error> {
-        // Before the request, whose end a slow broker delays.
-        let (now, wait) = (context.clock.now(), context.broker_wait());
-        let current =
-            context.cluster.retry(async |cluster| status::topic_usage(cluster, topics, wait).await).await?;
-        let previous = context.memory.get::<Option<(Moment, Usage)>>().replace((now, current.clone()));
+    /// `now` precedes the request, whose end a slow broker delays.
+    pub(super) async fn take(
+        cluster: &mut ClusterClient,
+        topics: &[String],
+        (now, wait): (Moment, Duration),
+        previous: &mut Previous,
+    ) -> Result<Self, AttemptError> {
+        let mut current = Usage { is_complete: true, ..Usage::default() };
+        for topics in topics.chunks(TOPICS_MAX) {
+            let part = status::topic_usage(cluster, topics, wait).await?;
+            current.topics.extend(part.topics);
+            current.brokers.extend(part.brokers);
+            current.is_complete &= part.is_complete;
+        }
+        let previous = previous.replace((now, current.clone()));
         Ok(Self { current, previous: previous.map(|(then, usage)| (now.since(then), usage)) })
     }
 

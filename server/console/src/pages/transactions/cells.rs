@@ -28,11 +28,12 @@ pub(super) fn state_badge(state: &str) -> Markup {
 }
 
 pub(super) fn open_for(transaction: &TransactionState, now_ms: i64) -> Markup {
-    if OPEN_STATES.contains(&transaction.transaction_state.as_str()) {
-        duration(now_ms.saturating_sub(transaction.transaction_start_time_ms))
-    } else {
-        ui::absent()
-    }
+    open_ms(transaction, now_ms).map_or_else(ui::absent, duration)
+}
+
+pub(super) fn open_ms(transaction: &TransactionState, now_ms: i64) -> Option<i64> {
+    let is_open = OPEN_STATES.contains(&transaction.transaction_state.as_str());
+    is_open.then(|| now_ms.saturating_sub(transaction.transaction_start_time_ms))
 }
 
 /// A negative value, which the clocks of two nodes can cause, counts as zero.

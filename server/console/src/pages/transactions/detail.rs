@@ -7,7 +7,8 @@ use super::cells::{abort_button, duration, open_for, partition_link, state_badge
 use crate::{
     context::Context,
     error::Error,
-    ui::{self, Page, Paging, Section, Table, Tone},
+    pages::list::List,
+    ui::{self, Page, Section, Tone},
 };
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
@@ -30,17 +31,16 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     ]);
 
     let topics = transaction.topics.iter();
-    let partitions = Vec::from_iter(
-        topics.flat_map(|added| added.partitions.iter().map(|index| (added.topic.as_str(), *index))),
-    );
-    let paging = Paging::new(context.params.get("page"), partitions.len());
-    let mut table = Table::new("Partitions", &["Partition"]);
-    for &(topic, index) in paging.slice(&partitions) {
+    let partitions =
+        topics.flat_map(|added| added.partitions.iter().map(|index| (added.topic.as_str(), *index)));
+    let list = List::new(&context.params, &["id"], partitions).initial("Partition", |partition| *partition);
+    let mut table = list.table("Partitions");
+    for &(topic, index) in list.page() {
         table.row(&[&partition_link(topic, index)]);
     }
     let partitions = html! {
         (table.or(ui::empty("No partitions", "An open transaction lists those of the topics that you may describe.")))
-        (paging.links("/transaction", &[("id", id)]))
+        (list.links())
     };
     Ok(Page::new(Section::Transactions, id)
         .lead(state_badge(state))

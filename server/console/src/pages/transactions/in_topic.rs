@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use quorate_client::{
     AttemptError, ClusterClient,
+    terminal::plural::plural,
     transactions::{self, OpenTransaction, Owner},
 };
 
@@ -11,11 +12,12 @@ use crate::{
     context::Context,
     error::Error,
     pages::{
+        list::List,
         paced::Paced,
         topic_heading::{self, Tab},
     },
     params::Params,
-    ui::{self, Field, Page, Paging, Table, Tone},
+    ui::{self, Field, Page, Tone},
 };
 
 /// The search for hanging transactions describes the topic repeatedly.
@@ -33,9 +35,9 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let open = Paced::request(context, async |cluster| read(cluster, &params, partition).await).await;
     let open = match open {
         Ok(Some(open)) => html! { (open.notice()) (open.value) },
-        Ok(None) => return Ok(page.fixed(ui::empty("You may not describe these transactions", PERMISSIONS))),
+        Ok(None) => return Ok(page.denial(ui::empty("You may not describe these transactions", PERMISSIONS))),
         // The filter stays, to select a partition that has a leader.
-        Err(problem) => ui::unavailable(&problem),
+        Err(problem) => context.failure(problem).notice(),
     };
     let filter = Field::number("partition", "Partition", params.text("partition")).placeholder("all");
     let filter = ui::filters("/topic/transactions", "Show", html! { (ui::hidden("name", name)) (filter) });
@@ -51,22 +53,36 @@ async fn read(
     let name = params.text("name");
     let topic = cluster.topic(name, false).await?;
     let found = transactions::open_in(cluster, name, partition).await?;
-    let paging = Paging::new(params.get("page"), found.len());
-    let columns = ["Partition", "First offset", "Transactional id", "State", "#Producer id", "#Epoch", ""];
-    let mut table = Table::new("Open transactions", &columns);
-    for (open, owner) in paging.slice(&found) {
+    let list = List::new(params, &["name", "partition"], &found)
+        .initial("Partition", |(open, _)| open.partition)
+        .column("First offset", |(open, _)| open.first_offset)
+        .optional("Transactional id", |(_, owner)| id_and_state(owner).map(|(id, _)| id))
+        .optional("State", |(_, owner)| id_and_state(owner).map(|(_, state)| state))
+        .column("#Producer id", |(open, _)| open.producer_id)
+        .column("#Epoch", |(open, _)| open.producer_epoch)
+        .unsorted("");
+    let mut table = list.table("Open transactions");
+    for (open, owner) in list.page() {
         let (index, offset) = (open.partition.to_string(), open.first_offset.to_string());
         let record = ui::url("/record", &[("topic", name), ("partition", &index), ("offset", &offset)]);
         let first = ui::link(&record, &ui::number(open.first_offset));
         let [id, state, action] = owner_cells(name, open, owner);
         table.row(&[&index, &first, &id, &state, &open.producer_id, &open.producer_epoch, &action]);
     }
+    let leaderless = topic.partitions.iter().filter(|one| partition.is_none() && one.leader < 0).count();
     let part = html! {
+        @if leaderless > 0 {
+            (ui::unavailable(&format!("the transactions of {} without a leader", plural(leaderless, "partition"))))
+        }
         (table.or(ui::empty("No transaction is open", "")))
-        (paging.links("/topic/transactions", &[("name", name), ("partition", params.text("partition"))]))
+        (list.links())
         p.hint { "Consumers with read_committed read a partition only up to its first open transaction." }
     };
     Ok((part, topic.partitions.len() * READS_PER_PARTITION + found.len() * READS_PER_TRANSACTION))
+}
+
+fn id_and_state(owner: &Owner) -> Option<(&str, &str)> {
+    if let Owner::Id { id, state } = owner { Some((id, state)) } else { None }
 }
 
 /// The id, the state, and the abort that is safe for this owner.
@@ -77,7 +93,7 @@ fn owner_cells(topic: &str, open: &OpenTransaction, owner: &Owner) -> [Markup; 3
         }
         Owner::Hidden => [ui::muted("you may not describe it"), ui::badge(Tone::Neutral, "hidden"), html! {}],
         Owner::Unknown => {
-            [ui::muted(transactions::missing_coordinator()), ui::badge(Tone::Warning, "unknown"), html! {}]
+            [ui::muted("a coordinator is not available"), ui::badge(Tone::Warning, "unknown"), html! {}]
         }
         Owner::Hanging => {
             let href = ui::url(

@@ -1,18 +1,25 @@
 //! The transactional ids, and the partitions that have waited longest for a transaction.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
 use quorate_client::{
     AttemptError, ClusterClient, status,
-    transactions::{self, OPEN_STATES},
+    transactions::{self, ListedTransaction, OPEN_STATES},
 };
+use quorate_protocol::bodies::describe_transactions_response::TransactionState;
 
-use super::cells::{detail_url, duration, open_for, partition_link, state_badge};
+use super::cells::{detail_url, duration, open_for, open_ms, partition_link, state_badge};
 use crate::{
     context::Context,
     error::Error,
-    pages::{paced::Paced, search::Search},
+    pages::{
+        list::{List, ROWS_PER_REQUEST},
+        paced::Paced,
+        search::{self, Search},
+    },
     params::Params,
-    ui::{self, Page, Paging, Section, Table, Tone},
+    ui::{self, Page, Section, Tone},
 };
 
 /// Each leader reports this many, so a longer list would have gaps.
@@ -29,7 +36,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     ];
     Ok(Page::new(Section::Transactions, "Transactions")
         .fixed(ui::tabs(&tabs))
-        .fixed(ui::search("/transactions", "Search transactional ids", query, &[("open", open)]))
+        .fixed(search::field(&params, "/transactions", "Search transactional ids", &["open"]))
         .live("ids", html! { @if let Some(ids) = ids { (ids.notice()) (ids.value) } })
         .live("blocked", blocked))
 }
@@ -45,24 +52,21 @@ async fn read(
     let listed = transactions::list_in_states(cluster, states).await?;
     let total = listed.ids.len();
     let ids = Vec::from_iter(listed.ids.into_iter().filter(|(id, _)| search.matches(id)));
-    let paging = Paging::new(params.get("page"), ids.len());
-    let shown = paging.slice(&ids);
-    let details = transactions::describe_listed(cluster, shown).await?;
-
-    let columns = ["Transactional id", "State", "#Open for", "#Partitions", "#Producer id", "#Coordinator"];
-    let mut table = Table::new("Transactional ids", &columns);
-    let mut partitions_read = 0;
-    for (id, listed) in shown {
-        let Some(detail) = details.iter().find(|detail| detail.transactional_id.as_str() == id) else {
-            continue;
-        };
-        let partitions: usize = detail.topics.iter().map(|topic| topic.partitions.len()).sum();
-        partitions_read += partitions;
+    let mut details = BTreeMap::new();
+    for ids in columns(params, &ids, &details, now_ms).to_describe().chunks(ROWS_PER_REQUEST) {
+        let described =
+            transactions::describe_listed(cluster, &Vec::from_iter(ids.iter().copied().cloned())).await?;
+        details.extend(described.into_iter().map(|detail| (detail.transactional_id.to_string(), detail)));
+    }
+    let list = columns(params, &ids, &details, now_ms);
+    let mut table = list.table("Transactional ids");
+    for (id, listed) in list.page() {
+        let Some(detail) = details.get(id) else { continue };
         table.row(&[
             &ui::link(&detail_url(id), id),
             &state_badge(&detail.transaction_state),
             &open_for(detail, now_ms),
-            &ui::number(partitions),
+            &ui::number(partition_count(detail)),
             &detail.producer_id.0,
             &listed.coordinator,
         ]);
@@ -77,9 +81,28 @@ async fn read(
             (ui::notice(Tone::Warning, format!("Ids may be missing: {}", transactions::missing_coordinator())))
         }
         (table.or(empty))
-        (paging.links("/transactions", &[("q", search.text), ("open", open)]))
+        (list.links())
     };
-    Ok((part, total + partitions_read))
+    Ok((part, total + details.values().map(partition_count).sum::<usize>()))
+}
+
+fn columns<'a>(
+    params: &'a Params,
+    ids: &'a [(String, ListedTransaction)],
+    details: &BTreeMap<String, TransactionState>,
+    now_ms: i64,
+) -> List<'a, &'a (String, ListedTransaction)> {
+    List::new(params, &["q", "open"], ids)
+        .initial("Transactional id", |row| &row.0)
+        .detail("State", |(id, _)| Some(details.get(id)?.transaction_state.as_str()))
+        .detail("#Open for", |(id, _)| open_ms(details.get(id)?, now_ms))
+        .detail("#Partitions", |(id, _)| details.get(id).map(partition_count))
+        .detail("#Producer id", |(id, _)| Some(details.get(id)?.producer_id.0))
+        .column("#Coordinator", |(_, listed)| listed.coordinator)
+}
+
+fn partition_count(transaction: &TransactionState) -> usize {
+    transaction.topics.iter().map(|topic| topic.partitions.len()).sum()
 }
 
 /// The leaders report these, so hanging transactions count too.
@@ -89,10 +112,14 @@ async fn blocked_partitions(context: &mut Context) -> Markup {
         match context.cluster.retry(async |cluster| status::blocked_partitions(cluster, wait).await).await {
             Ok(blocked) if blocked.is_empty() => return Markup::default(),
             Ok(blocked) => blocked,
-            Err(problem) => return ui::unavailable(&problem),
+            Err(problem) => return context.failure(problem).notice(),
         };
-    let mut table = Table::new("Blocked partitions", &["Partition", "#Blocked for"]);
-    for one in blocked.iter().take(BLOCKED_ROWS_MAX) {
+    let list = List::new(&context.params, &["q", "open"], blocked.iter().take(BLOCKED_ROWS_MAX))
+        .parameter("blocked-sort")
+        .column("Partition", |one| (&one.topic, one.partition))
+        .column("#Blocked for", |one| one.age_ms);
+    let mut table = list.table("Blocked partitions");
+    for one in list.all() {
         table.row(&[&partition_link(&one.topic, one.partition), &duration(one.age_ms)]);
     }
     let hint = ui::muted("Consumers with read_committed have waited longest here.");

@@ -6,9 +6,14 @@ use quorate_client::{AttemptError, ClusterClient, names, users};
 use crate::{
     context::Context,
     error::Error,
-    pages::{access::denied, paced::Paced, search::Search},
+    pages::{
+        access::denied,
+        list::List,
+        paced::Paced,
+        search::{self, Search},
+    },
     params::Params,
-    ui::{self, Page, Paging, Section, Table, Tone},
+    ui::{self, Page, Section, Tone},
 };
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
@@ -16,12 +21,12 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         .lead("Users with a SCRAM password. Those of certificates, OAuth and JAAS configs are not listed.");
     let params = &context.params.clone();
     let Some(list) = Paced::request(context, async |cluster| read(cluster, params).await).await? else {
-        return Ok(page.fixed(denied(context, "list users", "Describe")));
+        return Ok(page.denial(denied(context, "list users", "Describe")));
     };
     let content = html! { (list.notice()) (list.value) };
     Ok(page
         .actions(ui::button("/user/create", "Create user", Tone::Info))
-        .fixed(ui::search("/users", "Search users", params.text("q"), &[]))
+        .fixed(search::field(params, "/users", "Search users", &[]))
         .live("users", content))
 }
 
@@ -29,10 +34,13 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
 async fn read(cluster: &mut ClusterClient, params: &Params) -> Result<(Markup, usize), AttemptError> {
     let users = users::list(cluster).await?;
     let search = Search::new(params);
-    let found: Vec<_> = users.iter().filter(|(name, _)| search.matches(name)).collect();
-    let paging = Paging::new(params.get("page"), found.len());
-    let mut table = Table::new("Users", &["User", "Mechanisms", "Permissions", ""]);
-    for (name, mechanisms) in paging.slice(&found) {
+    let list = List::new(params, &["q"], users.iter().filter(|(name, _)| search.matches(name)))
+        .initial("User", |&(name, _)| name)
+        .column("Mechanisms", |(_, mechanisms)| Vec::from_iter(mechanisms.iter().map(|one| one.name())))
+        .unsorted("Permissions")
+        .unsorted("");
+    let mut table = list.table("Users");
+    for (name, mechanisms) in list.page() {
         let mechanisms = html! { span { @for mechanism in *mechanisms { (ui::badge(Tone::Neutral, mechanism.name())) " " } } };
         let argument = names::user_argument(name);
         let acls = ui::link(&ui::url("/acls", &[("user", &argument)]), "ACLs");
@@ -40,7 +48,7 @@ async fn read(cluster: &mut ClusterClient, params: &Params) -> Result<(Markup, u
     }
     let content = html! {
         (table.or(search.empty("No users", "Users log in on a listener with SASL. Create one for each application.")))
-        (paging.links("/users", &[("q", search.text)]))
+        (list.links())
     };
     Ok((content, users.len()))
 }

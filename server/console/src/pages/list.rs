@@ -1,0 +1,217 @@
+//! Sorts and pages the rows of a table. The state is in the URL: `sort=lag` ascends, and `sort=-lag` descends.
+
+use std::cmp::Reverse;
+
+use maud::{Markup, html};
+
+use crate::{
+    params::Params,
+    ui::{self, Order, Paging, SortLink, Table, Tone},
+};
+
+/// The parameter of a page's main table. That of another table ends with it.
+pub(super) const SORT: &str = "sort";
+/// Limits the rows for which a page sends requests in order to sort them.
+pub(super) const COMPARED_ROWS_MAX: usize = 20_000;
+/// The groups or ids in one such request. The console serves other visitors between two.
+pub(super) const ROWS_PER_REQUEST: usize = 200;
+
+/// All rows of a table. Adding the column that the URL selects sorts them, and equal rows keep their order.
+pub(super) struct List<'a, T> {
+    rows: Vec<T>,
+    /// The number of rows on all pages, if `rows` has only one page.
+    total: Option<usize>,
+    params: &'a Params,
+    /// The parameters that the links keep.
+    kept: &'a [&'a str],
+    parameter: &'static str,
+    /// The titles, as for [`Table::new`], with `true` for a column that sorts.
+    columns: Vec<(&'static str, bool)>,
+    /// The title of the column that the rows are sorted by.
+    sorted: Option<(&'static str, Order)>,
+    is_sorted_by_detail: bool,
+}
+
+impl<'a, T> List<'a, T> {
+    pub(super) fn new(params: &'a Params, kept: &'a [&'a str], rows: impl IntoIterator<Item = T>) -> Self {
+        let rows = Vec::from_iter(rows);
+        Self {
+            rows,
+            total: None,
+            params,
+            kept,
+            parameter: SORT,
+            columns: Vec::new(),
+            sorted: None,
+            is_sorted_by_detail: false,
+        }
+    }
+
+    /// Selects another parameter than [`SORT`], before the first column.
+    pub(super) fn parameter(self, parameter: &'static str) -> Self {
+        Self { parameter, ..self }
+    }
+
+    /// Declares that a broker has selected the page, from `total` rows.
+    pub(super) fn page_of(self, total: Option<usize>) -> Self {
+        Self { total, ..self }
+    }
+
+    pub(super) fn column<K: Ord>(self, title: &'static str, key: impl Fn(&T) -> K) -> Self {
+        self.optional(title, |row| Some(key(row)))
+    }
+
+    /// A column by which the rows ascend unless the URL selects another.
+    pub(super) fn initial<K: Ord>(mut self, title: &'static str, key: impl Fn(&T) -> K) -> Self {
+        if self.sorted.is_none() {
+            self.rows.sort_by_key(&key);
+            self.sorted = Some((title, Order::Ascending));
+        }
+        self.column(title, key)
+    }
+
+    /// A column with unknown values, which come last in both orders.
+    pub(super) fn optional<K: Ord>(mut self, title: &'static str, key: impl Fn(&T) -> Option<K>) -> Self {
+        self.columns.push((title, true));
+        let Some(order) = self.requested(title) else { return self };
+        match order {
+            Order::Ascending => self.rows.sort_by_cached_key(|row| Reverse(key(row).map(Reverse))),
+            Order::Descending => self.rows.sort_by_cached_key(|row| Reverse(key(row))),
+        }
+        Self { sorted: Some((title, order)), ..self }
+    }
+
+    /// As [`List::optional`], for values that need a request: see [`List::to_describe`].
+    pub(super) fn detail<K: Ord>(mut self, title: &'static str, key: impl Fn(&T) -> Option<K>) -> Self {
+        self.is_sorted_by_detail |= self.requested(title).is_some();
+        self.optional(title, key)
+    }
+
+    /// A column that does not sort, such as that of the buttons.
+    pub(super) fn unsorted(mut self, title: &'static str) -> Self {
+        self.columns.push((title, false));
+        self
+    }
+
+    /// The rows whose details are needed: all if these decide the order, and otherwise those of the page. A view makes the
+    /// list without details for this, and again with them.
+    pub(super) fn to_describe(&self) -> &[T] {
+        if self.is_sorted_by_detail {
+            self.rows.get(..COMPARED_ROWS_MAX).unwrap_or(&self.rows)
+        } else {
+            self.page()
+        }
+    }
+
+    pub(super) fn is_sorted_by_detail(&self) -> bool {
+        self.is_sorted_by_detail
+    }
+
+    pub(super) fn has(&self, title: &str) -> bool {
+        self.columns.iter().any(|column| column.0 == title)
+    }
+
+    pub(super) fn all(&self) -> &[T] {
+        &self.rows
+    }
+
+    pub(super) fn page(&self) -> &[T] {
+        if self.total.is_some() { &self.rows } else { self.paging().slice(&self.rows) }
+    }
+
+    /// A table without rows, whose titles are links that sort. The first click on numbers shows the largest.
+    pub(super) fn table(&self, label: &'static str) -> Table<'static> {
+        let others = kept(self.params, self.kept).into_iter().filter(|(name, _)| *name != self.parameter);
+        let others = Vec::from_iter(others);
+        let link = |title: &'static str| {
+            let order = self.sorted.filter(|(sorted, _)| *sorted == title).map(|(_, order)| order);
+            let descends = order.map_or(title.starts_with('#'), |order| order == Order::Ascending);
+            let value = format!("{}{}", if descends { "-" } else { "" }, name(title));
+            let url = ui::url("", &[&others[..], &[(self.parameter, &value)]].concat());
+            SortLink { url, anchor: self.parameter, order }
+        };
+        let titles = Vec::from_iter(self.columns.iter().map(|(title, _)| *title));
+        Table::new(label, &titles)
+            .sortable(self.columns.iter().map(|&(title, sorts)| sorts.then(|| link(title))))
+    }
+
+    /// The links to the adjacent pages.
+    pub(super) fn links(&self) -> Markup {
+        html! {
+            (self.paging().links("", &kept(self.params, self.kept)))
+            @if self.is_sorted_by_detail && self.total.unwrap_or(self.rows.len()) > COMPARED_ROWS_MAX { (too_long()) }
+        }
+    }
+
+    fn paging(&self) -> Paging {
+        Paging::new(self.params.get("page"), self.total.unwrap_or(self.rows.len()))
+    }
+
+    fn requested(&self, title: &str) -> Option<Order> {
+        let value = self.params.text(self.parameter);
+        let (column, order) =
+            value.strip_prefix('-').map_or((value, Order::Ascending), |column| (column, Order::Descending));
+        (column == name(title)).then_some(order)
+    }
+}
+
+/// The parameters of `names` and those that sort, for a link or a search that stays in the view.
+pub(super) fn kept<'a>(params: &'a Params, names: &[&str]) -> Vec<(&'a str, &'a str)> {
+    params.pairs().filter(|(name, _)| names.contains(name) || name.ends_with(SORT)).collect()
+}
+
+pub(super) fn too_long() -> Markup {
+    let limit = ui::number(COMPARED_ROWS_MAX);
+    ui::notice(Tone::Warning, format!("Only the first {limit} names are sorted. Search to select fewer."))
+}
+
+/// The key of a rate or a fraction. The bits of numbers that are not negative have their order.
+pub(super) fn float_key(value: f64) -> u64 {
+    if value > 0.0 { value.to_bits() } else { 0 }
+}
+
+/// The name of a column in the URL.
+fn name(title: &str) -> String {
+    title.trim_start_matches('#').to_lowercase().replace(' ', "-")
+}
+
+#[cfg(test)]
+mod tests {
+    use maud::Render as _;
+
+    use super::*;
+
+    /// Each tenth row has no lag, and the others share theirs with one more.
+    fn list(params: &Params) -> List<'_, i32> {
+        List::new(params, &["q"], (0..120).rev())
+            .initial("#Partition", |row| *row)
+            .detail("#Total lag", |row| (row % 10 != 0).then_some(row / 2))
+            .unsorted("")
+    }
+
+    #[test]
+    fn all_pages_are_sorted_with_unknown_values_last_and_equal_ones_in_their_initial_order() {
+        for (sort, first, last) in [
+            ("", [0, 1, 2], 119),
+            ("missing", [0, 1, 2], 119),
+            ("-partition", [119, 118, 117], 0),
+            ("total-lag", [1, 2, 3], 110),
+            ("-total-lag", [118, 119, 116], 110),
+        ] {
+            let [one, three] = ["1", "3"].map(|page| Params::of(&[("sort", sort), ("page", page)]));
+            assert_eq!(list(&one).page()[..3], first, "{sort}");
+            assert_eq!(list(&three).page().last(), Some(&last), "{sort}");
+            assert_eq!(list(&one).to_describe().len(), if sort.ends_with("lag") { 120 } else { 50 });
+        }
+    }
+
+    #[test]
+    fn a_title_reverses_its_order_and_links_keep_the_view() {
+        let params = Params::of(&[("q", "a&"), ("sort", "-total-lag"), ("page", "2"), ("confirm", "x")]);
+        let (head, links) = (list(&params).table("T").render().0, list(&params).links().0);
+        assert_eq!(head.matches("aria-sort").count(), 1);
+        let sorted = r#"aria-sort="descending"><a id="sort" href="?q=a%26&amp;sort=total-lag#sort">"#;
+        assert!(head.contains(sorted), "{head}");
+        assert!(links.contains(r#""?q=a%26&amp;sort=-total-lag&amp;page=3""#), "{links}");
+    }
+}
