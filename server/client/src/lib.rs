@@ -2,7 +2,7 @@
 //! [`switch`].
 //!
 //! A [`ClusterClient`] holds the connections, describes topics, and sends any typed request of `quorate-protocol`. The
-//! functions in [`topics`], [`offsets`], [`groups`], [`transactions`], [`brokers`], [`disks`], [`reassign`], [`quorum`],
+//! functions in [`topics`], [`resource_configs`], [`offsets`], [`groups`], [`transactions`], [`brokers`], [`disks`], [`reassign`], [`quorum`],
 //! [`users`], [`acls`] and [`quotas`] return data and print nothing. [`commands`] is the command line on top of them.
 //!
 //! A function that fails with an [`AttemptError`] makes one attempt, so that several can be combined in one
@@ -45,6 +45,7 @@ pub mod quorum;
 pub mod quotas;
 pub mod reassign;
 pub mod records;
+pub mod resource_configs;
 pub mod status;
 pub mod switch;
 pub mod topics;
@@ -57,4 +58,4 @@ pub mod terminal;
 
 pub mod commands;
 
-pub use cluster::{AttemptError, ClusterClient, PartitionDescription, TopicDescription};
+pub use cluster::{AttemptError, ClusterClient, FailureCause, PartitionDescription, TopicDescription};

@@ -49,6 +49,16 @@ impl TopicDescription {
             .map(std::slice::from_ref)
             .ok_or_else(|| format!("topic '{name}' has no partition {index}; it has {count}, from 0"))
     }
+
+    /// Returns the partitions with these indexes, or all if there are none.
+    pub(crate) fn select_all(&self, indexes: &[i32]) -> Result<Vec<&PartitionDescription>, String> {
+        if indexes.is_empty() {
+            return Ok(self.partitions.iter().collect());
+        }
+        let selected =
+            indexes.iter().map(|index| self.select(Some(*index))).collect::<Result<Vec<_>, _>>()?;
+        Ok(selected.into_iter().flatten().collect())
+    }
 }
 
 impl PartitionDescription {

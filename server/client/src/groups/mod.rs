@@ -4,6 +4,7 @@ mod coordinator;
 mod describe;
 mod lag;
 pub(crate) mod member;
+mod offset_deletion;
 mod offsets;
 mod positions;
 mod report;
@@ -24,6 +25,7 @@ use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT};
 
 pub(crate) use self::{
     coordinator::{call_coordinator, coordinator},
+    offset_deletion::deletion_request,
     offsets::fetch_offsets,
     positions::{Position, positions},
     share_offsets::{serves_share_offsets, share_error},
@@ -31,8 +33,9 @@ pub(crate) use self::{
 pub use self::{
     describe::{Group, Member, describe_group},
     lag::{LogEnd, PartitionLag, TotalLag},
+    offset_deletion::OffsetDeletion,
     offsets::{Membership, commit_offsets, committed_offsets},
-    report::{DetailedReport, Report, detailed_report, detailed_reports, reports},
+    report::{DetailedReport, Report, detailed_report, detailed_reports, reports, topic_reports},
     share_offsets::{ShareOffset, alter_share_offsets, share_offsets, share_start_offsets},
     streams::{StreamsDetails, StreamsMember, Subtopology},
 };
@@ -55,9 +58,8 @@ pub async fn list(cluster: &mut ClusterClient) -> Result<GroupList, AttemptError
     cluster.check_listeners(&offsets)?;
     let mut groups = BTreeMap::new();
     for node in cluster.brokers().await? {
-        let client = cluster.broker(node).await?;
-        let response = client.call(&ListGroupsRequest::default(), REQUEST_TIMEOUT).await;
-        let response = cluster.check_result(&client, response)?;
+        let response = cluster.send_to(node, &ListGroupsRequest::default()).await;
+        let Some(response) = cluster.unless_unresponsive(node, response)? else { continue };
         match ErrorCode(response.error_code) {
             ErrorCode::NONE => {}
             error => return Err(AttemptError::new(error, &format!("the groups of broker {node}"), None)),

@@ -9,7 +9,7 @@ use quorate_protocol::{bodies::IncrementalAlterConfigsRequest, tags::TAG_REPORTS
 use super::requests::{check, describe_cluster};
 use crate::{
     cluster::{AttemptError, ClusterClient},
-    topics::config_changes,
+    resource_configs::config_changes,
 };
 
 /// Cordons all log directories of a broker.
@@ -18,7 +18,7 @@ pub(crate) async fn set(cluster: &mut ClusterClient, node: i32) -> Result<(), At
     if !describe_cluster(cluster).await?.unknown_tagged_fields.contains_key(&TAG_REPORTS_CORDONS) {
         return Err(AttemptError::Fatal(format!(
             "broker {node}: the cluster runs an earlier release or Apache Kafka: upgrade it, or with Kafka 4.3 or later set {} \
-             with kafka-configs",
+             with 'quorate config set --broker {node}'",
             CORDONED_LOG_DIRS.name
         )));
     }

@@ -32,7 +32,7 @@ pub(crate) fn missing_leader(
         };
         format!(
             "{topic}-{index} has no leader to copy from: {start}accept the loss of records with \
-             'kafka-leader-election.sh --bootstrap-server HOST:PORT --election-type unclean --topic {topic} --partition {index}'; a \
+             'quorate topic elect-leaders {topic} --partition {index} --unclean'; a \
              removed replica is deleted when its broker returns"
         )
     })

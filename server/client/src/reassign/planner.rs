@@ -83,7 +83,7 @@ pub(crate) fn drain(
                 if has_cordons { ("is cordoned or ", "uncordon or ") } else { ("", "") };
             return Err(format!(
                 "every other running broker {cordoned}already has a replica of {topic}-{index}: {uncordon}add a broker, or \
-                 lower the replication factor with kafka-reassign-partitions"
+                 lower the replication factor with 'quorate topic alter {topic} --replication-factor N'"
             ));
         };
         planner.shift(partition, node, to);

@@ -6,10 +6,9 @@ use quorate_metadata::configs::{keys, resource_type::TOPIC};
 use quorate_protocol::{
     bodies::{
         AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest, DescribeClusterResponse,
-        DescribeConfigsRequest, ElectLeadersRequest, ListPartitionReassignmentsRequest,
+        DescribeConfigsRequest, ListPartitionReassignmentsRequest,
         alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
         describe_configs_request::DescribeConfigsResource,
-        elect_leaders_request::TopicPartitions,
         text, topic_name,
     },
     errors::ErrorCode,
@@ -18,12 +17,12 @@ use quorate_protocol::{
 
 use super::planner::{Assignments, Broker, Brokers, MinIsrs};
 use crate::{
-    cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient},
+    cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, TopicDescription},
     offsets::TopicPartition,
 };
 
 /// Limits the time that the controller needs for a request.
-const PARTITIONS_PER_REQUEST: usize = 1000;
+pub(super) const PARTITIONS_PER_REQUEST: usize = 1000;
 
 const TOPICS_PER_REQUEST: usize = 100;
 
@@ -105,8 +104,18 @@ pub(crate) async fn topic_configs(
     cluster: &mut ClusterClient,
     names: &[&'static str],
 ) -> Result<BTreeMap<String, Vec<String>>, AttemptError> {
+    let topics = cluster.topics(None, false).await?;
+    configs_of(cluster, &topics, names).await
+}
+
+/// As [`topic_configs`], for some topics.
+pub(crate) async fn configs_of(
+    cluster: &mut ClusterClient,
+    topics: &[TopicDescription],
+    names: &[&'static str],
+) -> Result<BTreeMap<String, Vec<String>>, AttemptError> {
     let mut values = BTreeMap::new();
-    for topics in cluster.topics(None, false).await?.chunks(TOPICS_PER_REQUEST) {
+    for topics in topics.chunks(TOPICS_PER_REQUEST) {
         let resources = topics.iter().map(|topic| {
             DescribeConfigsResource::default()
                 .with_resource_type(TOPIC)
@@ -178,8 +187,18 @@ pub(crate) async fn assignments(
     Ok((original, targets))
 }
 
+/// Starts moves that keep the replication factor, also if another client has changed it since the plan.
 pub(crate) async fn start(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), String> {
+    start_with(cluster, moves, false).await
+}
+
+pub(super) async fn start_with(
+    cluster: &mut ClusterClient,
+    moves: &[Move],
+    may_change_factor: bool,
+) -> Result<(), String> {
     for request in reassignment_requests(moves, |one| Some(one.to.iter().copied().map(BrokerId).collect())) {
+        let request = request.with_allow_replication_factor_change(may_change_factor);
         cluster.retry(async |cluster| send_reassignments(cluster, &request).await).await?;
     }
     Ok(())
@@ -247,36 +266,4 @@ pub(crate) async fn displaced_leaders(
         displaced.extend(partitions.map(|one| (topic.name.clone(), one.index)));
     }
     Ok(displaced)
-}
-
-pub(crate) async fn elect_preferred_leaders(
-    cluster: &mut ClusterClient,
-    partitions: &[TopicPartition],
-) -> Result<(), String> {
-    for partitions in partitions.chunks(PARTITIONS_PER_REQUEST) {
-        let topics = partitions.chunk_by(|a, b| a.0 == b.0).filter_map(|partitions| {
-            let topic = TopicPartitions::default().with_topic(topic_name(&partitions.first()?.0));
-            Some(topic.with_partitions(partitions.iter().map(|(_, index)| *index).collect()))
-        });
-        let request = ElectLeadersRequest::default()
-            .with_topic_partitions(Some(topics.collect()))
-            .with_timeout_ms(CONTROLLER_TIMEOUT_MS);
-        cluster.retry(async |cluster| send_elections(cluster, &request).await).await?;
-    }
-    Ok(())
-}
-
-async fn send_elections(
-    cluster: &mut ClusterClient,
-    request: &ElectLeadersRequest,
-) -> Result<(), AttemptError> {
-    const SUBJECT: &str = "the election of preferred leaders";
-    let response = cluster.send_to_controller(request).await?;
-    for result in response.replica_election_results.iter().flat_map(|topic| &topic.partition_result) {
-        // The controller elects such a leader when it is in the ISR again.
-        if result.error_code != ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE.0 {
-            check(result.error_code, SUBJECT, result.error_message.as_deref())?;
-        }
-    }
-    check(response.error_code, SUBJECT, None)
 }

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     cluster::{AttemptError, ClusterClient},
-    topics::config_changes,
+    resource_configs::config_changes,
 };
 
 /// Each resource is an entry of the metadata log.
@@ -52,6 +52,24 @@ pub(crate) async fn remove(cluster: &mut ClusterClient, brokers: &Brokers) -> Re
     let topics = cluster.retry(throttled_topics).await?;
     let replicas = topics.iter().map(|topic| resource(TOPIC, topic, REPLICAS, [None, None]));
     alter(cluster, rates(brokers, None).chain(replicas).collect()).await
+}
+
+/// Removes the throttle from one topic, and from the brokers unless another topic has one.
+pub(crate) async fn remove_from(cluster: &mut ClusterClient, topic: &str) -> Result<(), String> {
+    let is_last = cluster.retry(throttled_topics).await?.iter().all(|throttled| throttled == topic)
+        && !cluster.retry(requests::has_hidden_topics).await?;
+    let brokers = if is_last { cluster.retry(requests::brokers).await? } else { Brokers::new() };
+    alter(cluster, rates(&brokers, None).chain([resource(TOPIC, topic, REPLICAS, [None, None])]).collect())
+        .await
+}
+
+pub(crate) async fn is_throttled(cluster: &mut ClusterClient, topic: &str) -> Result<bool, AttemptError> {
+    let topics = cluster.existing_topics([&topic.to_owned()]).await?;
+    Ok(requests::configs_of(cluster, &topics, &REPLICAS)
+        .await?
+        .values()
+        .flatten()
+        .any(|list| !list.is_empty()))
 }
 
 /// Removes the throttle from all brokers and topics. Returns false, and changes nothing, if no topic has one.

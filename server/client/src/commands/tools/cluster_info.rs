@@ -20,10 +20,13 @@ use super::{
     options::{Options, Outcome, Rule},
     tool::{Tool, report_on_stderr},
 };
-use crate::cluster::{
-    AttemptError, ClusterClient,
-    describe_quorum::{describe_request, is_denied, metadata_partition},
-    endpoint, topics_request,
+use crate::{
+    cluster::{
+        AttemptError, ClusterClient,
+        describe_quorum::{describe_request, is_denied, metadata_partition},
+        endpoint, topics_request,
+    },
+    resource_configs::CONTROLLER_ENDPOINTS,
 };
 
 /// These are not printed as unsupported, as only controllers have them.
@@ -36,8 +39,6 @@ const CONTROLLER_APIS: [ApiKey; 5] = [
 ];
 /// `Boolean.hashCode(false)`.
 const UNFENCED_HASH: i32 = 1237;
-/// The endpoint type of DescribeCluster for a controller's listener (KIP-919).
-const CONTROLLER_ENDPOINTS: i8 = 2;
 const ONE_BOOTSTRAP: Rule = Rule::ExactlyOne("bootstrap-server bootstrap-controller");
 
 pub(super) const API_VERSIONS: Tool = Tool {

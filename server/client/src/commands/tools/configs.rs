@@ -19,7 +19,7 @@ use super::{
     options::{Options, Outcome, Rule, number, usage},
     tool::{Tool, report_on_stderr},
 };
-use crate::{cluster::ClusterClient, groups, topics::config_changes};
+use crate::{cluster::ClusterClient, groups, resource_configs::config_changes};
 
 /// The entity types that are resources, with the source of their dynamic configs.
 const RESOURCES: [(&str, i8, Source); 5] = [

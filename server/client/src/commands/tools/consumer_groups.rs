@@ -3,12 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::{
-    bodies::{
-        DeleteGroupsRequest, GroupId, OffsetDeleteRequest,
-        list_groups_response::ListedGroup,
-        offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
-        text, topic_name,
-    },
+    bodies::{DeleteGroupsRequest, GroupId, list_groups_response::ListedGroup, text},
     errors::ErrorCode,
 };
 
@@ -181,16 +176,9 @@ async fn delete_offsets(options: &Options, cluster: &mut ClusterClient, group: &
     let (partitions, unknown_topics) = selected_partitions(options, cluster).await?;
     let mut topics = BTreeMap::<&String, Vec<_>>::new();
     for (topic, index) in &partitions {
-        topics
-            .entry(topic)
-            .or_default()
-            .push(OffsetDeleteRequestPartition::default().with_partition_index(*index));
+        topics.entry(topic).or_default().push(*index);
     }
-    let topics = topics.into_iter().map(|(name, partitions)| {
-        OffsetDeleteRequestTopic::default().with_name(topic_name(name.clone())).with_partitions(partitions)
-    });
-    let request =
-        OffsetDeleteRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.collect());
+    let request = groups::deletion_request(group, topics);
     let response = call(cluster, Node::Coordinator(group), &request).await?;
     let mut codes =
         BTreeMap::from_iter(partitions.into_iter().map(|partition| (partition, response.error_code)));

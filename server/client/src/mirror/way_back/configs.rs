@@ -13,7 +13,7 @@ use quorate_protocol::{
 
 use crate::{
     cluster::{AttemptError, ClusterClient},
-    topics::config_changes,
+    resource_configs::config_changes,
 };
 
 const NO_LIMIT: &str = "9223372036854775807";

@@ -14,7 +14,7 @@ use quorate_protocol::{
 use super::configs::{Config, Configs, Overrides};
 use crate::{
     cluster::{AttemptError, ClusterClient},
-    topics::config_changes,
+    resource_configs::config_changes,
 };
 
 const PREFIXES: [&str; 3] = ["errors.deadletterqueue.", "share.", "streams."];

@@ -1,0 +1,176 @@
+//! Reassignments within one topic: to another replication factor, or to chosen replicas.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_metadata::configs::keys::topic::MIN_INSYNC_REPLICAS;
+
+use super::{
+    planner::Brokers,
+    replication_factor,
+    requests::{self, Move},
+    throttle,
+};
+use crate::{
+    cluster::{AttemptError, ClusterClient, TopicDescription},
+    disks::full_directories,
+    terminal::plural::plural,
+    topics::describe_configs,
+};
+
+/// The planned reassignments of partitions of one topic.
+#[derive(Clone, Debug)]
+pub struct Reassignment {
+    /// Also has the selected moves that are in progress already. Without any, the topic is as requested.
+    pub moves: Vec<Move>,
+    /// Sentences about risks and delays.
+    pub warnings: Vec<String>,
+    brokers: Brokers,
+}
+
+/// The state that a plan starts from.
+struct Present {
+    topic: TopicDescription,
+    ongoing: BTreeMap<i32, Move>,
+    brokers: Brokers,
+    min_isr: usize,
+}
+
+impl Reassignment {
+    /// Plans `factor` replicas for each partition, and changes nothing. Repeated after an interruption, it keeps the moves in
+    /// progress unless they wait for a stopped broker.
+    pub async fn to_replication_factor(
+        cluster: &mut ClusterClient,
+        topic: &str,
+        factor: usize,
+    ) -> Result<Self, AttemptError> {
+        if factor == 0 {
+            return Err(AttemptError::Fatal("the replication factor must be at least 1".to_owned()));
+        }
+        let mut present = Present::read(cluster, topic).await?;
+        let mut loads = BTreeMap::new();
+        for other in cluster.topics(None, false).await?.iter().filter(|other| other.name != topic) {
+            let replicas = other.partitions.iter().flat_map(|partition| &partition.replicas);
+            replicas.for_each(|node| *loads.entry(*node).or_default() += 1);
+        }
+        let running = present.brokers.iter().filter(|(_, broker)| broker.is_running).map(|(node, _)| *node);
+        for node in full_directories(cluster, running.collect()).await.into_keys() {
+            present.brokers.entry(node).and_modify(|broker| broker.is_disk_full = true);
+        }
+        let Present { topic: described, ongoing, brokers, .. } = &present;
+        let moves =
+            replication_factor::plan((topic, &described.partitions), ongoing, brokers, &loads, factor);
+        present.into_plan(moves.map_err(AttemptError::Fatal)?)
+    }
+
+    /// Plans the move of one partition to `replicas`, the preferred leader first.
+    pub(crate) async fn to_replicas(
+        cluster: &mut ClusterClient,
+        (topic, index): (&str, i32),
+        replicas: &[i32],
+    ) -> Result<Self, AttemptError> {
+        let present = Present::read(cluster, topic).await?;
+        let partition = present.topic.select(Some(index)).map_err(AttemptError::Fatal)?.first();
+        let current = partition.map(|partition| partition.replicas.clone()).unwrap_or_default();
+        for (at, node) in replicas.iter().enumerate() {
+            let problem = match present.brokers.get(node) {
+                _ if replicas.iter().take(at).any(|earlier| earlier == node) => "is named twice".to_owned(),
+                None => "is not registered: check its node.id".to_owned(),
+                Some(broker) if broker.is_cordoned && !current.contains(node) => {
+                    format!("is cordoned: it gets no new replicas until 'quorate broker uncordon {node}'")
+                }
+                Some(_) => continue,
+            };
+            return Err(AttemptError::Fatal(format!("broker {node} {problem}")));
+        }
+        let ongoing = present.ongoing.get(&index);
+        let from = ongoing.map_or(current, |one| one.from.clone());
+        let is_moving = ongoing.is_some() || from != replicas;
+        let planned = Move { topic: topic.to_owned(), index, from, to: replicas.to_vec() };
+        present.into_plan(Vec::from_iter(is_moving.then_some(planned)))
+    }
+
+    /// Starts the moves, and does not wait for them. A throttle, in bytes per second, stays until it is removed.
+    pub async fn start(&self, cluster: &mut ClusterClient, throttle: Option<i64>) -> Result<(), String> {
+        if let Some(rate) = throttle.filter(|_| !self.moves.is_empty()) {
+            throttle::set(cluster, &self.brokers, &self.moves, rate).await?;
+        }
+        requests::start_with(cluster, &self.moves, true).await
+    }
+}
+
+impl Present {
+    async fn read(cluster: &mut ClusterClient, name: &str) -> Result<Self, AttemptError> {
+        let own = async |cluster: &mut ClusterClient| {
+            let moves = requests::ongoing(cluster).await?.into_iter().filter(|one| one.topic == name);
+            Ok(BTreeMap::from_iter(moves.map(|one| (one.index, one))))
+        };
+        // The first list brings the broker's metadata up to date, and the second shows that no move has changed since.
+        let ongoing = own(cluster).await?;
+        let topic = cluster.topic(name, false).await?;
+        cluster.check_listeners(std::slice::from_ref(&topic))?;
+        let mut later = own(cluster).await?;
+        // A move that has completed is taken for one in progress, with the same target.
+        later.retain(|index, one| ongoing.get(index) != Some(one));
+        if !later.is_empty() {
+            return Err(AttemptError::Retriable(format!("another client keeps reassigning topic '{name}'")));
+        }
+        let configs = describe_configs(cluster, name).await?;
+        let min_isr = configs.iter().find(|config| config.key == MIN_INSYNC_REPLICAS.name);
+        let min_isr = min_isr.and_then(|config| config.value.parse().ok()).unwrap_or(1);
+        Ok(Self { topic, ongoing, brokers: requests::brokers(cluster).await?, min_isr })
+    }
+
+    fn into_plan(self, moves: Vec<Move>) -> Result<Reassignment, AttemptError> {
+        let (name, min_isr) = (&self.topic.name, self.min_isr);
+        if let Some(one) = moves.iter().find(|one| one.to.len() < one.from.len().min(min_isr)) {
+            let factor = one.to.len();
+            return Err(AttemptError::Fatal(format!(
+                "topic '{name}' has min.insync.replicas={min_isr}, more than {}: first lower that config to {factor}",
+                plural(factor, "replica")
+            )));
+        }
+        Ok(Reassignment { warnings: self.warnings(&moves), moves, brokers: self.brokers })
+    }
+
+    fn warnings(&self, moves: &[Move]) -> Vec<String> {
+        let is_lowered = |one: &Move| one.to.len() < one.from.len();
+        let has_full = |one: &Move| {
+            one.adding().any(|node| self.brokers.get(node).is_some_and(|broker| broker.is_disk_full))
+        };
+        let keeps_lagging = |one: &Move| {
+            let isr =
+                self.topic.partition(one.index).map(|partition| partition.isr.as_slice()).unwrap_or_default();
+            one.to.iter().any(|node| one.from.contains(node) && !isr.contains(node))
+        };
+        let racks = |nodes: &mut dyn Iterator<Item = &i32>| {
+            BTreeSet::from_iter(nodes.filter_map(|node| self.brokers.get(node)?.rack.as_ref())).len()
+        };
+        let all_racks = racks(&mut self.brokers.keys());
+        let warning = |applies: &dyn Fn(&Move) -> bool, consequence: &str| {
+            let mut affected = moves.iter().filter(|one| applies(one));
+            let first = affected.next()?;
+            let partitions = plural(affected.count() + 1, "partition");
+            Some(format!("{partitions}, first {}-{}, {consequence}", first.topic, first.index))
+        };
+        let warnings = [
+            warning(
+                &|one| is_lowered(one) && one.to.len() == 1,
+                "will have one replica: the loss of its disk loses the records",
+            ),
+            warning(
+                &|one| is_lowered(one) && one.to.len() > 1 && one.to.len() == self.min_isr,
+                "will have no more replicas than min.insync.replicas: producers with acks=all fail while one of them is down",
+            ),
+            warning(
+                &|one| is_lowered(one) && keeps_lagging(one),
+                "will wait for a replica that is not in sync",
+            ),
+            warning(&has_full, "will wait for a broker with a full disk"),
+            warning(
+                &|one| racks(&mut one.to.iter()) < all_racks.min(one.to.len()),
+                "will have replicas in the same rack: 'quorate rebalance' spreads them when the other racks can take them",
+            ),
+        ];
+        warnings.into_iter().flatten().collect()
+    }
+}
