@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
-use quorate_client::commands::args::ClientCommand;
+use quorate_client::commands::args::{ClientCommand, ConfigCommand, DumpLogArgs, ProfileArgs, TokenCommand};
 
 use super::{
     consensus::args::ConsensusCommand,
@@ -30,18 +30,31 @@ pub(crate) enum Command {
     Certificate(CertificateCommand),
     #[command(flatten)]
     Client(ClientCommand),
+    /// List and change the configs of the cluster, and of brokers, groups and topics, and the log levels of a node.
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    /// Create, list, renew and expire delegation tokens.
+    #[command(subcommand)]
+    Token(TokenCommand),
+    /// Save the addresses and logins of clusters under names, and choose the default.
+    Profile(ProfileArgs),
     /// Manage the controller quorum and the metadata log.
     #[command(subcommand)]
     Consensus(ConsensusCommand),
     /// Manage the log directories of a node that is not running.
     #[command(subcommand)]
     LogDirs(LogDirsCommand),
+    /// Print the records of segment files, without a cluster: of a stray directory, a kept segment, or the bucket.
+    DumpLog(DumpLogArgs),
     /// Check that the node in this container is ready: the health check of the image.
     Health {
         /// After a start, also fail until the node's replicas are in the ISR, and a listed controller is a voter: the
         /// readiness probe of a rolling update
         #[arg(long)]
         caught_up: bool,
+        /// Print the result as one line of JSON
+        #[arg(long)]
+        json: bool,
     },
     /// Run one of Kafka's scripts, with its flags, output and exit codes.
     Tool(ToolArgs),
@@ -112,6 +125,9 @@ pub(crate) struct ServerArgs {
     /// Validate the configuration, print every effective value with its origin, and exit
     #[arg(long)]
     pub(crate) check: bool,
+    /// With --check: print the result as one line of JSON
+    #[arg(long, requires = "check", conflicts_with = "recovery")]
+    pub(crate) json: bool,
     /// Neither bootstrap a cluster nor exit if the metadata log is lost or damaged: serve this node's metadata to 'quorate
     /// consensus recover', and continue in the generation that it begins. With an intact log, the node runs as usual
     #[arg(long, conflicts_with = "check")]
@@ -150,6 +166,9 @@ pub(crate) struct AcceptLossArgs {
     /// A config that overrides the file and the environment; may be repeated
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub(crate) overrides: Vec<String>,
+    /// Print the result as one line of JSON
+    #[arg(long)]
+    pub(crate) json: bool,
 }
 
 #[derive(Args, Debug)]
@@ -232,4 +251,40 @@ pub(crate) struct ExecChildArgs {
     pub(crate) parent: u32,
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
     pub(crate) command: Vec<std::ffi::OsString>,
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+
+    /// The first runs until it is stopped, and the second has Kafka's flags.
+    const WITHOUT_JSON: [&str; 2] = ["quorate dev", "quorate tool"];
+
+    /// Returns the visible commands below `command`, each with whether it has `--json`.
+    fn leaves(command: &clap::Command, parents: &str) -> Vec<(String, bool)> {
+        let name = format!("{parents} {}", command.get_name()).trim_start().to_owned();
+        if !command.has_subcommands() {
+            return vec![(name, command.get_arguments().any(|arg| arg.get_long() == Some("json")))];
+        }
+        let visible = command
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set() && command.get_name() != "help");
+        visible.flat_map(|command| leaves(command, &name)).collect()
+    }
+
+    #[test]
+    fn every_command_has_json_and_is_in_its_reference() {
+        let mut root = Cli::command();
+        // This copies global flags to the subcommands.
+        root.build();
+        let (with, without): (Vec<_>, Vec<_>) = leaves(&root, "").into_iter().partition(|(_, has)| *has);
+        assert_eq!(Vec::from_iter(without.into_iter().map(|(name, _)| name)), WITHOUT_JSON);
+        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/json.md")).unwrap();
+        let is_named = |name: &&str| ['`', ' '].iter().any(|end| page.contains(&format!("`{name}{end}")));
+        let names = with.iter().filter_map(|(name, _)| name.strip_prefix("quorate "));
+        let missing = Vec::from_iter(names.filter(|name| !is_named(name)));
+        assert!(missing.is_empty(), "docs/json.md lacks {missing:?}");
+    }
 }

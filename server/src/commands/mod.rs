@@ -14,7 +14,7 @@ mod tool;
 mod version;
 
 use clap::Parser as _;
-use quorate_client::terminal::signals;
+use quorate_client::terminal::{output::with_json, signals};
 
 use self::args::{Cli, Command};
 use crate::process::exit::Failure;
@@ -24,13 +24,19 @@ pub(crate) fn run() -> Result<(), Failure> {
     signals::emulate_default_actions().map_err(Failure::new)?;
     match Cli::parse().command {
         Command::Dev(args) => dev::run(&args),
-        Command::Server(args) => server::run(&args),
-        Command::Secure(args) => secure::run(&args).map_err(Failure::Failed),
-        Command::Certificate(command) => secure::run_certificate(&command).map_err(Failure::Failed),
+        Command::Server(args) => with_json(args.json, || server::run(&args)),
+        Command::Secure(args) => with_json(args.issue.json, || secure::run(&args)).map_err(Failure::Failed),
+        Command::Certificate(command) => {
+            with_json(command.issue().json, || secure::run_certificate(&command)).map_err(Failure::Failed)
+        }
         Command::Client(command) => quorate_client::commands::run(&command).map_err(Failure::Failed),
+        Command::Config(command) => quorate_client::commands::run_config(&command).map_err(Failure::Failed),
+        Command::Token(command) => quorate_client::commands::run_token(&command).map_err(Failure::Failed),
+        Command::Profile(args) => quorate_client::commands::run_profile(&args).map_err(Failure::Failed),
         Command::Consensus(command) => consensus::run(&command),
         Command::LogDirs(command) => log_dirs::run(&command),
-        Command::Health { caught_up } => health::run(caught_up),
+        Command::DumpLog(args) => quorate_client::commands::dump_log(&args).map_err(Failure::Failed),
+        Command::Health { caught_up, json } => with_json(json, || health::run(caught_up)),
         Command::Tool(args) => tool::run(&args),
         Command::Version(args) => {
             outputln!("{}", version::text(args.json));

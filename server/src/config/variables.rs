@@ -1,5 +1,7 @@
 //! Configs in environment variables, named as in the container images of Kafka.
 
+use quorate_client::config::{PROFILE_VARIABLE, VARIABLE};
+
 use super::{
     container,
     endpoints::{self, Endpoint},
@@ -25,7 +27,8 @@ pub(super) fn read(environment: &[(String, String)], notes: &mut Vec<String>) ->
             let origin = Origin::Environment(variable.clone());
             match known_key(variable) {
                 Some(key) => assignments.push(Assignment { key, value: value.clone(), origin }),
-                None if is_service_variable(name) || variable == "QUORATE_COMMAND_CONFIG" => {}
+                None if is_service_variable(name)
+                    || [VARIABLE, PROFILE_VARIABLE].contains(&variable.as_str()) => {}
                 None if variable == container::VARIABLE || (is_container && container::reads(variable)) => {}
                 None if secret_files::key_of(variable).is_some() => {}
                 None if variable == JVM_OPTIONS && JaasFile::of(environment).is_some() => {}

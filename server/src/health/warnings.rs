@@ -33,7 +33,7 @@ pub(crate) async fn log_ineffective_configs(broker: Arc<Broker>) {
             tracing::warn!(
                 target: LOGGER,
                 "{name}={value} has no effect after the bootstrap: the cluster's value is {effective}. Change it with \
-                 'kafka-configs.sh --entity-type brokers --entity-default --alter --add-config {name}={value}'"
+                 'quorate config set {name}={value}'"
             );
         }
     }

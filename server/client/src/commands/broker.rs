@@ -1,8 +1,11 @@
 //! `quorate broker`: cordons, drains and unregisters brokers.
 
+use serde_json::json;
+
 use super::{
     args::BrokerCommand,
     can_stop, cordon,
+    partitions::disks,
     reassign::{Layout, drain},
 };
 use crate::{
@@ -10,7 +13,7 @@ use crate::{
     cluster::{AttemptError, ClusterClient},
     quorum,
     reassign::requests,
-    terminal::{plural::plural, table::list},
+    terminal::{json, plural::plural, table::list},
 };
 
 pub(super) async fn run(command: &BrokerCommand, mut cluster: ClusterClient) -> Result<(), String> {
@@ -19,6 +22,8 @@ pub(super) async fn run(command: &BrokerCommand, mut cluster: ClusterClient) -> 
         BrokerCommand::DrainOthers(args) => drain::others(args, cluster).await,
         BrokerCommand::AcceptLoss(args) => super::accept_loss::run(args, cluster).await,
         BrokerCommand::CanStop(args) => can_stop::run(args, cluster).await,
+        BrokerCommand::Disks(args) => disks::describe(args, cluster).await,
+        BrokerCommand::MoveReplica(args) => disks::move_replica(args, cluster).await,
         BrokerCommand::Cordon(args) => cordon::cordon(&args.nodes, cluster).await,
         BrokerCommand::Uncordon(args) => cordon::uncordon(&args.nodes, cluster).await,
         BrokerCommand::Unregister { node, .. } => unregister(*node, &mut cluster).await,
@@ -28,10 +33,11 @@ pub(super) async fn run(command: &BrokerCommand, mut cluster: ClusterClient) -> 
 
 /// Unregisters all brokers except `keep`, once they have stopped.
 async fn unregister_others(keep: &[i32], cluster: &mut ClusterClient) -> Result<(), String> {
+    json::print(json!({ "unregistered_brokers": [] }));
     let mut nodes = Vec::from_iter(cluster.retry(requests::brokers).await?.into_keys());
     nodes.retain(|node| !keep.contains(node));
     if nodes.is_empty() {
-        outputln!("no broker to unregister: the cluster has none besides {}", list(keep));
+        textln!("no broker to unregister: the cluster has none besides {}", list(keep));
         return Ok(());
     }
     require_drained(&nodes, keep, cluster).await?;
@@ -66,13 +72,19 @@ async fn unregister(node: i32, cluster: &mut ClusterClient) -> Result<(), String
     let replicas = partitions.filter(|partition| partition.replicas.contains(&node)).count();
     let has_hidden_topics = cluster.retry(requests::has_hidden_topics).await?;
     brokers::unregister(cluster, node).await?;
-    outputln!("unregistered broker {node}");
+    textln!("unregistered broker {node}");
     if replicas > 0 {
         outputln!("it still has {}: run 'quorate broker drain {node}'", plural(replicas, "replica"));
     } else if has_hidden_topics {
         outputln!("it may still have replicas of topics that this user may not describe");
     }
-    if quorum::is_voter(cluster, node).await {
+    let is_voter = quorum::is_voter(cluster, node).await;
+    let replica_count = (replicas > 0 || !has_hidden_topics).then_some(replicas);
+    json::push(
+        "unregistered_brokers",
+        json!({ "broker": node, "replica_count": replica_count, "voter": is_voter }),
+    );
+    if is_voter {
         outputln!(
             "it is still a voter: with Raft, run 'quorate consensus remove-voter {node}' unless it returns"
         );

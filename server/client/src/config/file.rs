@@ -96,12 +96,7 @@ impl ClientFile {
     pub fn add_scram_login(&mut self, mechanism: ScramMechanism, user: &str, password: &Secret) {
         self.add(client_keys::SASL_MECHANISM, mechanism.name());
         match self.format {
-            Format::Java => {
-                const MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
-                let [user, password] =
-                    [user, password.expose()].map(|text| text.replace('\\', r"\\").replace('"', "\\\""));
-                self.add(JAAS, &format!(r#"{MODULE} required username="{user}" password="{password}";"#));
-            }
+            Format::Java => self.add_scram_module(user, password, ""),
             Format::Librdkafka => {
                 self.add(client_keys::SASL_USERNAME, user);
                 self.add(client_keys::SASL_PASSWORD, password.expose());
@@ -109,9 +104,26 @@ impl ClientFile {
         }
     }
 
+    /// Also selects Java's format, because librdkafka cannot log in with a delegation token.
+    pub(crate) fn add_token_login(&mut self, mechanism: ScramMechanism, id: &str, hmac: &Secret) {
+        self.format = Format::Java;
+        self.add(client_keys::SASL_MECHANISM, mechanism.name());
+        self.add_scram_module(id, hmac, r#" tokenauth="true""#);
+    }
+
+    fn add_scram_module(&mut self, user: &str, password: &Secret, options: &str) {
+        const MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+        let [user, password] =
+            [user, password.expose()].map(|text| text.replace('\\', r"\\").replace('"', "\\\""));
+        self.add(JAAS, &format!(r#"{MODULE} required username="{user}" password="{password}"{options};"#));
+    }
+
     pub fn text(&self) -> String {
         let lines = self.configs.iter().map(|(key, value)| match self.format {
             Format::Java => format!("{key}={}\n", ascii(&properties_file::escape_value(value.expose()))),
+            Format::Librdkafka if !is_literal(key) => {
+                format!("{key}={}\n", properties_file::escape_value(value.expose()))
+            }
             Format::Librdkafka => {
                 format!("{key}={}\n", value.expose().replace('\n', r"\n").replace('\r', r"\r"))
             }
@@ -130,8 +142,13 @@ pub fn create_private(path: &Path, content: impl AsRef<[u8]>) -> Result<(), Stri
 /// Inline PEM needs escapes to fit on a line, but a backslash in a credential or a path is a character of it.
 fn keep_backslashes(line: &str) -> String {
     let key = line.split('=').next().unwrap_or_default().trim();
-    let is_literal = [".username", ".password", ".secret", ".location"].iter().any(|end| key.ends_with(end));
-    if is_literal { line.replace('\\', r"\\") } else { line.to_owned() }
+    if is_literal(key) { line.replace('\\', r"\\") } else { line.to_owned() }
+}
+
+fn is_literal(key: &str) -> bool {
+    [".username", ".password", ".secret", ".location", ".user.info", ".token"]
+        .iter()
+        .any(|end| key.ends_with(end))
 }
 
 /// Java reads properties as ISO-8859-1.

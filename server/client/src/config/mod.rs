@@ -1,7 +1,9 @@
 //! The security settings of a client, from the file of `--command-config`.
 
+mod copy;
 mod file;
 pub mod jaas_file;
+pub(crate) mod profiles;
 mod providers;
 
 use std::{
@@ -19,6 +21,7 @@ use quorate_security::{Principal, Properties, Secret, client_keys::SECURITY_PROT
 
 pub use self::{
     file::{ClientFile, Format, create_private},
+    profiles::{PROFILE_VARIABLE, has_implicit_profile},
     providers::{Providers, environment},
 };
 use crate::dial::Dialer;
@@ -28,6 +31,21 @@ pub const VARIABLE: &str = "QUORATE_COMMAND_CONFIG";
 
 /// The beginnings of the keys with which a client verifies brokers.
 const TRUST_KEYS: [&str; 4] = ["ssl.truststore.", "ssl.ca.", "ssl.endpoint.", "enable.ssl."];
+
+pub(crate) const REGISTRY_URL: &str = "schema.registry.url";
+
+/// The beginnings of the keys of a schema registry's client. They have no effect on the connections to brokers.
+const REGISTRY_KEYS: [&str; 3] = ["schema.registry.", "basic.auth.", "bearer.auth."];
+
+/// Reads a client file for another server than a broker, such as a schema registry, and resolves the placeholders of its
+/// settings.
+pub fn read_properties(path: &Path) -> Result<Properties, String> {
+    let read = ClientFile::read(path).and_then(|mut file| {
+        resolve_placeholders(&mut file, |key| is_registry_key(key) || is_security_key(key) || key == "url")?;
+        Ok(file.configs.iter().map(|(key, value)| (key, value.expose())).collect())
+    });
+    read.map_err(|problem| format!("{}: {problem}", path.display()))
+}
 
 /// The default is `PLAINTEXT`. Keys for other purposes than connecting are ignored, so that the file of an application serves.
 #[derive(Clone, Debug, Default)]
@@ -48,7 +66,7 @@ impl ClientConfig {
 
     /// As [`ClientConfig::read`], for configs in memory.
     pub fn new(mut file: ClientFile) -> Result<Self, String> {
-        resolve_placeholders(&mut file)?;
+        resolve_placeholders(&mut file, |key| is_security_key(key) || key == "bootstrap.servers")?;
         let properties: Properties = file.configs.iter().map(|(key, value)| (key, value.expose())).collect();
         // A misspelt key must not send records in plain text.
         if properties.get(SECURITY_PROTOCOL).is_none()
@@ -143,7 +161,7 @@ impl ClientConfig {
 }
 
 /// Without `config.providers`, `${` is text, for example of a password.
-fn resolve_placeholders(file: &mut ClientFile) -> Result<(), String> {
+fn resolve_placeholders(file: &mut ClientFile, is_used: fn(&str) -> bool) -> Result<(), String> {
     if file.configs.iter().all(|(key, _)| key != keys::CONFIG_PROVIDERS.name) {
         return Ok(());
     }
@@ -152,9 +170,7 @@ fn resolve_placeholders(file: &mut ClientFile) -> Result<(), String> {
         file.configs.iter().map(|(key, value)| (key.as_str(), value.expose())),
         &environment,
     );
-    for (key, value) in
-        file.configs.iter_mut().filter(|(key, _)| is_security_key(key) || key == "bootstrap.servers")
-    {
+    for (key, value) in file.configs.iter_mut().filter(|(key, _)| is_used(key)) {
         *value = Secret::new(
             providers.resolve(value.expose(), true).map_err(|problem| format!("{key}: {problem}"))?,
         );
@@ -162,8 +178,12 @@ fn resolve_placeholders(file: &mut ClientFile) -> Result<(), String> {
     Ok(())
 }
 
+fn is_registry_key(key: &str) -> bool {
+    REGISTRY_KEYS.iter().any(|start| key.starts_with(start))
+}
+
 fn is_security_key(key: &str) -> bool {
-    ["ssl", "sasl", "security"].iter().any(|word| key.to_lowercase().contains(word))
+    !is_registry_key(key) && ["ssl", "sasl", "security"].iter().any(|word| key.to_lowercase().contains(word))
 }
 
 #[cfg(test)]
@@ -188,7 +208,7 @@ mod tests {
         {
             assert!(config(text).unwrap_err().contains(SECURITY_PROTOCOL), "{text}");
         }
-        assert!(!config("acks=all").unwrap().is_secured());
+        assert!(!config("acks=all\nschema.registry.ssl.truststore.location=x").unwrap().is_secured());
     }
 
     #[test]

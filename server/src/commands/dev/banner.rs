@@ -51,12 +51,18 @@ pub(crate) fn started(plan: &Plan, program: &Path, pid: impl Fn(ProcessRole) -> 
     text
 }
 
-/// The message after all nodes have become ready.
-pub(crate) fn ready(plan: &Plan, program: &Path, command_config: Option<&Path>, took: Duration) -> String {
+/// The message after all nodes have become ready. If the user `has_profile`, a command without an address uses that.
+pub(crate) fn ready(
+    plan: &Plan,
+    program: &Path,
+    command_config: Option<&Path>,
+    has_profile: bool,
+    took: Duration,
+) -> String {
     let program = quoted(program.display());
     let first = plan.nodes.first().map(NodePlan::address).unwrap_or_default();
-    let bootstrap =
-        if plan.port == 9092 || command_config.is_some() { String::new() } else { format!(" -b {first}") };
+    let is_found = (plan.port == 9092 || command_config.is_some()) && !has_profile;
+    let bootstrap = if is_found { String::new() } else { format!(" -b {first}") };
     let export = command_config
         .map(|file| format!("export {VARIABLE}={}\n    ", quoted(file.display())))
         .unwrap_or_default();
@@ -144,14 +150,16 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part} is missing in\n{text}");
         }
-        let text = ready(&plan, Path::new("/bin/quorate"), None, Duration::from_millis(812));
+        let text = ready(&plan, Path::new("/bin/quorate"), None, false, Duration::from_millis(812));
         assert!(text.starts_with("ready in 812 ms\n"), "{text}");
         assert!(text.contains("open the console: http://127.0.0.1:9094/\n"), "{text}");
         assert!(!text.contains("migrate"), "{text}");
         let mut plan = plan;
         plan.mirror_source = Some("k:1".to_owned());
-        let text = ready(&plan, Path::new("/bin/quorate"), None, Duration::ZERO);
+        let text = ready(&plan, Path::new("/bin/quorate"), None, false, Duration::ZERO);
         assert!(text.contains("move in from k:1:\n    /bin/quorate migrate source\n"), "{text}");
+        let text = ready(&plan, Path::new("/bin/quorate"), None, true, Duration::ZERO);
+        assert!(text.contains("produce demo -b 127.0.0.1:9092 "), "{text}");
     }
 
     #[test]

@@ -209,7 +209,13 @@ impl Cluster {
         let took = self.clock.now().since(self.started);
         output!(
             "{}",
-            banner::ready(&self.plan, &self.program, secrets.map(secured::command_config).as_deref(), took)
+            banner::ready(
+                &self.plan,
+                &self.program,
+                secrets.map(secured::command_config).as_deref(),
+                quorate_client::config::has_implicit_profile(),
+                took
+            )
         );
         self.watch(&mut signals).await;
         self.stop_all(&mut signals).await;

@@ -164,7 +164,9 @@ fn format(args: &FormatArgs) -> Result<(), Failure> {
         match (config.roles.controller, formatted.is_empty()) {
             (true, true) => store_users(&config, &users)?,
             (true, false) => {
-                errorln!("quorate: --add-scram has no effect after the first start: use kafka-configs")
+                errorln!(
+                    "quorate: --add-scram has no effect after the first start: use 'quorate user create'"
+                )
             }
             (false, _) => {
                 errorln!("quorate: --add-scram has no effect on a broker: pass it on the controllers")

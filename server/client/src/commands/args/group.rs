@@ -17,6 +17,24 @@ pub enum GroupCommand {
     /// Reset the committed offsets of a group without members, or the start offsets of a share group. Prints the old and new offsets, and commits the new ones only
     /// with --execute.
     ResetOffsets(ResetOffsetsArgs),
+    /// Delete the offsets that a group has for topics to which no member subscribes. A share group must have no members.
+    DeleteOffsets(DeleteOffsetsArgs),
+}
+
+#[derive(Args, Debug)]
+pub struct DeleteOffsetsArgs {
+    /// The group
+    pub(crate) group: String,
+    #[command(flatten)]
+    pub(crate) scope: ResetScope,
+    /// Print the offsets, and delete none
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
 }
 
 #[derive(Args, Debug)]
@@ -67,7 +85,7 @@ pub struct ResetOffsetsArgs {
     pub(crate) cluster: ClusterArgs,
 }
 
-/// The partitions whose offsets are reset.
+/// The partitions whose offsets are reset or deleted.
 #[derive(Args, Debug)]
 #[group(required = true, multiple = false)]
 pub struct ResetScope {

@@ -1,13 +1,19 @@
 //! The arguments of the commands. Their doc comments are the help texts.
 
 mod acl;
+mod client_file;
 mod cluster;
+mod config;
 mod consensus;
 mod group;
 mod lifecycle;
 mod mirror;
+mod partitions;
+mod profile;
 mod quota;
 mod reassign;
+mod records;
+mod token;
 mod topic;
 mod transaction;
 mod user;
@@ -15,22 +21,28 @@ mod user;
 use clap::{Args, Subcommand};
 use quorate_protocol::endpoint::Endpoint;
 
-use self::cluster::ConfigArgs;
+use self::client_file::ConfigArgs;
+pub(crate) use self::records::{Input, Layout, PrintArgs};
 pub use self::{
     acl::{AclArgs, AclCommand, AclResources, WhyArgs},
     cluster::ClusterArgs,
+    config::{ConfigCommand, ConfigKeysArgs, ConfigListArgs, ConfigSetArgs},
     consensus::{BackupArgs, FinalizeArgs, ResumeCleanupArgs, SetVotersArgs, SwitchArgs},
     group::{
-        GroupCommand, GroupDeleteArgs, GroupDescribeArgs, GroupListArgs, ResetOffsetsArgs, ResetScope,
-        ResetTarget, TopicPartitions,
+        DeleteOffsetsArgs, GroupCommand, GroupDeleteArgs, GroupDescribeArgs, GroupListArgs, ResetOffsetsArgs,
+        ResetScope, ResetTarget, TopicPartitions,
     },
     lifecycle::{CanStopArgs, FeatureCommand},
     mirror::{
         MigrateArgs, MirrorArgs, MirrorCommand, MirrorStatusArgs, PromotionArgs, SelectionArgs, SpecArgs,
         TopicsArgs,
     },
+    partitions::{DeleteRecordsArgs, DisksArgs, ElectLeadersArgs, MoveReplicaArgs, TopicReassignArgs},
+    profile::ProfileArgs,
     quota::{EntityArgs, QuotaCommand},
     reassign::{BrokerCommand, CordonArgs, DrainArgs, ReassignArgs, RebalanceArgs, UnregisterArgs},
+    records::{ConsumeArgs, DumpLogArgs, ProduceArgs},
+    token::{TokenArgs, TokenCommand, TokenCreateArgs},
     topic::{
         TopicAdoptArgs, TopicAlterArgs, TopicCommand, TopicCreateArgs, TopicDeleteArgs, TopicDescribeArgs,
         TopicRestoreArgs,
@@ -38,25 +50,30 @@ pub use self::{
     transaction::{TransactionArgs, TransactionCommand},
     user::{PasswordArgs, UserCommand},
 };
-pub(crate) use self::{mirror::Start, transaction::TransactionTarget};
-use crate::offsets::Isolation;
+pub(crate) use self::{
+    config::ConfigTarget,
+    mirror::Start,
+    partitions::{MoveOptions, PartitionFilter},
+    profile::{ProfileCommand, ProfileCreateArgs},
+    transaction::TransactionTarget,
+};
 
 #[derive(Debug, Subcommand)]
 pub enum ClientCommand {
-    /// Create, list, describe, alter, delete and adopt topics.
+    /// Create, list, describe, alter, delete and adopt topics, delete their records, and move their partitions.
     #[command(subcommand)]
     Topic(TopicCommand),
     /// Write records: one for each line of standard input, or the one of --value.
     Produce(ProduceArgs),
-    /// Read records and print their values.
+    /// Read, decode and filter records, and print them.
     Consume(ConsumeArgs),
-    /// List, describe and delete consumer, share and streams groups, and reset their offsets.
+    /// List, describe and delete consumer, share and streams groups, and reset or delete their offsets.
     #[command(subcommand)]
     Group(GroupCommand),
     /// List, describe and abort transactions.
     #[command(subcommand)]
     Transaction(TransactionCommand),
-    /// Check that a node can stop, empty a broker, and remove it from the cluster.
+    /// Check that a node can stop, list the disks of a broker, empty it, and remove it from the cluster.
     #[command(subcommand)]
     Broker(BrokerCommand),
     /// Spread replicas and preferred leaders evenly over racks and running brokers, and wait until they have moved.
@@ -144,6 +161,9 @@ pub struct DoctorArgs {
     /// The time for which a request is retried
     #[arg(long, value_name = "SECONDS", default_value_t = 15)]
     timeout: u64,
+    /// Print the result as one line of JSON
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     config: ConfigArgs,
 }
@@ -151,72 +171,6 @@ pub struct DoctorArgs {
 impl DoctorArgs {
     pub(crate) fn cluster(&self) -> ClusterArgs {
         let bootstrap_server = self.broker.as_ref().map(Endpoint::to_string);
-        ClusterArgs { bootstrap_server, timeout: self.timeout, config: self.config.clone() }
+        ClusterArgs { bootstrap_server, timeout: self.timeout, json: self.json, config: self.config.clone() }
     }
-}
-
-#[derive(Args, Debug)]
-pub struct ProduceArgs {
-    /// The topic
-    pub(crate) topic: String,
-    /// The value of a single record, instead of the lines of standard input
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) value: Option<String>,
-    /// Write a single record without a value, which deletes its key from a compacted topic
-    #[arg(long, conflicts_with = "value")]
-    pub(crate) tombstone: bool,
-    /// The key of each record
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) key: Option<String>,
-    /// A header of each record; may be repeated
-    #[arg(long = "header", value_name = "NAME=VALUE")]
-    pub(crate) headers: Vec<String>,
-    /// The partition [default: by the hash of the key, as Kafka's clients do, or round robin without a key]
-    #[arg(long, value_name = "P", value_parser = clap::value_parser!(i32).range(0..))]
-    pub(crate) partition: Option<i32>,
-    /// The acknowledgements to wait for: all in-sync replicas, or 1, the leader only; a retry may then duplicate records
-    #[arg(long, default_value = "all", value_parser = ["all", "1"])]
-    pub(crate) acks: String,
-    /// The compression codec
-    #[arg(long, default_value = "none", value_parser = ["none", "gzip", "snappy", "lz4", "zstd"])]
-    pub(crate) compression: String,
-    #[command(flatten)]
-    pub(crate) cluster: ClusterArgs,
-}
-
-#[derive(Args, Debug)]
-pub struct ConsumeArgs {
-    /// The topic
-    pub(crate) topic: String,
-    /// Read as a member of this consumer group: start at its committed offsets, commit the offsets of the printed records,
-    /// and share the partitions with the other members
-    #[arg(long, value_name = "GROUP")]
-    pub(crate) group: Option<String>,
-    /// Read as a member of this share group, a queue: accept each record once it is printed. The group's configs
-    /// share.auto.offset.reset (default: latest) and share.isolation.level apply instead of --offset and --isolation
-    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "partition", "offset", "isolation"])]
-    pub(crate) share: Option<String>,
-    /// The partition [default: all]
-    #[arg(long, value_name = "P", value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "group")]
-    pub(crate) partition: Option<i32>,
-    /// The offset to start from, `beginning` or `end`; with --group, for partitions without a committed offset
-    #[arg(long, value_name = "OFFSET", default_value = "beginning")]
-    pub(crate) offset: String,
-    /// Same as --offset beginning, the default; with --share, start there in partitions that the group has never read
-    #[arg(long, conflicts_with = "offset")]
-    pub(crate) from_beginning: bool,
-    /// With read_committed, skip aborted transactions, and read only up to the first open one
-    #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted")]
-    pub(crate) isolation: Isolation,
-    /// Wait for new records at the end of the log
-    #[arg(long)]
-    pub(crate) follow: bool,
-    /// The maximum number of records to read before exiting
-    #[arg(long, value_name = "N")]
-    pub(crate) max: Option<u64>,
-    /// Print partition, offset, timestamp, headers and key before each value
-    #[arg(long)]
-    pub(crate) details: bool,
-    #[command(flatten)]
-    pub(crate) cluster: ClusterArgs,
 }

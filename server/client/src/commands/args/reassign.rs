@@ -2,7 +2,7 @@
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
 
-use super::{AcceptLossArgs, CanStopArgs, cluster::ClusterArgs};
+use super::{AcceptLossArgs, CanStopArgs, DisksArgs, MoveReplicaArgs, cluster::ClusterArgs};
 
 #[derive(Debug)]
 pub enum BrokerCommand {
@@ -14,6 +14,8 @@ pub enum BrokerCommand {
     Uncordon(CordonArgs),
     CanStop(CanStopArgs),
     AcceptLoss(AcceptLossArgs),
+    Disks(DisksArgs),
+    MoveReplica(MoveReplicaArgs),
 }
 
 // The syntax of `BrokerCommand`, in which `--keep` selects another variant. A doc comment would be a help text.
@@ -35,6 +37,10 @@ enum Syntax {
     CanStop(CanStopArgs),
     /// Admit a broker that waits because it has lost the last complete replica of partitions. It first shows them.
     AcceptLoss(AcceptLossArgs),
+    /// List the log directories of brokers with their free space, or the sizes of their replicas.
+    Disks(DisksArgs),
+    /// Move a replica to another log directory of its broker, and wait until it has moved.
+    MoveReplica(MoveReplicaArgs),
 }
 
 impl FromArgMatches for BrokerCommand {
@@ -52,6 +58,8 @@ impl FromArgMatches for BrokerCommand {
             Syntax::Uncordon(args) => Self::Uncordon(args),
             Syntax::CanStop(args) => Self::CanStop(args),
             Syntax::AcceptLoss(args) => Self::AcceptLoss(args),
+            Syntax::Disks(args) => Self::Disks(args),
+            Syntax::MoveReplica(args) => Self::MoveReplica(args),
         })
     }
 

@@ -2,7 +2,10 @@
 
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::cluster::ClusterArgs;
+use super::{
+    cluster::ClusterArgs,
+    partitions::{DeleteRecordsArgs, ElectLeadersArgs, MoveOptions, PartitionFilter, TopicReassignArgs},
+};
 
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {
@@ -19,7 +22,7 @@ pub enum TopicCommand {
         #[command(flatten)]
         cluster: ClusterArgs,
     },
-    /// Change the configs of a topic, or add partitions.
+    /// Change the configs or the replication factor of a topic, or add partitions.
     Alter(TopicAlterArgs),
     /// Delete a topic with all its records.
     Delete(TopicDeleteArgs),
@@ -27,6 +30,12 @@ pub enum TopicCommand {
     Adopt(TopicAdoptArgs),
     /// Restore a deleted tiered topic from the bucket, or list those that can be restored.
     Restore(TopicRestoreArgs),
+    /// Delete the oldest records of a topic: those before an offset or a time, or all.
+    DeleteRecords(DeleteRecordsArgs),
+    /// Move one partition to the brokers that you name, and wait until it has moved.
+    Reassign(TopicReassignArgs),
+    /// Elect the preferred leaders, or with --unclean any replica for the partitions without a leader.
+    ElectLeaders(ElectLeadersArgs),
 }
 
 #[derive(Args, Debug)]
@@ -96,11 +105,17 @@ pub struct TopicDescribeArgs {
     /// The topics [default: all]
     pub(crate) topics: Vec<String>,
     #[command(flatten)]
+    pub(crate) filter: PartitionFilter,
+    #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
 }
 
+/// The changes of `quorate topic alter` that move no replica, and so have no dry run.
+const OTHER_CHANGES: [&str; 3] = ["partitions", "configs", "deleted_configs"];
+
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true))]
+#[command(group = ArgGroup::new("move").args(["dry_run", "throttle", "no_wait"]).multiple(true).conflicts_with_all(OTHER_CHANGES))]
 pub struct TopicAlterArgs {
     /// The name of the topic
     pub(crate) topic: String,
@@ -113,6 +128,12 @@ pub struct TopicAlterArgs {
     /// A topic config to delete, so that the value of the brokers applies; may be repeated
     #[arg(long = "delete-config", value_name = "KEY", group = "change")]
     pub(crate) deleted_configs: Vec<String>,
+    /// The new number of replicas of each partition. The command waits until they are in sync, and continues when it is
+    /// repeated
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..), group = "change", conflicts_with_all = OTHER_CHANGES)]
+    pub(crate) replication_factor: Option<i16>,
+    #[command(flatten)]
+    pub(crate) moves: MoveOptions,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
 }

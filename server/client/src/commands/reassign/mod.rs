@@ -5,10 +5,14 @@
 pub(super) mod cancel;
 pub(super) mod drain;
 mod layout;
+pub(super) mod of_topic;
 mod progress;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_metadata::command::Election;
+use serde_json::json;
 
 pub(super) use self::{layout::Layout, report::print_cordoned};
 use super::args::ReassignArgs;
@@ -16,10 +20,11 @@ use crate::{
     cluster::{AttemptError, ClusterClient},
     disks::{FREE_SPACE, full_directories},
     reassign::{
-        Move,
+        Move, elections,
         planner::{self, Assignments, Brokers, MinIsrs},
         requests, throttle,
     },
+    terminal::json,
 };
 
 #[derive(Clone, Copy)]
@@ -38,12 +43,13 @@ struct Plan {
 
 pub(super) async fn rebalance(args: &ReassignArgs, mut cluster: ClusterClient) -> Result<(), String> {
     let layout = Layout::read(&mut cluster).await?;
+    report::begin_json(args.dry_run);
     let plan = plan(Goal::Rebalance, layout, &mut cluster).await?;
     if args.dry_run {
         return Ok(());
     }
     match Box::pin(execute(Goal::Rebalance, &plan, args, &mut cluster)).await?.pop_first() {
-        None => outputln!("the rebalance is complete"),
+        None => textln!("the rebalance is complete"),
         // The files of removed replicas are deleted later.
         Some((_, directory)) => outputln!(
             "the rebalance is complete, but {directory} is full: if 'quorate doctor' still reports that in a minute, {FREE_SPACE}; then repeat the command, which elects its leaders"
@@ -64,11 +70,12 @@ async fn plan(goal: Goal<'_>, layout: Layout, cluster: &mut ClusterClient) -> Re
         Goal::Rebalance => planner::rebalance(&brokers, &min_isrs, &redirected),
     };
     let moves = moves(&original, &targets, &planned);
-    report::print_plan(&moves, &report::loads_table(&brokers, &original, &planned));
+    report::print_plan(&moves, &report::loads(&brokers, &original, &planned));
     if let Goal::Rebalance = goal {
         report::print_imbalances(&brokers, &planned);
     }
     let lack_of_space = report::lack_of_space(&brokers, &min_isrs, &planned);
+    json::print(json!({ "lacks_space": lack_of_space.is_some() }));
     if let Some(lack_of_space) = &lack_of_space {
         outputln!("{lack_of_space}");
     }
@@ -92,7 +99,7 @@ async fn execute(
             );
         }
         requests::start(cluster, moves).await?;
-        progress::wait(cluster).await?;
+        progress::wait(cluster, None).await?;
         if args.throttle.is_some() {
             throttle::remove(cluster, brokers).await?;
         }
@@ -107,7 +114,8 @@ async fn execute(
         displaced.retain(|partition| {
             !planned.get(partition).and_then(|to| to.first()).is_some_and(|node| full.contains_key(node))
         });
-        requests::elect_preferred_leaders(cluster, &displaced).await?;
+        // The controller elects a preferred leader that is out of sync when it is in the ISR again.
+        elections::elect(cluster, Election::Preferred, &displaced).await?;
         cluster.retry(requests::require_all_topics).await?;
         verify(moves, &cluster.retry(requests::assignments).await?.0).map(|()| full)
     };

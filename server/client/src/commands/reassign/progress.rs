@@ -9,6 +9,7 @@ use crate::{
     cluster::{AttemptError, ClusterClient},
     disks::{FREE_SPACE, full_directories},
     reassign::{
+        Move,
         obstacles::{awaited, missing_leader, missing_target, stopped_brokers},
         requests,
     },
@@ -19,10 +20,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Limits the work of each poll.
 const EXAMINED_TOPICS_MAX: usize = 10_000;
 
-/// Waits until no reassignment is in progress, and prints changes of the progress.
-pub(super) async fn wait(cluster: &mut ClusterClient) -> Result<(), String> {
+/// Waits until no reassignment is in progress, or none of the partitions of `only`, and prints changes of the progress.
+pub(super) async fn wait(cluster: &mut ClusterClient, only: Option<&[Move]>) -> Result<(), String> {
+    let only = only.map(|moves| BTreeSet::from_iter(moves.iter().map(|one| (one.topic.as_str(), one.index))));
+    let is_awaited =
+        |one: &Move| only.as_ref().is_none_or(|only| only.contains(&(one.topic.as_str(), one.index)));
     let mut printed = String::new();
-    while let Some(progress) = cluster.retry(progress).await? {
+    while let Some(progress) = cluster.retry(async |cluster| progress(cluster, &is_awaited).await).await? {
         if progress != printed {
             outputln!("{progress}");
             printed = progress;
@@ -33,8 +37,11 @@ pub(super) async fn wait(cluster: &mut ClusterClient) -> Result<(), String> {
 }
 
 /// Describes the reassignments in progress; `None` if there are none.
-async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, AttemptError> {
-    let ongoing = requests::ongoing(cluster).await?;
+async fn progress(
+    cluster: &mut ClusterClient,
+    is_awaited: &impl Fn(&Move) -> bool,
+) -> Result<Option<String>, AttemptError> {
+    let ongoing = Vec::from_iter(requests::ongoing(cluster).await?.into_iter().filter(is_awaited));
     if ongoing.is_empty() {
         return Ok(None);
     }
@@ -48,7 +55,7 @@ async fn progress(cluster: &mut ClusterClient) -> Result<Option<String>, Attempt
     let topics = cluster.existing_topics(names.into_iter().take(EXAMINED_TOPICS_MAX)).await?;
     let topics: BTreeMap<_, _> = topics.iter().map(|topic| (&topic.name, &topic.partitions)).collect();
     // The metadata may already have the result of a reassignment that has completed meanwhile.
-    let ongoing = requests::ongoing(cluster).await?;
+    let ongoing = Vec::from_iter(requests::ongoing(cluster).await?.into_iter().filter(is_awaited));
     let described = ongoing
         .iter()
         .filter_map(|one| Some((one, topics.get(&one.topic)?.get(usize::try_from(one.index).ok()?)?)));

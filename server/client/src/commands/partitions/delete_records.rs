@@ -1,0 +1,78 @@
+//! `quorate topic delete-records`: raises the log start offsets of partitions.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+
+use crate::{
+    cluster::ClusterClient,
+    commands::args::DeleteRecordsArgs,
+    offsets::parse_time,
+    terminal::{confirmation::confirm, json, plural::plural, table::table},
+    topics::{Before, RecordDeletion},
+};
+
+pub(crate) async fn run(args: &DeleteRecordsArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    let topic = &args.topic;
+    let before = match (args.before_offset, &args.before_time) {
+        (Some(offset), _) => Before::Offset(offset),
+        (None, Some(time)) => Before::Time(parse_time(time, cluster.runtime.clock.wall_ms())?),
+        (None, None) => Before::End,
+    };
+    let plan =
+        cluster.retry(async |cluster| RecordDeletion::plan(cluster, topic, &args.partitions, before).await);
+    let plan = plan.await?;
+    let rows = plan.partitions.iter().map(|(index, range)| {
+        [i64::from(*index), range.start, range.before, range.end, range.count()]
+            .map(|number| number.to_string())
+    });
+    let header = ["PARTITION", "START OFFSET", "NEW START OFFSET", "END OFFSET", "RECORDS TO DELETE"];
+    output!("{}", table(header, &Vec::from_iter(rows)));
+    let records = |count: i64| format!("{} of topic '{topic}'", plural(count, "record"));
+    if args.dry_run {
+        print_json(args, &plan, &BTreeMap::new());
+        textln!("dry run: {} would be deleted", records(plan.count()));
+        return Ok(());
+    }
+    if !args.yes && plan.count() > 0 {
+        outputln!("This deletes {} for good.", records(plan.count()));
+        confirm()?;
+    }
+    // Also without records: the replicas may not have confirmed an interrupted deletion.
+    let results = plan.execute(&mut cluster).await?;
+    let deleted = print_json(args, &plan, &results);
+    for (index, result) in &results {
+        match result {
+            Ok(start) => textln!("partition {index} starts at offset {start}"),
+            Err(problem) => errorln!("quorate: {problem}"),
+        }
+    }
+    textln!("deleted {}", records(deleted));
+    match results.values().filter(|result| result.is_err()).count() {
+        0 => Ok(()),
+        failed => {
+            Err(format!("the deletion has failed in {} of {}", failed, plural(results.len(), "partition")))
+        }
+    }
+}
+
+/// Returns the number of records in the partitions without an error.
+fn print_json(
+    args: &DeleteRecordsArgs,
+    plan: &RecordDeletion,
+    results: &BTreeMap<i32, Result<i64, String>>,
+) -> i64 {
+    let mut total = 0_i64;
+    for (index, range) in &plan.partitions {
+        let result = results.get(index).cloned().unwrap_or(Ok(range.before));
+        let count = result.is_ok().then(|| range.count());
+        total = total.saturating_add(count.unwrap_or(0));
+        let item = json!({
+            "partition": index, "start_offset": range.start, "new_start_offset": result.as_ref().ok(),
+            "end_offset": range.end, "record_count": count, "error": result.as_ref().err(),
+        });
+        json::push("partitions", item);
+    }
+    json::print(json!({ "topic": args.topic, "dry_run": args.dry_run, "record_count": total }));
+    total
+}

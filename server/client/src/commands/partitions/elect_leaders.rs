@@ -1,0 +1,105 @@
+//! `quorate topic elect-leaders`: preferred and unclean elections.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use quorate_metadata::command::Election;
+use quorate_protocol::errors::ErrorCode;
+use serde_json::json;
+
+use crate::{
+    cluster::{AttemptError, ClusterClient, PartitionDescription},
+    commands::args::ElectLeadersArgs,
+    offsets::TopicPartition,
+    reassign::elections,
+    terminal::{
+        confirmation::confirm,
+        json,
+        plural::plural,
+        table::{list, table},
+    },
+};
+
+/// The time for which the result waits for the metadata of a broker that lags behind the controller.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(3);
+
+type Partitions = BTreeMap<TopicPartition, PartitionDescription>;
+
+pub(crate) async fn run(args: &ElectLeadersArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    let election = if args.unclean { Election::Unclean } else { Election::Preferred };
+    let mut before = cluster.retry(async |cluster| selected(args, cluster).await).await?;
+    before.retain(|_, partition| is_needed(election, partition));
+    json::print(json!({ "unclean": args.unclean, "dry_run": args.dry_run, "partitions": [] }));
+    if before.is_empty() {
+        let leader = if args.unclean { "a leader" } else { "its preferred leader" };
+        textln!("no election is needed: each partition has {leader}");
+        return Ok(());
+    }
+    let partitions = plural(before.len(), "partition");
+    if args.dry_run {
+        print(&before, &before, &BTreeMap::new());
+        textln!("dry run: {partitions} would have an election");
+        return Ok(());
+    }
+    if args.unclean && !args.yes {
+        let rows = before
+            .iter()
+            .map(|((topic, index), one)| [topic.clone(), index.to_string(), list(&one.replicas)]);
+        output!("{}", table(["TOPIC", "PARTITION", "REPLICAS"], &Vec::from_iter(rows)));
+        outputln!("In {partitions}, the records that the running replicas lack are lost for good.");
+        confirm()?;
+    }
+    let failed = elections::elect(&mut cluster, election, &Vec::from_iter(before.keys().cloned())).await?;
+    let is_pending = |(name, partition): (&TopicPartition, &PartitionDescription)| {
+        before.contains_key(name) && !failed.contains_key(name) && is_needed(election, partition)
+    };
+    let (mut cluster, mut after) = (cluster.with_timeout(METADATA_TIMEOUT), Partitions::new());
+    let settled = cluster.retry(async |cluster| {
+        after = selected(args, cluster).await?;
+        if after.iter().any(is_pending) { Err(AttemptError::Retriable(String::new())) } else { Ok(()) }
+    });
+    // The elections are committed, whatever the metadata shows.
+    drop(settled.await);
+    print(&before, &after, &failed);
+    textln!("elected {}", plural(before.len() - failed.len(), "leader"));
+    match failed.len() {
+        0 => Ok(()),
+        count => Err(format!(
+            "the election has failed in {count} of {partitions}: start their brokers, and repeat it"
+        )),
+    }
+}
+
+fn is_needed(election: Election, partition: &PartitionDescription) -> bool {
+    match election {
+        Election::Preferred => partition.replicas.first() != Some(&partition.leader),
+        Election::Unclean => partition.leader < 0 && !partition.lacks_listener,
+    }
+}
+
+async fn selected(args: &ElectLeadersArgs, cluster: &mut ClusterClient) -> Result<Partitions, AttemptError> {
+    let mut partitions = Partitions::new();
+    for topic in cluster.topics(args.topic.as_ref().map(std::slice::from_ref), false).await? {
+        let own = topic.select_all(&args.partitions).map_err(AttemptError::Fatal)?;
+        partitions.extend(own.into_iter().map(|one| ((topic.name.clone(), one.index), one.clone())));
+    }
+    Ok(partitions)
+}
+
+fn print(before: &Partitions, after: &Partitions, failed: &BTreeMap<TopicPartition, ErrorCode>) {
+    let mut rows = Vec::new();
+    for (name @ (topic, index), partition) in before {
+        let leader = after.get(name).and_then(|now| now.reachable_leader().ok());
+        let error = failed.get(name).map(|error| match *error {
+            ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE => "the preferred leader is not in sync",
+            _ => "no running replica can lead",
+        });
+        let item = json!({
+            "topic": topic, "partition": index, "replicas": partition.replicas, "leader": leader, "error": error,
+        });
+        json::push("partitions", item);
+        let leader = leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string());
+        let note = error.unwrap_or_default().to_owned();
+        rows.push([topic.clone(), index.to_string(), list(&partition.replicas), leader, note]);
+    }
+    text!("{}", table(["TOPIC", "PARTITION", "REPLICAS", "LEADER", "NOTE"], &rows));
+}

@@ -1,0 +1,114 @@
+//! `quorate topic describe` with a filter: lists the partitions that lack in-sync replicas or a leader.
+
+use std::collections::BTreeMap;
+
+use quorate_metadata::configs::keys::topic::MIN_INSYNC_REPLICAS;
+use serde_json::json;
+
+use crate::{
+    cluster::{ClusterClient, PartitionDescription, TopicDescription},
+    commands::args::PartitionFilter,
+    reassign::{Assignments, requests::configs_of},
+    terminal::{
+        json,
+        table::{list, table},
+    },
+};
+
+/// `adding` has the replicas that reassignments add, which are not missing while they copy.
+pub(crate) async fn print(
+    filter: PartitionFilter,
+    topics: &[TopicDescription],
+    adding: &Assignments,
+    cluster: &mut ClusterClient,
+) -> Result<(), String> {
+    let mut min_isrs = BTreeMap::new();
+    if filter.under_min_isr {
+        min_isrs = cluster
+            .retry(async |cluster| configs_of(cluster, topics, &[MIN_INSYNC_REPLICAS.name]).await)
+            .await?;
+    }
+    json::print(json!({ "partitions": [] }));
+    let mut rows = Vec::new();
+    for topic in topics {
+        let min_isr = min_isrs.get(&topic.name).and_then(|values| values.first()?.parse().ok());
+        for partition in &topic.partitions {
+            let adding =
+                adding.get(&(topic.name.clone(), partition.index)).map(Vec::as_slice).unwrap_or_default();
+            if !matches(filter, partition, adding, min_isr) {
+                continue;
+            }
+            let PartitionDescription { index, replicas, isr, .. } = partition;
+            let missing =
+                Vec::from_iter(replicas.iter().filter(|node| !isr.contains(node) && !adding.contains(node)));
+            let leader = partition.reachable_leader().ok();
+            let item = json!({
+                "topic": topic.name, "partition": index, "leader": leader, "replicas": replicas, "isr": isr,
+                "missing_replicas": missing,
+            });
+            json::push("partitions", item);
+            let absent = if partition.lacks_listener { "lacks this listener" } else { "none" };
+            let leader = leader.map_or_else(|| absent.to_owned(), |leader| leader.to_string());
+            rows.push([
+                topic.name.clone(),
+                index.to_string(),
+                leader,
+                list(replicas),
+                list(isr),
+                list(missing),
+            ]);
+        }
+    }
+    // As with Kafka's tool, a script can test for empty output.
+    if rows.is_empty() {
+        errorln!("quorate: no partition matches");
+    } else {
+        text!("{}", table(["TOPIC", "PARTITION", "LEADER", "REPLICAS", "ISR", "MISSING"], &rows));
+    }
+    Ok(())
+}
+
+/// The conditions of `kafka-topics`. Several filters select the partitions of each.
+fn matches(
+    filter: PartitionFilter,
+    partition: &PartitionDescription,
+    adding: &[i32],
+    min_isr: Option<usize>,
+) -> bool {
+    let is_offline = partition.leader < 0 && !partition.lacks_listener;
+    let factor = partition.replicas.iter().filter(|node| !adding.contains(node)).count();
+    (filter.offline && is_offline)
+        || (filter.under_replicated && partition.isr.len() < factor)
+        || (filter.under_min_isr && (is_offline || min_isr.is_some_and(|min| partition.isr.len() < min)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_filter_has_its_condition() {
+        let selected = |leader, isr: &[i32], adding: &[i32]| {
+            let (replicas, isr, offline) = (vec![1, 2, 3], isr.to_vec(), Vec::new());
+            let partition = PartitionDescription {
+                index: 0,
+                leader,
+                lacks_listener: false,
+                epoch: 0,
+                replicas,
+                isr,
+                offline,
+            };
+            [0, 1, 2].map(|at| {
+                let filter =
+                    PartitionFilter { under_replicated: at == 0, under_min_isr: at == 1, offline: at == 2 };
+                matches(filter, &partition, adding, Some(2))
+            })
+        };
+        assert_eq!(selected(1, &[1, 2, 3], &[]), [false; 3]);
+        assert_eq!(selected(1, &[1, 2], &[3]), [false; 3]);
+        assert_eq!(selected(1, &[1, 2], &[]), [true, false, false]);
+        assert_eq!(selected(1, &[1], &[]), [true, true, false]);
+        assert_eq!(selected(-1, &[1, 2], &[]), [true; 3]);
+    }
+}

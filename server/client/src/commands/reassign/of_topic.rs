@@ -1,0 +1,87 @@
+//! `quorate topic alter --replication-factor` and `quorate topic reassign`. They leave the moves of other topics alone.
+
+use serde_json::json;
+
+use super::{progress, report, verify};
+use crate::{
+    cluster::ClusterClient,
+    commands::args::{MoveOptions, TopicAlterArgs, TopicReassignArgs},
+    reassign::{Move, Reassignment, requests, throttle},
+    terminal::{json, plural::plural, table::list},
+};
+
+pub(crate) async fn change_factor(
+    args: &TopicAlterArgs,
+    factor: i16,
+    mut cluster: ClusterClient,
+) -> Result<(), String> {
+    let (topic, factor) = (&args.topic, usize::from(factor.unsigned_abs()));
+    let plan = cluster
+        .retry(async |cluster| Reassignment::to_replication_factor(cluster, topic, factor).await)
+        .await?;
+    json::print(json!({ "replication_factor": factor }));
+    if execute(topic, &plan, &args.moves, &mut cluster).await? {
+        textln!("topic '{topic}' has replication factor {factor}");
+    }
+    Ok(())
+}
+
+pub(crate) async fn reassign(args: &TopicReassignArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    let TopicReassignArgs { topic, partition, replicas, .. } = args;
+    let plan = cluster
+        .retry(async |cluster| Reassignment::to_replicas(cluster, (topic, *partition), replicas).await);
+    if execute(topic, &plan.await?, &args.moves, &mut cluster).await? {
+        textln!("{topic}-{partition} has the replicas {}", list(replicas));
+    }
+    Ok(())
+}
+
+/// Prints the plan, starts it, and waits for it, as far as `options` permit. Returns whether it is complete.
+async fn execute(
+    topic: &str,
+    plan: &Reassignment,
+    options: &MoveOptions,
+    cluster: &mut ClusterClient,
+) -> Result<bool, String> {
+    let Reassignment { moves, warnings, .. } = plan;
+    json::print(json!({
+        "topic": topic, "dry_run": options.dry_run, "moves": [], "warnings": warnings, "complete": moves.is_empty(),
+    }));
+    report::print_moves(moves);
+    let copies = plural(moves.iter().flat_map(Move::adding).count(), "replica");
+    outputln!("{} to reassign, {copies} to copy", plural(moves.len(), "partition"));
+    warnings.iter().for_each(|warning| outputln!("warning: {warning}"));
+    if options.dry_run {
+        return Ok(false);
+    }
+    plan.start(cluster, options.throttle).await?;
+    if options.no_wait && !moves.is_empty() {
+        let throttle = if options.throttle.is_some() { " and to remove the throttle" } else { "" };
+        textln!(
+            "the reassignments are in progress: to wait for them{throttle}, repeat the command without --no-wait"
+        );
+        return Ok(false);
+    }
+    let finished = finish(topic, moves, options, cluster).await;
+    finished.map_err(|problem| format!("{problem}; repeat the command to continue"))?;
+    json::print(json!({ "complete": true }));
+    Ok(true)
+}
+
+async fn finish(
+    topic: &str,
+    moves: &[Move],
+    options: &MoveOptions,
+    cluster: &mut ClusterClient,
+) -> Result<(), String> {
+    progress::wait(cluster, Some(moves)).await?;
+    let is_throttled = cluster.retry(async |cluster| throttle::is_throttled(cluster, topic).await).await?;
+    if is_throttled && options.throttle.is_some() {
+        throttle::remove_from(cluster, topic).await?;
+    } else if is_throttled {
+        outputln!(
+            "topic '{topic}' has an earlier throttle, which stays: repeat the command with --throttle to remove it"
+        );
+    }
+    verify(moves, &cluster.retry(requests::assignments).await?.0)
+}
