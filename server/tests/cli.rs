@@ -19,7 +19,10 @@ use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use tempfile::TempDir;
 
 fn quorate() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_quorate"))
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    // Not that of the developer.
+    command.env("QUORATE_PROFILE", "");
+    command
 }
 
 fn run(command: &mut Command) -> Output {

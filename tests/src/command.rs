@@ -8,6 +8,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+const PROFILE_VARIABLE: &str = "QUORATE_PROFILE";
+
 /// The result of a command.
 #[derive(Debug)]
 pub struct Output {
@@ -22,7 +24,7 @@ pub struct Output {
 /// # Panics
 /// If the command cannot be started.
 pub fn run(command: &mut Command, input: &str, within: Duration) -> Output {
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    without_profile(command).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let (mut stdin, mut stdout, mut stderr) =
         (child.stdin.take().unwrap(), child.stdout.take().unwrap(), child.stderr.take().unwrap());
@@ -56,6 +58,16 @@ pub fn run(command: &mut Command, input: &str, within: Duration) -> Output {
             stderr: err.join().unwrap() + if status.is_none() { "\nkilled after a timeout" } else { "" },
         }
     })
+}
+
+/// Keeps `quorate` from the profiles of the developer, unless the command has a config directory of its own.
+pub fn without_profile(command: &mut Command) -> &mut Command {
+    let sets = |variable: &str| command.get_envs().any(|(name, _)| name == variable);
+    match (sets(PROFILE_VARIABLE), sets("XDG_CONFIG_HOME")) {
+        (true, _) => command,
+        (false, true) => command.env_remove(PROFILE_VARIABLE),
+        (false, false) => command.env(PROFILE_VARIABLE, ""),
+    }
 }
 
 /// A process in the background. It is killed on drop.

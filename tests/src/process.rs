@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use crate::{cluster::wait_for, command::Background};
+use crate::{
+    cluster::wait_for,
+    command::{Background, without_profile},
+};
 
 /// The process is killed on drop.
 pub struct Process {
@@ -23,7 +26,7 @@ impl Process {
         fs::create_dir_all(&directory).unwrap();
         let file = |name| File::options().create(true).append(true).open(directory.join(name)).unwrap();
         command.current_dir(&directory).stdin(Stdio::piped()).stdout(file("stdout")).stderr(file("stderr"));
-        Self { child: Background(command.spawn().unwrap()), directory }
+        Self { child: Background(without_profile(command).spawn().unwrap()), directory }
     }
 
     pub fn write(&mut self, text: &str) {

@@ -13,7 +13,7 @@ class Program {
    * @param {string} cwd
    */
   constructor([file, ...args], env, cwd) {
-    const child = spawn(file, args, { env: { ...process.env, ...env }, cwd });
+    const child = spawn(file, args, { env: { ...process.env, QUORATE_PROFILE: "", ...env }, cwd });
     // The exit code reports a program that has ended before its input.
     child.stdin.on("error", () => {});
     this.#child = child;

@@ -12,6 +12,7 @@ use quorate_tests::{
     backend::copied_library,
     clients::Client,
     cluster::{binary, free_ports, run, wait_for},
+    command::without_profile,
     etcd::Release,
     share::{Feed, ShareGroup},
 };
@@ -36,7 +37,7 @@ impl Dev {
         let mut command = Command::new(binary());
         command.args(["dev", "--nodes", "2", "--port", &port.to_string(), "--data-dir"]);
         command.arg(directory.join("data")).args(arguments).stdin(Stdio::null());
-        let process = command.stdout(File::create(&output).unwrap()).spawn().unwrap();
+        let process = without_profile(&mut command).stdout(File::create(&output).unwrap()).spawn().unwrap();
         let dev = Self { process, output };
         dev.wait_line("Ctrl-C stops the cluster");
         dev

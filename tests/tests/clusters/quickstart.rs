@@ -8,7 +8,10 @@ use std::{
     time::Duration,
 };
 
-use quorate_tests::cluster::{Background, binary, free_ports, run, wait_for};
+use quorate_tests::{
+    cluster::{Background, binary, free_ports, run, wait_for},
+    command::without_profile,
+};
 
 const PAGE: &str = include_str!("../../../docs/quickstart.md");
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -33,7 +36,7 @@ pub(crate) fn matches(expected: &str, output: &str) -> bool {
 
 pub(crate) fn start_cluster(shell: &mut Command, directory: &Path) -> (Background, String) {
     let file = directory.join("output");
-    let process = Background(shell.stdout(File::create(&file).unwrap()).spawn().unwrap());
+    let process = Background(without_profile(shell).stdout(File::create(&file).unwrap()).spawn().unwrap());
     let ready = || fs::read_to_string(&file).ok().filter(|output| output.contains("Ctrl-C"));
     (process, wait_for("quorate dev", TIMEOUT, ready))
 }

@@ -181,5 +181,9 @@ fn a_streams_group_shows_missing_topics_tasks_and_offsets() {
     succeed(&cluster, reset, "");
     assert_eq!(partition(&describe_until(&cluster, "app", "type streams"), "words", 0), ["0", "2", "2"]);
     assert_eq!(succeed(&cluster, "tool kafka-consumer-groups --list", ""), "");
+    assert!(
+        succeed(&cluster, "group delete-offsets app --all-topics --yes", "").contains("deleted 2 offsets")
+    );
+    assert!(fail(&cluster, "group delete-offsets app --all-topics --yes").contains("has no offset"));
     assert_eq!(succeed(&cluster, "group delete app", ""), "deleted group 'app'\n");
 }

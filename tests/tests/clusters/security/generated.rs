@@ -12,6 +12,7 @@ use std::{
 use quorate_tests::{
     clients::{kafka_tool, python},
     cluster::{Background, Output, binary, free_ports, http_get, installed, run, wait_for, wait_within},
+    command::without_profile,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -75,6 +76,7 @@ impl Shell {
         let mut shell = Command::new("sh");
         shell.arg("-ec").arg(format!("{}; {line}", self.prelude)).current_dir(&self.directory);
         shell.env("PORT", self.port.to_string()).env_remove("QUORATE_BINARY");
+        without_profile(&mut shell);
         shell
     }
 
