@@ -5,6 +5,7 @@ mod circles;
 mod config_keys;
 mod imports;
 mod prose;
+mod runbooks;
 mod test_code;
 
 use std::{
