@@ -2,7 +2,9 @@
 
 use std::{io, time::Duration};
 
+use quorate_client::terminal::json;
 use quorate_consensus::runtime::Clock;
+use serde_json::json;
 
 use crate::{
     health::{readiness::State, socket},
@@ -18,17 +20,23 @@ pub(crate) fn run(caught_up: bool) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
     let response =
         runtime.block_on(async { Clock::system().timeout(RESPONSE_TIMEOUT, socket::query()).await });
-    match response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+    let response = response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    json::print(json!({ "ready": false, "state": null, "reason": null, "catching_up": null }));
+    if let Ok((state, reason, catching_up)) = &response {
+        json::print(json!({ "state": state, "reason": reason, "catching_up": catching_up }));
+    }
+    match response {
         Ok((State::Ready, _, Some(awaited))) if caught_up => {
             Err(Failure::Failed(format!("the node has not caught up since its start: {awaited}")))
         }
         Ok((State::Ready, ..)) => {
-            outputln!("ready");
+            json::print(json!({ "ready": true }));
+            textln!("ready");
             Ok(())
         }
         Ok((state, reason, _)) => Err(Failure::Failed(format!(
             "the node is not ready: its state is {}: {}",
-            serde_json::json!(state),
+            json!(state),
             reason.as_deref().unwrap_or("its log has the reason")
         ))),
         Err(error) => Err(Failure::Failed(format!(

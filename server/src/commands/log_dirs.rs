@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use quorate_client::terminal::{json, output::with_json};
 use quorate_consensus::{ids::PartitionId, runtime::Runtime};
 use quorate_core::broker::{metadata_log::stopped_node, storage::log_dirs};
+use serde_json::json;
 
 use super::{
     args::{AcceptLossArgs, LogDirsCommand},
@@ -25,7 +27,7 @@ const PARTITIONS_PRINTED_MAX: usize = 100;
 /// If the command fails. The error contains the remedy.
 pub(crate) fn run(command: &LogDirsCommand) -> Result<(), Failure> {
     match command {
-        LogDirsCommand::AcceptLoss(args) => accept_loss(args),
+        LogDirsCommand::AcceptLoss(args) => with_json(args.json, || accept_loss(args)),
     }
 }
 
@@ -54,8 +56,16 @@ fn accept_loss(args: &AcceptLossArgs) -> Result<(), Failure> {
     }
     let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
     let accepted = log_dirs::accept_loss(&runtime, directories, config.node, &kind);
-    for meta in accepted.map_err(directories::log_dir_failure)? {
-        outputln!("Log directory {}: {}", meta.directory, meta.dir.display());
+    let accepted = accepted.map_err(directories::log_dir_failure)?;
+    json::print(json!({
+        "node": config.node.0, "log_dirs": [], "lacks_votes": lacks_votes, "lost_partition_count": null, "lost_partitions": [],
+    }));
+    for meta in accepted {
+        json::push(
+            "log_dirs",
+            json!({ "log_dir": meta.dir.display().to_string(), "directory_id": meta.directory.to_string() }),
+        );
+        textln!("Log directory {}: {}", meta.directory, meta.dir.display());
     }
     if args.recovery {
         outputln!("Run 'quorate consensus recover' or 'restore' before you start the node.");
@@ -79,7 +89,7 @@ fn report(config: &ServerConfig, runtime: &Runtime, lacks_votes: bool) -> Result
     if image.bootstrap.is_none() {
         outputln!(
             "The metadata of this node is lost too, so the lost partitions are not known here. Those without another complete \
-             replica start empty. 'kafka-topics.sh --describe' on another node lists the replicas of node {}.",
+             replica start empty. 'quorate topic describe' on another node lists the replicas of node {}.",
             config.node
         );
         return Ok(());
@@ -91,6 +101,8 @@ fn report(config: &ServerConfig, runtime: &Runtime, lacks_votes: bool) -> Result
         .filter(|(partition, _)| !kept.contains(partition))
         .map(|(_, name)| name)
         .collect();
+    let partitions = Vec::from_iter(lost.iter().map(|name| json::partition(name)));
+    json::print(json!({ "lost_partition_count": lost.len(), "lost_partitions": partitions }));
     if !lost.is_empty() {
         let printed =
             lost.iter().take(PARTITIONS_PRINTED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");

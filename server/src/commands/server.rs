@@ -2,6 +2,9 @@
 
 use std::{fs, path::Path, sync::Arc};
 
+use quorate_client::terminal::json;
+use serde_json::json;
+
 use super::args::ServerArgs;
 use crate::{
     config::{
@@ -28,8 +31,10 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
     let (settings, config) = load(args.file.as_deref(), &args.all_overrides(), environment)?;
     if args.check {
         let warnings = node::check(&config)?;
-        output!("{}", check::report(&settings));
+        json::print(json!({ "configs": check::fields(&settings), "warnings": [] }));
+        text!("{}", check::report(&settings));
         for note in settings.notes.iter().chain(&warnings) {
+            json::push("warnings", note.to_string().into());
             errorln!("quorate: {note}");
         }
         return Ok(());
@@ -60,8 +65,7 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
     let args = args.clone();
     let reload = move || match load(args.file.as_deref(), &args.all_overrides(), config::environment()) {
         Ok((_, config)) => Ok(config),
-        Err(Failure::Config(error) | Failure::Usage(error) | Failure::Failed(error)) => Err(error),
-        Err(Failure::Reported(code)) => Err(format!("exit code {code}")),
+        Err(failure) => Err(failure.to_string()),
     };
     node::run(&config, mode, log_filter, Arc::new(reload))
 }

@@ -24,6 +24,15 @@ impl Failure {
     }
 }
 
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Config(problem) | Self::Usage(problem) | Self::Failed(problem) => f.write_str(problem),
+            Self::Reported(code) => write!(f, "exit code {code}"),
+        }
+    }
+}
+
 /// The exit codes, for the help text.
 pub(crate) const CODES: &str = "Exit codes: 0 success or controlled shutdown; 1 error; 2 invalid command line; \
 78 invalid configuration: a restart does not help before it is changed.";

@@ -3,11 +3,12 @@
 use quorate_consensus::ids::NodeId;
 use quorate_metadata::version::MetadataVersion;
 use quorate_protocol::accept_loss::{AcceptLossRequest, AcceptLossResponse};
+use serde_json::json;
 
 use super::args::AcceptLossArgs;
 use crate::{
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
-    terminal::{confirmation::confirm, escape::escaped, plural::plural},
+    terminal::{confirmation::confirm, escape::escaped, json, plural::plural},
 };
 
 pub(super) async fn run(args: &AcceptLossArgs, mut cluster: ClusterClient) -> Result<(), String> {
@@ -15,6 +16,10 @@ pub(super) async fn run(args: &AcceptLossArgs, mut cluster: ClusterClient) -> Re
     request.node = NodeId(node);
     let lost = send(&request, &mut cluster).await?;
     let (count, listed) = (lost.count, lost.partitions.len() as u64);
+    let partitions = Vec::from_iter(lost.partitions.iter().map(|name| json::partition(name)));
+    json::print(
+        json!({ "broker": node, "lost_partition_count": count, "lost_partitions": partitions, "accepted": false }),
+    );
     outputln!(
         "Broker {node} has lost its disk, and with it the last complete replica of {}:",
         plural(count, "partition")
@@ -32,6 +37,7 @@ pub(super) async fn run(args: &AcceptLossArgs, mut cluster: ClusterClient) -> Re
     }
     request.loss = lost.loss;
     send(&request, &mut cluster).await?;
+    json::print(json!({ "accepted": true }));
     outputln!(
         "broker {node} is registered with its new disk; 'quorate doctor' lists partitions that remain without a leader"
     );

@@ -2,11 +2,12 @@
 
 use quorate_consensus::ids::NodeId;
 use quorate_protocol::lost_topics::{AdoptTopicsRequest, AdoptTopicsResponse, TopicAdoption};
+use serde_json::{Value, json};
 
 use super::args::TopicAdoptArgs;
 use crate::{
     cluster::ClusterClient,
-    terminal::{escape::escaped, plural::plural},
+    terminal::{escape::escaped, json, plural::plural},
     topics,
 };
 
@@ -18,7 +19,15 @@ pub(super) async fn run(args: &TopicAdoptArgs, mut cluster: ClusterClient) -> Re
     let response = cluster.retry(async |cluster| topics::adopt(cluster, &request).await).await?;
     let AdoptTopicsResponse { missing_brokers, topics, .. } = response;
     let is_applied = !args.dry_run && missing_brokers.is_none();
-    print(&topics, if is_applied { "adopted" } else { "can adopt" });
+    let items = topics.iter().map(|topic| {
+        json::merged(topic_json(topic), json!({ "adopted": is_applied && topic.obstacle.is_none() }))
+    });
+    json::print(
+        json!({ "dry_run": args.dry_run, "topics": Vec::from_iter(items), "problem": missing_brokers }),
+    );
+    if !json::is_on() {
+        print(&topics, if is_applied { "adopted" } else { "can adopt" });
+    }
     if let Some(missing) = missing_brokers {
         return Err(format!(
             "nothing was adopted, because further logs may exist: {missing}. Start all brokers, or give up the logs of one with \
@@ -32,7 +41,7 @@ pub(super) async fn run(args: &TopicAdoptArgs, mut cluster: ClusterClient) -> Re
         );
     }
     if args.topics.is_empty() && topics.is_empty() {
-        outputln!("nothing to adopt");
+        textln!("nothing to adopt");
     }
     let unmatched =
         args.topics.iter().filter(|named| !topics.iter().any(|one| [&one.name, &one.id].contains(named)));
@@ -41,6 +50,10 @@ pub(super) async fn run(args: &TopicAdoptArgs, mut cluster: ClusterClient) -> Re
         0 => Ok(()),
         count => Err(format!("{} cannot be adopted", plural(count, "topic"))),
     }
+}
+
+pub(super) fn topic_json(topic: &TopicAdoption) -> Value {
+    json!({ "topic": topic.name, "topic_id": topic.id, "text": topic.description, "problem": topic.obstacle })
 }
 
 /// Prints a line for each topic, which begins with `verb` unless it has an obstacle.

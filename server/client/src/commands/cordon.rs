@@ -1,21 +1,27 @@
 //! `quorate broker cordon` and `uncordon`.
 
+use serde_json::json;
+
 use super::reassign::print_cordoned;
 use crate::{
     cluster::ClusterClient,
     reassign::{cordon, planner::Brokers, requests},
+    terminal::json,
 };
 
 pub(super) async fn cordon(nodes: &[i32], mut cluster: ClusterClient) -> Result<(), String> {
+    json::print(json!({ "cordoned_brokers": [] }));
     let brokers = check_registered(nodes, &mut cluster).await?;
     for &node in nodes {
         cluster.retry(async |cluster| cordon::set(cluster, node).await).await?;
+        json::push("cordoned_brokers", json!(node));
     }
     print_cordoned(&brokers, nodes);
     Ok(())
 }
 
 pub(super) async fn uncordon(nodes: &[i32], mut cluster: ClusterClient) -> Result<(), String> {
+    json::print(json!({ "uncordoned_brokers": [] }));
     check_registered(nodes, &mut cluster).await?;
     for &node in nodes {
         // In one attempt, because only the broker that has forwarded the change is known to have applied it.
@@ -28,7 +34,8 @@ pub(super) async fn uncordon(nodes: &[i32], mut cluster: ClusterClient) -> Resul
                 "broker {node} is cordoned by its config file: remove cordoned.log.dirs there, and restart it"
             ));
         }
-        outputln!("broker {node} is uncordoned: new topics and 'quorate rebalance' place replicas on it");
+        json::push("uncordoned_brokers", json!(node));
+        textln!("broker {node} is uncordoned: new topics and 'quorate rebalance' place replicas on it");
     }
     Ok(())
 }

@@ -13,6 +13,7 @@ use quorate_protocol::{
     errors::ErrorCode,
     tags::TAG_HELD_VERSION,
 };
+use serde_json::json;
 
 use super::args::FeatureCommand;
 use crate::{
@@ -20,7 +21,10 @@ use crate::{
         AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient,
         describe_quorum::{describe_request, tagged_text},
     },
-    terminal::table::{list, table},
+    terminal::{
+        json,
+        table::{list, table},
+    },
 };
 
 pub(super) async fn run(command: &FeatureCommand, mut cluster: ClusterClient) -> Result<(), String> {
@@ -85,6 +89,12 @@ async fn describe(features: &Features, cluster: &mut ClusterClient) -> Result<()
     let mut names: Vec<&str> = all.map(|feature| feature.name.as_str()).collect();
     names.sort_unstable();
     names.dedup();
+    let items = names.iter().map(|name| {
+        let supported = features.supported(name).into_iter();
+        let supported = supported.map(|(level, nodes)| json!({ "max_version": level, "brokers": nodes }));
+        json!({ "feature": name, "finalized_version": features.finalized(name), "supported": Vec::from_iter(supported) })
+    });
+    json::print(json!({ "features": Vec::from_iter(items), "note": null }));
     let row = |name: &str| {
         let supported = features.supported(name);
         let levels = supported.iter().map(|(level, nodes)| match supported.len() {
@@ -94,11 +104,12 @@ async fn describe(features: &Features, cluster: &mut ClusterClient) -> Result<()
         [name.to_owned(), features.finalized(name).to_string(), levels.collect::<Vec<_>>().join(", ")]
     };
     let rows: Vec<_> = names.into_iter().map(row).collect();
-    output!("{}", table(["FEATURE", "FINALIZED", "SUPPORTED"], &rows));
+    text!("{}", table(["FEATURE", "FINALIZED", "SUPPORTED"], &rows));
     if cluster.may_describe_cluster().await {
         let quorum = cluster.retry(async |cluster| cluster.send(&describe_request()).await).await?;
         if let Some(held) = tagged_text(&quorum.unknown_tagged_fields, TAG_HELD_VERSION) {
-            outputln!("{held}");
+            json::print(json!({ "note": held }));
+            textln!("{held}");
         }
     }
     Ok(())
@@ -106,8 +117,9 @@ async fn describe(features: &Features, cluster: &mut ClusterClient) -> Result<()
 
 async fn upgrade(features: &Features, dry_run: bool, cluster: &mut ClusterClient) -> Result<(), String> {
     let upgrades = features.upgrades();
+    json::print(json!({ "dry_run": dry_run, "upgrades": [] }));
     if upgrades.is_empty() {
-        outputln!("nothing to upgrade: the metadata version is {}", features.finalized(FEATURE));
+        textln!("nothing to upgrade: the metadata version is {}", features.finalized(FEATURE));
         return Ok(());
     }
     let updates = upgrades.iter().map(|(name, level)| {
@@ -134,7 +146,11 @@ async fn upgrade(features: &Features, dry_run: bool, cluster: &mut ClusterClient
     updated.await?;
     let verb = if dry_run { "would upgrade" } else { "upgraded" };
     for (name, level) in upgrades {
-        outputln!("{verb} {name} from {} to {level}", features.finalized(name));
+        json::push(
+            "upgrades",
+            json!({ "feature": name, "previous_version": features.finalized(name), "version": level }),
+        );
+        textln!("{verb} {name} from {} to {level}", features.finalized(name));
     }
     Ok(())
 }

@@ -1,9 +1,14 @@
 //! `quorate quota`: sets, deletes and lists the quotas of clients.
 
-use quorate_metadata::security::EntityName;
+use quorate_metadata::security::{EntityName, QuotaEntity, QuotaKey};
+use serde_json::{Value, json};
 
 use super::args::QuotaCommand;
-use crate::{cluster::ClusterClient, quotas, terminal::table::table};
+use crate::{
+    cluster::ClusterClient,
+    quotas,
+    terminal::{json, table::table},
+};
 
 pub(super) async fn run(command: &QuotaCommand, mut cluster: ClusterClient) -> Result<(), String> {
     match command {
@@ -11,16 +16,21 @@ pub(super) async fn run(command: &QuotaCommand, mut cluster: ClusterClient) -> R
             let entity = entity.entity();
             quotas::alter(&mut cluster, &entity, quotas.iter().map(|(key, value)| (*key, Some(*value))))
                 .await?;
-            quotas.iter().for_each(|(key, value)| outputln!("set {key}={value} for {entity}"));
+            print_json(quotas.iter().map(|(key, value)| (&entity, *key, *value)));
+            quotas.iter().for_each(|(key, value)| textln!("set {key}={value} for {entity}"));
         }
         QuotaCommand::Delete { entity, keys, .. } => {
             let entity = entity.entity();
-            for (key, value) in quotas::delete(&mut cluster, &entity, keys).await? {
-                outputln!("deleted {key}={value} of {entity}");
+            let deleted = quotas::delete(&mut cluster, &entity, keys).await?;
+            print_json(deleted.iter().map(|(key, value)| (&entity, *key, *value)));
+            for (key, value) in deleted {
+                textln!("deleted {key}={value} of {entity}");
             }
         }
         QuotaCommand::List(_) => {
-            let rows = cluster.retry(quotas::list).await?.into_iter().map(|(entity, key, value)| {
+            let listed = cluster.retry(quotas::list).await?;
+            print_json(listed.iter().map(|(entity, key, value)| (entity, *key, *value)));
+            let rows = listed.into_iter().map(|(entity, key, value)| {
                 [
                     cell(entity.user),
                     cell(entity.client_id),
@@ -29,10 +39,33 @@ pub(super) async fn run(command: &QuotaCommand, mut cluster: ClusterClient) -> R
                     value.to_string(),
                 ]
             });
-            output!("{}", table(["USER", "CLIENT-ID", "IP", "QUOTA", "VALUE"], &rows.collect::<Vec<_>>()));
+            text!("{}", table(["USER", "CLIENT-ID", "IP", "QUOTA", "VALUE"], &rows.collect::<Vec<_>>()));
         }
     }
     Ok(())
+}
+
+fn print_json<'a>(quotas: impl Iterator<Item = (&'a QuotaEntity, QuotaKey, f64)>) {
+    let name = |part: &Option<EntityName>| match part {
+        Some(EntityName::Named(name)) => Some(name.to_string()),
+        _ => None,
+    };
+    let is_default = |part: &Option<EntityName>| matches!(part, Some(EntityName::Default));
+    let items = quotas.map(|(entity, key, value)| {
+        // A whole number has no fraction, so that it fits into the integers of a script.
+        let value = value.to_string().parse::<u64>().map_or(Value::from(value), Value::from);
+        json!({
+            "user": name(&entity.user),
+            "client_id": name(&entity.client_id),
+            "ip": name(&entity.ip),
+            "default_user": is_default(&entity.user),
+            "default_client_id": is_default(&entity.client_id),
+            "default_ip": is_default(&entity.ip),
+            "key": key.to_string(),
+            "value": value,
+        })
+    });
+    json::print(json!({ "quotas": Vec::from_iter(items) }));
 }
 
 fn cell(name: Option<EntityName>) -> String {

@@ -7,12 +7,14 @@ use quorate_protocol::{
     errors::ErrorCode,
     restore_topic::{DeletedTopic, RestoreTopicRequest, RestoredPartition},
 };
+use serde_json::{Value, json};
 
 use super::args::TopicRestoreArgs;
 use crate::{
     cluster::{AttemptError, ClusterClient},
     terminal::{
         confirmation::confirm,
+        json,
         plural::plural,
         table::table,
         units::{duration, number},
@@ -37,10 +39,23 @@ pub(super) async fn run(args: &TopicRestoreArgs, mut cluster: ClusterClient) -> 
     request.validate_only = true;
     let topics = send(&mut cluster, &request).await?;
     let Some(topic) = topics.first().filter(|_| !request.topic.is_empty()) else {
-        output!("{}", listing(&topics));
+        json::print(json!({ "topics": Vec::from_iter(topics.iter().map(topic_json)) }));
+        text!("{}", listing(&topics));
         return Ok(());
     };
     let name = args.new_name.as_ref().unwrap_or(&topic.name);
+    let partitions = topic.partitions.iter().enumerate().map(|(index, partition)| {
+        json!({
+            "partition": index,
+            "start_offset": partition.log_start,
+            "end_offset": partition.end,
+            "newest_record_ms": json::known(partition.newest_ms),
+        })
+    });
+    json::print(topic_json(topic));
+    json::print(
+        json!({ "new_name": name, "partitions": Vec::from_iter(partitions), "dry_run": args.dry_run, "restored": false }),
+    );
     output!("{}", losses(topic, name));
     if args.dry_run {
         return Ok(());
@@ -51,7 +66,8 @@ pub(super) async fn run(args: &TopicRestoreArgs, mut cluster: ClusterClient) -> 
     // By now the name may be that of another deleted topic too.
     (request.topic, request.validate_only) = (topic.id.clone(), false);
     send(&mut cluster, &request).await?;
-    outputln!("restored topic '{name}'");
+    json::print(json!({ "restored": true }));
+    textln!("restored topic '{name}'");
     Ok(())
 }
 
@@ -70,6 +86,17 @@ async fn send(
         Ok(response.topics)
     };
     cluster.retry(attempt).await
+}
+
+fn topic_json(topic: &DeletedTopic) -> Value {
+    json!({
+        "topic": topic.name,
+        "topic_id": topic.id,
+        "partition_count": topic.partition_count,
+        "replication_factor": topic.replication_factor,
+        "age_ms": topic.age_ms,
+        "remaining_ms": topic.left_ms,
+    })
 }
 
 fn listing(topics: &[DeletedTopic]) -> String {

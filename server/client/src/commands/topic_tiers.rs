@@ -1,6 +1,8 @@
-//! The lines that `quorate topic describe` adds for a tiered topic.
+//! The lines and fields that `quorate topic describe` adds for a tiered topic.
 
 use std::{collections::BTreeMap, time::Duration};
+
+use serde_json::{Value, json};
 
 use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription},
@@ -8,6 +10,7 @@ use crate::{
     status::{self, PartitionTiers, TierUsage},
     terminal::{
         escape::escaped,
+        json,
         plural::plural,
         units::{duration, size},
     },
@@ -16,19 +19,61 @@ use crate::{
 /// The time to wait for the slowest leader.
 const BROKER_WAIT: Duration = Duration::from_secs(2);
 
-/// Returns the lines of each tiered topic, by its name.
+/// The tiers of all described topics.
+pub(super) struct Tiers {
+    /// Each tiered topic, and whether the offsets of its groups are still to be imported.
+    is_restoring: BTreeMap<String, bool>,
+    partitions: BTreeMap<TopicPartition, PartitionTiers>,
+}
+
+impl Tiers {
+    /// Empty unless the topic is tiered.
+    pub(super) fn text(&self, topic: &TopicDescription) -> String {
+        let is_restoring = self.is_restoring.get(&topic.name);
+        is_restoring.map(|is_restoring| lines(topic, *is_restoring, &self.partitions)).unwrap_or_default()
+    }
+
+    pub(super) fn topic_json(&self, topic: &TopicDescription) -> Option<Value> {
+        let (is_restoring, mut sum) = (self.is_restoring.get(&topic.name)?, TierUsage::default());
+        keys(topic).filter_map(|key| self.partitions.get(&key)).for_each(|found| sum.include(&found.usage));
+        let fields = json!({ "restoring": is_restoring, "partition_count": sum.partitions });
+        Some(json::merged(usage_json(&sum), fields))
+    }
+
+    pub(super) fn partition_json(&self, topic: &str, index: i32) -> Option<Value> {
+        let partition = self.partitions.get(&(topic.to_owned(), index))?;
+        let offsets = json!({
+            "start_offset": partition.log_start,
+            "local_start_offset": partition.local_start,
+            "tiered_end_offset": json::known(partition.tiered_end),
+        });
+        Some(json::merged(usage_json(&partition.usage), offsets))
+    }
+}
+
+pub(super) fn usage_json(usage: &TierUsage) -> Value {
+    json!({
+        "local_bytes": usage.local_bytes,
+        "remote_bytes": usage.remote_bytes,
+        "remote_segment_count": usage.remote_segments,
+        "upload_lag_bytes": usage.lag_bytes,
+        "upload_lag_ms": usage.lag_ms,
+        "problem": usage.problem,
+    })
+}
+
 pub(super) async fn describe(
     cluster: &mut ClusterClient,
     topics: &[TopicDescription],
-) -> Result<BTreeMap<String, String>, AttemptError> {
+) -> Result<Tiers, AttemptError> {
     let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
     let sums = status::topic_tiers(cluster, &names, BROKER_WAIT).await?;
-    let tiered = || topics.iter().filter_map(|topic| Some((topic, sums.get(&topic.name)?)));
-    let partitions = tiered().flat_map(|(topic, _)| keys(topic)).collect();
+    let partitions = topics.iter().filter(|topic| sums.contains_key(&topic.name)).flat_map(keys).collect();
     let partitions = status::partition_tiers(cluster, &partitions, BROKER_WAIT).await?;
-    let texts =
-        tiered().map(|(topic, sum)| (topic.name.clone(), lines(topic, sum.is_restoring, &partitions)));
-    Ok(texts.collect())
+    Ok(Tiers {
+        is_restoring: sums.into_iter().map(|(name, sum)| (name, sum.is_restoring)).collect(),
+        partitions,
+    })
 }
 
 fn keys(topic: &TopicDescription) -> impl Iterator<Item = TopicPartition> {

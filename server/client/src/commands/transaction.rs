@@ -1,9 +1,14 @@
 //! `quorate transaction`: lists, describes and aborts transactions.
 
+use serde_json::{Value, json};
+
 use super::args::{TransactionCommand, TransactionTarget};
 use crate::{
     cluster::ClusterClient,
-    terminal::table::{self, table},
+    terminal::{
+        json,
+        table::{self, table},
+    },
     transactions::{self, OPEN_STATES, OpenTransaction, Owner, missing_coordinator},
 };
 
@@ -20,9 +25,12 @@ pub(crate) async fn run(command: &TransactionCommand, mut cluster: ClusterClient
             TransactionTarget::Topic(topic, partition) => describe_topic(cluster, topic, partition).await,
         },
         TransactionCommand::Abort(args) => match args.target() {
-            TransactionTarget::Id(id) => transactions::abort(cluster, id)
-                .await
-                .map(|()| outputln!("aborted the transaction of '{id}'")),
+            TransactionTarget::Id(id) => {
+                transactions::abort(cluster, id).await?;
+                json::print(json!({ "transactional_id": id }));
+                textln!("aborted the transaction of '{id}'");
+                Ok(())
+            }
             TransactionTarget::Topic(topic, partition) => abort_hanging(cluster, topic, partition).await,
         },
     }
@@ -33,10 +41,14 @@ async fn list(cluster: &mut ClusterClient, states: &[&str]) -> Result<(), String
     if !listed.is_complete {
         errorln!("quorate: transactional ids may be missing: {}", missing_coordinator());
     }
+    let items = listed.ids.iter().map(|(id, one)| {
+        json!({ "transactional_id": id, "state": one.state, "producer_id": one.producer_id, "coordinator": one.coordinator })
+    });
+    json::print(json!({ "transactions": Vec::from_iter(items), "complete": listed.is_complete }));
     let rows = listed.ids.into_iter().map(|(id, listed)| {
         [id, listed.state, listed.producer_id.to_string(), listed.coordinator.to_string()]
     });
-    output!("{}", table(["TRANSACTIONAL ID", "STATE", "PRODUCER ID", "COORDINATOR"], &Vec::from_iter(rows)));
+    text!("{}", table(["TRANSACTIONAL ID", "STATE", "PRODUCER ID", "COORDINATOR"], &Vec::from_iter(rows)));
     Ok(())
 }
 
@@ -47,15 +59,27 @@ async fn describe(cluster: &mut ClusterClient, id: &str) -> Result<(), String> {
         "{id}  state {state}  producer id {}  epoch {}  timeout {} ms",
         described.producer_id.0, described.producer_epoch, described.transaction_timeout_ms
     );
-    if OPEN_STATES.contains(&state) {
-        let age_ms =
-            cluster.runtime.clock.wall_ms().saturating_sub(described.transaction_start_time_ms).max(0);
-        outputln!("{summary}  open for {age_ms} ms");
+    let age_ms = cluster.runtime.clock.wall_ms().saturating_sub(described.transaction_start_time_ms).max(0);
+    let is_open = OPEN_STATES.contains(&state);
+    let partitions = described.topics.iter().filter(|_| is_open).flat_map(|added| {
+        added.partitions.iter().map(|index| json!({ "topic": added.topic.as_str(), "partition": index }))
+    });
+    json::print(json!({
+        "transactional_id": id,
+        "state": state,
+        "producer_id": described.producer_id.0,
+        "producer_epoch": described.producer_epoch,
+        "timeout_ms": described.transaction_timeout_ms,
+        "age_ms": is_open.then_some(age_ms),
+        "partitions": Vec::from_iter(partitions),
+    }));
+    if is_open {
+        textln!("{summary}  open for {age_ms} ms");
         let rows =
             described.topics.iter().map(|added| [added.topic.to_string(), table::list(&added.partitions)]);
-        table(["TOPIC", "PARTITIONS"], &Vec::from_iter(rows)).lines().for_each(|line| outputln!("  {line}"));
+        table(["TOPIC", "PARTITIONS"], &Vec::from_iter(rows)).lines().for_each(|line| textln!("  {line}"));
     } else {
-        outputln!("{summary}");
+        textln!("{summary}");
     }
     Ok(())
 }
@@ -69,13 +93,20 @@ async fn describe_topic(
     if found.iter().any(|(_, owner)| *owner == Owner::Unknown) {
         errorln!("quorate: {}", missing_coordinator());
     }
-    let rows = found.into_iter().map(|(open, owner)| {
+    let found = Vec::from_iter(found.into_iter().map(|(open, owner)| {
         let (state, id) = match owner {
             Owner::Id { id, state } => (state, id),
             Owner::Hidden => ("hidden".to_owned(), String::new()),
             Owner::Hanging => ("hanging".to_owned(), String::new()),
             Owner::Unknown => ("unknown".to_owned(), String::new()),
         };
+        (open, state, id)
+    }));
+    let items = found.iter().map(|(open, state, id)| {
+        json::merged(open_json(open), json!({ "state": state, "transactional_id": json::non_empty(id) }))
+    });
+    json::print(json!({ "topic": topic, "transactions": Vec::from_iter(items) }));
+    let rows = found.into_iter().map(|(open, state, id)| {
         [
             open.partition.to_string(),
             open.first_offset.to_string(),
@@ -86,7 +117,7 @@ async fn describe_topic(
         ]
     });
     let header = ["PARTITION", "FIRST OFFSET", "PRODUCER ID", "EPOCH", "STATE", "TRANSACTIONAL ID"];
-    output!("{}", table(header, &Vec::from_iter(rows)));
+    text!("{}", table(header, &Vec::from_iter(rows)));
     Ok(())
 }
 
@@ -95,8 +126,10 @@ async fn abort_hanging(
     topic: &str,
     partition: Option<i32>,
 ) -> Result<(), String> {
+    json::print(json!({ "topic": topic, "transactions": [] }));
     let print = |open: &OpenTransaction| {
-        outputln!(
+        json::push("transactions", open_json(open));
+        textln!(
             "aborted the hanging transaction of producer {} at offset {} of partition {}",
             open.producer_id,
             open.first_offset,
@@ -104,7 +137,16 @@ async fn abort_hanging(
         );
     };
     if transactions::abort_all_hanging(cluster, topic, partition, print).await? == 0 {
-        outputln!("no transaction is open");
+        textln!("no transaction is open");
     }
     Ok(())
+}
+
+fn open_json(open: &OpenTransaction) -> Value {
+    json!({
+        "partition": open.partition,
+        "first_offset": open.first_offset,
+        "producer_id": open.producer_id,
+        "producer_epoch": open.producer_epoch,
+    })
 }

@@ -6,7 +6,9 @@ use quorate_metadata::mirror::report::{CheckReport, Finding, Severity};
 
 use super::{
     create::Changes,
-    fence, requests, selection,
+    fence,
+    operator::StepResult,
+    requests, selection,
     session::Session,
     source,
     wording::{counted, grouped, short_table},
@@ -47,6 +49,7 @@ pub(super) async fn examine(
             Err(problem) => findings.push(Finding::new(Severity::Warning, "", problem)),
         }
     }
+    session.operator.record(StepResult::Findings(&findings));
     let (errors, warnings): (Vec<_>, Vec<_>) =
         findings.iter().partition(|finding| finding.severity() == Severity::Error);
     let lines =
@@ -100,6 +103,7 @@ fn show_source(session: &mut Session<'_>, report: &CheckReport, patterns: &[Stri
     ));
     let topics =
         Vec::from_iter(report.topics.iter().filter(|topic| selection::matches(patterns, &topic.name)));
+    session.operator.record(StepResult::Source(report, &topics));
     let rows = topics.iter().map(|topic| {
         [
             topic.name.clone(),

@@ -6,7 +6,9 @@ use quorate_metadata::mirror::{
 };
 
 use super::{
-    fence, promote, selection,
+    fence,
+    operator::StepResult,
+    promote, selection,
     session::Session,
     status::TopicStatus,
     wording::{ROWS_MAX, counted, topics_named},
@@ -58,6 +60,7 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], deletes_topics:
     }
     let ids = topics.iter().filter(|_| !patterns.is_empty()).map(|topic| topic.id).collect();
     session.alter(MirrorAction::Remove(Remove::new(ids, !copies.is_empty()))).await?;
+    session.operator.record(StepResult::Removed { deleted: &copies, kept: &kept });
     session.operator.show(&match patterns {
         [] => format!("deleted mirror '{}'", session.name),
         _ => format!("removed {} from mirror '{}'", counted(topics.len(), "topic"), session.name),

@@ -5,7 +5,9 @@ use std::time::Duration;
 use quorate_metadata::mirror::MirrorState;
 
 use super::{
-    fence, promote, selection,
+    fence,
+    operator::StepResult,
+    promote, selection,
     session::Session,
     status::{MirrorStatus, TopicStatus},
     stop,
@@ -26,6 +28,7 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration
         return promote::finish(session, patterns).await;
     }
     show_lag(session, &topics);
+    session.operator.record(StepResult::FailingOver(&topics));
     let names = topics_named(selection::names(&topics));
     session
         .operator
@@ -50,6 +53,7 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration
         session.pause(wait, "new leaders").await.map_err(|problem| problem + &remedy)?;
     };
     show_aborted(session, &settled);
+    session.operator.record(StepResult::FailedOver(&settled));
     session
         .operator
         .show(&format!("failed over {}; keep the applications from writing to the source", extent(&settled)));

@@ -29,7 +29,7 @@ pub mod wording;
 mod testing;
 
 pub use self::{
-    operator::Operator,
+    operator::{Operator, StepResult},
     requests::alter,
     session::{Session, Wait},
 };

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
+    operator::StepResult,
     session::Session,
     wording::{ROWS_MAX, short_table},
 };
@@ -13,9 +14,12 @@ type Row = (String, String, i64, i64);
 
 /// Takes each partition with its end in the source, and here.
 pub(super) fn show_ends(session: &mut Session<'_>, ends: impl Iterator<Item = (TopicPartition, i64, i64)>) {
-    let rows =
-        ends.map(|((topic, index), theirs, ours)| (topic.clone(), format!("{topic}-{index}"), theirs, ours));
-    show_rows(session, ["TOPIC", "PARTITION", "END"], &Vec::from_iter(rows));
+    let rows = Vec::from_iter(ends.map(|(partition, theirs, ours)| {
+        session.operator.record(StepResult::End { partition: &partition, theirs, ours });
+        let (topic, index) = partition;
+        (topic.clone(), format!("{topic}-{index}"), theirs, ours)
+    }));
+    show_rows(session, ["TOPIC", "PARTITION", "END"], &rows);
 }
 
 /// Takes each group and partition with the offset in the source, and here.
@@ -23,10 +27,12 @@ pub(super) fn show_offsets<'a>(
     session: &mut Session<'_>,
     offsets: impl Iterator<Item = (&'a String, &'a TopicPartition, i64, i64)>,
 ) {
-    let rows = offsets.map(|(group, (topic, index), theirs, ours)| {
+    let rows = Vec::from_iter(offsets.map(|(group, partition, theirs, ours)| {
+        session.operator.record(StepResult::GroupOffset { group, partition, theirs, ours });
+        let (topic, index) = partition;
         (group.clone(), format!("{group} {topic}-{index}"), theirs, ours)
-    });
-    show_rows(session, ["GROUP", "GROUP AND PARTITION", "OFFSET"], &Vec::from_iter(rows));
+    }));
+    show_rows(session, ["GROUP", "GROUP AND PARTITION", "OFFSET"], &rows);
 }
 
 /// Returns -1 without a commit.

@@ -14,7 +14,9 @@ use quorate_metadata::{
 };
 
 use super::{
-    catch_up, create, fence, selection,
+    catch_up, create, fence,
+    operator::StepResult,
+    selection,
     session::Session,
     status::{MirrorStatus, PartitionStatus, TopicStatus},
     wording::{counted, short_table, some_of, topics_named},
@@ -59,7 +61,7 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration
         if plan.resumed.is_empty() && plan.recreated.is_empty() {
             break topics;
         }
-        Box::pin(plan.apply(session)).await?;
+        Box::pin(plan.apply(session, &topics)).await?;
         rounds += 1;
     };
     session.check_halts(&topics)?;
@@ -233,7 +235,7 @@ impl Applied {
 }
 
 impl Plan {
-    async fn apply(self, session: &mut Session<'_>) -> Result<(), String> {
+    async fn apply(self, session: &mut Session<'_>, topics: &[TopicStatus]) -> Result<(), String> {
         if !self.dropped.is_empty() {
             session
                 .operator
@@ -244,11 +246,22 @@ impl Plan {
                 .show("The brokers keep them in directories that end with -stray, beside the partitions.");
             session.operator.confirm()?;
         }
+        let name = |id: &Id| topics.iter().find(|topic| topic.id == *id).map(|topic| topic.name.as_str());
         if !self.recreated.is_empty() {
-            session.alter(MirrorAction::Recreate(TopicIds::new(self.recreated))).await?;
+            session.alter(MirrorAction::Recreate(TopicIds::new(self.recreated.clone()))).await?;
+        }
+        for topic in self.recreated.iter().filter_map(name) {
+            session.operator.record(StepResult::Dropped { topic, from: None });
         }
         if !self.resumed.is_empty() {
-            session.alter(MirrorAction::Resume(Resume::new(self.resumed))).await?;
+            session.alter(MirrorAction::Resume(Resume::new(self.resumed.clone()))).await?;
+        }
+        for (id, index, offset) in self.resumed {
+            if let Some(offset) = offset
+                && let Some(topic) = name(&id)
+            {
+                session.operator.record(StepResult::Dropped { topic, from: Some((index, offset)) });
+            }
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Output, prompts and signals of a command. The server's own commands use them too.
 
 pub mod escape;
+pub mod json;
 #[macro_use]
 pub mod output;
 

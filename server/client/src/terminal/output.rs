@@ -1,5 +1,7 @@
 //! Prints the text of commands. Unlike the macros of `std`, these do not panic: if the reader of a pipe has ended, as `head`
 //! does, the command completes its work without output. Control characters are escaped.
+//!
+//! With `--json`, `output!` and `outputln!` print to standard error, and `text!` and `textln!` print nothing.
 
 use std::{
     fmt::{Arguments, Display},
@@ -7,7 +9,7 @@ use std::{
     sync::OnceLock,
 };
 
-use super::escape::escaped;
+use super::{escape::escaped, json};
 
 static FIRST_ERROR: OnceLock<io::Error> = OnceLock::new();
 
@@ -23,10 +25,32 @@ macro_rules! outputln {
     ($($argument:tt)*) => { $crate::terminal::output::write_line(format_args!($($argument)*)) };
 }
 
+/// Like [`output!`], for a result that `--json` replaces.
+#[macro_export]
+macro_rules! text {
+    ($($argument:tt)*) => { if !$crate::terminal::json::is_on() { $crate::terminal::output::write_lines(&format!($($argument)*)) } };
+}
+
+/// Like [`outputln!`], for a result that `--json` replaces.
+#[macro_export]
+macro_rules! textln {
+    ($($argument:tt)*) => { if !$crate::terminal::json::is_on() { $crate::terminal::output::write_line(format_args!($($argument)*)) } };
+}
+
 /// Prints exactly one line to standard error.
 #[macro_export]
 macro_rules! errorln {
     ($($argument:tt)*) => { $crate::terminal::output::write_error(format_args!($($argument)*)) };
+}
+
+/// Runs a command, and with `as_json` then prints the fields that it has given to [`json::print`].
+pub fn with_json<E: Display>(as_json: bool, command: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
+    if !as_json {
+        return command();
+    }
+    let (outcome, line) = json::collect(command);
+    write_unescaped(line + "\n");
+    outcome
 }
 
 pub fn write_lines(text: &str) {
@@ -39,6 +63,10 @@ pub fn write_line(line: Arguments<'_>) {
 
 /// Prints this program's own text with colours.
 pub fn write_unescaped(text: impl Display) {
+    if json::is_on() {
+        // There is no other place to report this error.
+        return drop(io::stderr().write_all(text.to_string().as_bytes()));
+    }
     write!(io::stdout(), "{text}").unwrap_or_else(record_error);
 }
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_client::terminal::json;
 use quorate_consensus_etcd::restore::{LogCheck, Restore, RestoreError, StoredState};
 use quorate_core::{
     broker::metadata_log::{
@@ -11,6 +12,7 @@ use quorate_core::{
     },
     metadata::{generation, snapshot::Reader},
 };
+use serde_json::json;
 
 use super::{
     args::StoppedNodeArgs,
@@ -35,6 +37,10 @@ pub(crate) fn run(args: &StoppedNodeArgs) -> Result<(), Failure> {
 
 async fn accept(mut local: LocalNode) -> Result<(), Failure> {
     let (restore, stored) = (open_log(&local)?, stored_state(&local));
+    json::print(
+        json!({ "origin": null, "own_index": stored.index.0, "remaining_nodes": [], "stray_dirs": [] }),
+    );
+    summary::begin_json();
     let (has_lost_entries, reason) = match restore.check(&stored).await {
         Ok(LogCheck::Replaced(next)) => return adopt_unrecorded(&mut local, &restore, next.generation).await,
         Ok(LogCheck::Complete) => (Ok(false), None),
@@ -61,15 +67,20 @@ async fn accept(mut local: LocalNode) -> Result<(), Failure> {
                     stored.index
                 );
             }
+            print_action("joined", generation.number);
             outputln!("This node has adopted generation {}.", generation.number);
         }
         Acceptance::Nothing(number) => {
-            outputln!("Nothing to do: this node takes part in generation {number}.")
+            print_action("none", number);
+            outputln!("Nothing to do: this node takes part in generation {number}.");
         }
-        _ if generation::losses(local.node.image()) > 0 => outputln!(
-            "Nothing to do: this node is of generation {}, and etcd contains all its metadata.",
-            stored.generation
-        ),
+        _ if generation::losses(local.node.image()) > 0 => {
+            print_action("none", stored.generation);
+            outputln!(
+                "Nothing to do: this node is of generation {}, and etcd contains all its metadata.",
+                stored.generation
+            );
+        }
         _ => {
             return Err(Failure::new(format!(
                 "nothing to accept: etcd contains all metadata of this node, up to index {}. If another node reports \
@@ -81,8 +92,13 @@ async fn accept(mut local: LocalNode) -> Result<(), Failure> {
     Ok(())
 }
 
+fn print_action(action: &str, generation: u64) {
+    json::print(json!({ "action": action, "generation": generation }));
+}
+
 async fn print_prepared(local: &LocalNode, Plan { generation, origin, .. }: &Plan) -> Result<(), Failure> {
     let (number, own) = (generation.number, local.node.image().index);
+    print_action("prepared", number);
     outputln!("Generation {number} continues from index {}: {}.", origin.index, summary::content(origin));
     if own > origin.index {
         outputln!(
@@ -95,6 +111,9 @@ async fn print_prepared(local: &LocalNode, Plan { generation, origin, .. }: &Pla
     let has_run = |node| generation.loss.as_ref().is_some_and(|loss| loss.survivors.contains(node));
     let others = origin.brokers.keys().chain(local.config.voters.keys());
     let others: BTreeSet<_> = others.filter(|node| **node != local.config.node && !has_run(node)).collect();
+    json::print(
+        json!({ "origin": summary::content_json(origin), "remaining_nodes": summary::node_ids(others.iter().copied()) }),
+    );
     if others.is_empty() {
         outputln!("It has run on every node. Start all nodes.");
     } else {
@@ -149,6 +168,7 @@ async fn adopt_unrecorded(local: &mut LocalNode, restore: &Restore, number: u64)
     for path in
         stopped_node::rename_strays(runtime, &config.log_dirs, config.node, &image).map_err(Failure::new)?
     {
+        json::push("stray_dirs", path.display().to_string().into());
         outputln!(
             "Moved {} out of use: the metadata does not assign its partition to this node.",
             path.display()
@@ -161,6 +181,7 @@ async fn adopt_unrecorded(local: &mut LocalNode, restore: &Restore, number: u64)
         NextGeneration::Restored(bootstrap),
     );
     entered.await.map_err(Failure::new)?;
+    print_action("joined", number);
     outputln!("This node has adopted generation {number}.");
     Ok(())
 }

@@ -34,6 +34,9 @@ pub(crate) struct StoppedNodeArgs {
     /// A config that overrides the file and the environment; may be repeated
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub(crate) overrides: Vec<String>,
+    /// Print the result as one line of JSON
+    #[arg(long)]
+    pub(crate) json: bool,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -66,6 +69,9 @@ pub(crate) struct RestoreArgs {
     /// The number of the new generation, above every one that the cluster has had [default: 10 above the backup's]
     #[arg(long, value_name = "N")]
     pub(crate) generation: Option<u64>,
+    /// Print the result as one line of JSON
+    #[arg(long)]
+    pub(crate) json: bool,
     #[command(flatten)]
     pub(crate) loss: LossArgs,
 }

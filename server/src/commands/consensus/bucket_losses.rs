@@ -1,4 +1,4 @@
-//! Prints what a cluster loses when it is restored from its bucket. The output has the same length for any number of partitions.
+//! Prints what a cluster loses when it is restored from its bucket. The text has the same length for any number of partitions.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,7 +6,7 @@ use std::{
 };
 
 use chrono::DateTime;
-use quorate_client::terminal::{plural::plural, units};
+use quorate_client::terminal::{json, plural::plural, units};
 use quorate_core::{
     broker::bucket_restore::BucketBackup,
     ids::PartitionId,
@@ -19,6 +19,7 @@ use quorate_core::{
         internal_topics::is_internal,
     },
 };
+use serde_json::{Value, json};
 
 use super::summary::{LISTED_MAX, print_list};
 use crate::config::ServerConfig;
@@ -33,6 +34,13 @@ pub(super) fn print(backup: &BucketBackup, image: &Image, config: &ServerConfig,
     outputln!("The metadata is from {}.", time(backup.metadata.created_ms, now_ms));
     let topics = image.names.keys().filter(|name| !is_internal(name)).filter_map(|name| image.topic(name));
     let (tiered, local): (Vec<_>, Vec<_>) = topics.partition(|topic| image.tiered.epoch(topic.id).is_some());
+    json::print(json!({
+        "metadata_created_ms": backup.metadata.created_ms,
+        "tiered_topics": Value::from_iter(tiered.iter().map(|topic| topic_json(backup, topic))),
+        "empty_topics": Vec::from_iter(local.iter().map(|topic| topic.name.to_string())),
+        "lost_credential_count": backup.omitted_credentials,
+        "unknown_prefixes": Value::from_iter(backup.unknown.iter().map(|(prefix, name)| json!({ "prefix": prefix, "topic": name }))),
+    }));
     if !tiered.is_empty() {
         outputln!("Tiered topics lose the records that were not uploaded:");
     }
@@ -48,7 +56,8 @@ pub(super) fn print(backup: &BucketBackup, image: &Image, config: &ServerConfig,
     );
     print_credentials(backup, config);
     let copies = image.mirrors.topics.iter().filter(|(_, topic)| topic.state().is_copy());
-    let copies = copies.filter_map(|(id, _)| Some(&image.topics.get(id)?.name));
+    let copies = Vec::from_iter(copies.filter_map(|(id, _)| Some(image.topics.get(id)?.name.to_string())));
+    json::print(json!({ "halted_topics": copies }));
     print_list("Mirrored topics halt until 'quorate mirror resync'", copies);
     let unknown = backup.unknown.iter().map(|(prefix, name)| match name {
         Some(name) => format!("{prefix} ({name})"),
@@ -56,6 +65,15 @@ pub(super) fn print(backup: &BucketBackup, image: &Image, config: &ServerConfig,
     });
     print_list("Prefixes that the metadata lacks, which are neither restored nor deleted", unknown);
     warn_of_recent_writes(backup, now_ms);
+}
+
+fn topic_json(backup: &BucketBackup, topic: &Topic) -> Value {
+    let partitions = (0..).take(topic.partitions.len()).map(|index| {
+        let log = backup.partitions.get(&PartitionId { topic: topic.id, index });
+        let (end, newest_ms) = log.map_or((0, None), |log| (log.end.0, log.newest_ms));
+        json!({ "partition": index, "end_offset": end, "newest_record_ms": newest_ms })
+    });
+    json!({ "topic": topic.name.to_string(), "partitions": Vec::from_iter(partitions) })
 }
 
 fn describe_topic(backup: &BucketBackup, topic: &Topic, now_ms: i64) -> String {
@@ -90,9 +108,12 @@ fn print_offsets(backup: &BucketBackup, image: &Image, now_ms: i64) {
             *lowered.entry(&key.group).or_default() += 1;
         }
     }
-    let Some(latest) =
-        backup.offsets.values().map(|shard| shard.created_ms).max().filter(|_| !groups.is_empty())
-    else {
+    let latest = backup.offsets.values().map(|shard| shard.created_ms).max().filter(|_| !groups.is_empty());
+    let items = lowered.iter().map(|(group, count)| json!({ "group": group, "partition_count": count }));
+    json::print(
+        json!({ "group_count": groups.len(), "offsets_created_ms": latest, "lowered_groups": Vec::from_iter(items) }),
+    );
+    let Some(latest) = latest else {
         return outputln!(
             "The bucket has no offsets of groups: consumers start as auto.offset.reset selects."
         );
@@ -130,6 +151,7 @@ fn warn_of_recent_writes(backup: &BucketBackup, now_ms: i64) {
     let offsets = backup.offsets.values().map(|shard| shard.created_ms);
     let records = backup.partitions.values().filter_map(|log| log.newest_ms);
     let latest = offsets.chain(records).fold(backup.metadata.created_ms, i64::max);
+    json::print(json!({ "last_write_ms": latest }));
     if now_ms.saturating_sub(latest) < RECENT_WRITE_MS {
         outputln!(
             "Warning: the cluster was still running at {}. Make sure that all its nodes are stopped: the restored cluster takes \

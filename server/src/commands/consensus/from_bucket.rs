@@ -21,6 +21,7 @@ use crate::{config::ServerConfig, node, process::exit::Failure};
 /// # Errors
 /// If the bucket cannot be read, the cluster runs, or the operator declines. The command can be repeated.
 pub(super) fn run(args: &RestoreArgs) -> Result<(), Failure> {
+    restore::begin_json(args);
     let (file, config): (_, Option<&Path>) = match (&args.backup, &args.file) {
         (Some(backup), Some(config)) => (Some(restore::read(backup)?), Some(config)),
         (config, _) => (None, config.as_deref()),

@@ -1,6 +1,8 @@
 //! `quorate consensus recover`: prints the plan, and prepares its generation.
 
+use quorate_client::terminal::json;
 use quorate_core::metadata::report::{Description, NodeReport};
+use serde_json::json;
 
 use super::{
     args::RecoverArgs,
@@ -14,6 +16,8 @@ use crate::process::exit::Failure;
 /// # Errors
 /// If the log is not lost, no node has an image, or the operator declines. The command can be repeated.
 pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
+    json::print(json!({ "dry_run": args.loss.dry_run, "prepared": false, "survivors": [] }));
+    summary::begin_json();
     let config = load_config(args.node.file.as_deref(), &args.node.overrides)?;
     check_controller(&config)?;
     let log = configured_log(&config)?;
@@ -34,6 +38,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
             return Err(Failure::new("a node has started, stopped or changed meanwhile: repeat the command"));
         }
         local.prepare(&plan).await?;
+        json::print(json!({ "prepared": true }));
         outputln!(
             "Generation {} is prepared. Start this node: the running nodes follow.",
             plan.generation.number
@@ -44,6 +49,14 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
 }
 
 fn print_node(Description { report, holdings, .. }: &Description) {
+    let has_image = report.image_generation > 0;
+    let fields = json!({
+        "node": report.node,
+        "generation": has_image.then_some(report.image_generation),
+        "index": has_image.then_some(report.index),
+        "lacks_records": holdings.lacks_records,
+    });
+    json::push("survivors", fields);
     let records = if holdings.lacks_records { "no records, " } else { "" };
     match report {
         NodeReport { node, image_generation: 0, .. } => outputln!("Node {node}: no metadata"),

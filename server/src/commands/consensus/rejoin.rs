@@ -1,7 +1,8 @@
 //! `quorate consensus rejoin`: returns a node to its cluster, and prints the metadata that it gives up.
 
-use quorate_client::terminal::shell::quoted;
+use quorate_client::terminal::{json, shell::quoted};
 use quorate_core::broker::metadata_log::commands::Rejoin;
+use serde_json::json;
 
 use super::{
     args::StoppedNodeArgs,
@@ -17,6 +18,8 @@ use crate::process::exit::Failure;
 pub(super) fn run(args: &StoppedNodeArgs) -> Result<(), Failure> {
     LocalNode::run(load_config(args.file.as_deref(), &args.overrides)?, async |mut local| {
         let plan = local.node.plan_rejoin().await?;
+        json::print(json!({ "generation": null, "backend": null, "lacks_votes": false, "lost_changes": [] }));
+        summary::begin_json();
         if let Rejoin::Join { generation, image, .. } = &plan
             && image.bootstrap.is_some()
         {
@@ -26,6 +29,9 @@ pub(super) fn run(args: &StoppedNodeArgs) -> Result<(), Failure> {
         local.node.rejoin(&plan, &mut local.dirs).await?;
         match plan {
             Rejoin::Join { generation, lacks_vote, .. } => {
+                json::print(json!({
+                    "action": "joined", "generation": generation.number, "backend": generation.backend, "lacks_votes": lacks_vote,
+                }));
                 outputln!(
                     "This node is in generation {} on {}. Start it.",
                     generation.number,
@@ -39,11 +45,17 @@ pub(super) fn run(args: &StoppedNodeArgs) -> Result<(), Failure> {
                     );
                 }
             }
-            Rejoin::Abandon(number) => outputln!(
-                "The cluster runs without generation {number}, which was prepared on this node and is now abandoned. Start \
+            Rejoin::Abandon(number) => {
+                json::print(json!({ "action": "abandoned", "generation": number }));
+                outputln!(
+                    "The cluster runs without generation {number}, which was prepared on this node and is now abandoned. Start \
                  this node."
-            ),
-            _ => outputln!("Nothing to do: this node has missed no recovery. Start it."),
+                );
+            }
+            _ => {
+                json::print(json!({ "action": "none" }));
+                outputln!("Nothing to do: this node has missed no recovery. Start it.");
+            }
         }
         Ok(())
     })

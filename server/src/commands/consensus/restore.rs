@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, fs::File, io::Read as _, path::Path, sync::Arc};
 
+use quorate_client::terminal::json;
 use quorate_consensus::{NodeId, ids::base64_id, runtime::Runtime};
 use quorate_core::{
     broker::metadata_log::commands::Plan,
@@ -12,6 +13,7 @@ use quorate_core::{
         recovery,
     },
 };
+use serde_json::json;
 
 use super::{
     args::RestoreArgs,
@@ -25,6 +27,7 @@ use crate::{config::ServerConfig, process::exit::Failure};
 /// # Errors
 /// If the backup is invalid, the cluster runs, or the operator declines. The command can be repeated.
 pub(super) fn run(path: &Path, args: &RestoreArgs) -> Result<(), Failure> {
+    begin_json(args);
     let Backup { image, .. } = read(path)?;
     if args.loss.dry_run && args.file.is_none() {
         return Ok(());
@@ -49,6 +52,11 @@ pub(super) fn run(path: &Path, args: &RestoreArgs) -> Result<(), Failure> {
         }
         prepare(&local, &plan).await
     })
+}
+
+pub(super) fn begin_json(args: &RestoreArgs) {
+    json::print(json!({ "dry_run": args.loss.dry_run, "prepared": false }));
+    summary::begin_json();
 }
 
 pub(super) fn controller_config(file: Option<&Path>, args: &RestoreArgs) -> Result<ServerConfig, Failure> {
@@ -97,6 +105,7 @@ pub(super) async fn check(
 
 pub(super) async fn prepare(local: &LocalNode, plan: &Plan) -> Result<(), Failure> {
     local.prepare(plan).await?;
+    json::print(json!({ "prepared": true }));
     outputln!(
         "Generation {} is prepared. Run the same command on every voter, then start all nodes.",
         plan.generation.number
@@ -124,6 +133,8 @@ pub(super) fn read(path: &Path) -> Result<Backup, Failure> {
 
 pub(super) fn print_content(image: &Image) {
     let (cluster, generation) = image.bootstrap.map(|one| (one.cluster, one.generation)).unwrap_or_default();
+    let identity = json!({ "cluster_id": base64_id(cluster), "generation": generation });
+    json::print(json!({ "backup": json::merged(summary::content_json(image), identity) }));
     outputln!(
         "The backup is intact: cluster {}, generation {generation}, index {}, {}.",
         base64_id(cluster),

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Display, time::Duration};
 
 use futures_util::future::join_all;
-use quorate_client::terminal::{confirmation, plural::plural};
+use quorate_client::terminal::{confirmation, json, plural::plural};
 use quorate_consensus::{NodeId, runtime::Runtime};
 use quorate_core::{
     broker::{RemoteNode, storage::stored_logs},
@@ -15,6 +15,7 @@ use quorate_core::{
         restore,
     },
 };
+use serde_json::{Value, json};
 
 use super::args::LossArgs;
 use crate::{config::ServerConfig, process::exit::Failure};
@@ -31,6 +32,25 @@ pub(super) fn content(image: &Image) -> String {
     counts.map(|(count, noun)| plural(count, noun)).join(", ")
 }
 
+/// The fields of `--json` for the index and the content of an image.
+pub(super) fn content_json(image: &Image) -> Value {
+    json!({
+        "index": image.index.0,
+        "topic_count": image.topics.len(),
+        "partition_count": image.topics.values().map(|topic| topic.partitions.len()).sum::<usize>(),
+        "broker_count": image.brokers.len(),
+    })
+}
+
+/// Gives the result of `--json` the lists of [`print_unknown_logs`], which not every outcome fills.
+pub(super) fn begin_json() {
+    json::print(json!({ "stray_partitions": [], "lost_topics": [], "failures": [] }));
+}
+
+pub(super) fn node_ids<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<i32> {
+    nodes.into_iter().map(|node| node.0).collect()
+}
+
 /// Prints the generation that continues `image`, and the partitions that depend on lost nodes.
 pub(super) fn print_plan(generation: &Generation, image: &Image) -> Result<(), Failure> {
     let first = restore::first_image(image, generation).map_err(Failure::new)?;
@@ -42,23 +62,37 @@ pub(super) fn print_plan(generation: &Generation, image: &Image) -> Result<(), F
         image.index,
         content(image)
     );
+    json::print(json!({
+        "generation": generation.number,
+        "backend": generation.backend,
+        "origin": content_json(image),
+        "voters": node_ids(generation.voters.keys()),
+        "absent_nodes": node_ids(&loss.absent),
+    }));
     print_list("Voters", generation.voters.keys());
     print_list("Absent nodes, which must not be running", &loss.absent);
     outputln!("Later changes of topics, configs, users and ACLs are lost, if there were any.");
-    let partitions = |title, is_listed: &dyn Fn(&Partition, &Partition) -> bool| {
+    let partitions = |field, title, is_listed: &dyn Fn(&Partition, &Partition) -> bool| {
         let names = image.topics.values().zip(first.topics.values()).flat_map(|(topic, next)| {
             let states = topic.partitions.iter().zip(&next.partitions).enumerate();
             let listed = states.filter(|(_, (before, after))| is_listed(before, after));
             listed.map(|(index, _)| format!("{}-{index}", topic.name))
         });
-        print_list(title, names);
+        print_partitions(field, title, names);
     };
     let survives = |partition: &Partition| partition.replicas.iter().any(|node| loss.may_have_records(*node));
-    partitions("No replica survives, all records may be lost", &|before, _| !survives(before));
-    partitions("No complete replica survives, the latest records may be lost", &|before, _| {
-        survives(before) && !before.isr.iter().chain(&before.elr).any(|node| loss.may_have_records(*node))
+    partitions("lost_partitions", "No replica survives, all records may be lost", &|before, _| {
+        !survives(before)
     });
     partitions(
+        "incomplete_partitions",
+        "No complete replica survives, the latest records may be lost",
+        &|before, _| {
+            survives(before) && !before.isr.iter().chain(&before.elr).any(|node| loss.may_have_records(*node))
+        },
+    );
+    partitions(
+        "under_min_isr_partitions",
         "Writes are acknowledged below min.insync.replicas until the absent replicas are replaced",
         &|before, after| after.replication_factor() < before.replication_factor(),
     );
@@ -77,16 +111,29 @@ pub(super) async fn print_unknown_logs(
         !log.is_stray && image.partition(log.partition()).is_some_and(|known| !known.has_replica(config.node))
     };
     let names = own.iter().filter(is_elsewhere).map(|log| format!("{}-{}", log.topic, log.partition().index));
-    print_list("Unknown replicas on this node, which its start renames to -stray", names);
+    print_partitions(
+        "stray_partitions",
+        "Unknown replicas on this node, which its start renames to -stray",
+        names,
+    );
     let mut logs = BTreeMap::from([(config.node, own)]);
     let requests = remotes.iter().map(async |(node, remote)| (*node, remote.logs(LOGS_TIMEOUT).await));
     for (node, listed) in join_all(requests).await {
         match listed {
             Ok(listed) => drop(logs.insert(node, listed)),
-            Err(error) => outputln!("Node {node} has not listed its logs: {error}"),
+            Err(error) => {
+                json::push("failures", json!({ "node": node.0, "error": error.to_string() }));
+                outputln!("Node {node} has not listed its logs: {error}");
+            }
         }
     }
     let lost = lost_topics::find(image, &logs);
+    for topic in &lost {
+        let partitions =
+            topic.logs.iter().map(|(index, nodes)| json!({ "partition": index, "nodes": node_ids(nodes) }));
+        let fields = json!({ "topic": topic.name, "topic_id": topic.id.to_string(), "partitions": Vec::from_iter(partitions) });
+        json::push("lost_topics", fields);
+    }
     print_list("Logs that the metadata lacks, which 'quorate topic adopt' returns after the start", lost);
     Ok(())
 }
@@ -97,6 +144,13 @@ pub(super) fn print_pause() {
 
 pub(super) fn confirm(args: &LossArgs) -> Result<(), Failure> {
     if args.yes { Ok(()) } else { confirmation::confirm().map_err(Failure::new) }
+}
+
+/// As [`print_list`]. With `--json`, `field` has all of them.
+fn print_partitions(field: &str, title: &str, names: impl Iterator<Item = String>) {
+    let names = Vec::from_iter(names);
+    json::print(json!({ field: Value::from_iter(names.iter().map(|name| json::partition(name))) }));
+    print_list(title, names);
 }
 
 /// Prints a line, unless there are no items.

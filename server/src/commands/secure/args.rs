@@ -14,7 +14,7 @@ pub(crate) struct SecureArgs {
     #[arg(long, value_name = "HOST[:PORT],…", required = true, value_delimiter = ',', value_parser = Address::parse)]
     pub(super) nodes: Vec<Address>,
     #[command(flatten)]
-    pub(super) issue: IssueArgs,
+    pub(crate) issue: IssueArgs,
     /// A config for all nodes, such as log.dirs or consensus; may be repeated
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub(super) overrides: Vec<String>,
@@ -54,6 +54,13 @@ pub(crate) enum CertificateCommand {
     },
 }
 
+impl CertificateCommand {
+    pub(crate) fn issue(&self) -> &IssueArgs {
+        let (Self::Node { issue, .. } | Self::User { issue, .. } | Self::Renew { issue, .. }) = self;
+        issue
+    }
+}
+
 #[derive(Args, Debug)]
 pub(crate) struct IssueArgs {
     /// The directory for the certificate authorities and the files of all nodes and users
@@ -62,6 +69,9 @@ pub(crate) struct IssueArgs {
     /// The lifetime of the certificates
     #[arg(long, value_name = "N", default_value_t = super::directory::DAYS, value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub(super) days: u32,
+    /// Print the result as one line of JSON
+    #[arg(long)]
+    pub(crate) json: bool,
 }
 
 /// The name is also that of a directory, and a common name without escapes.

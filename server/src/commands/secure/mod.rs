@@ -7,8 +7,9 @@ pub(super) mod topology;
 
 use std::{fs, io::ErrorKind, path::Path};
 
-use quorate_client::terminal::shell::quoted;
+use quorate_client::terminal::{json, shell::quoted};
 use quorate_core::metadata::configs::keys;
+use serde_json::json;
 
 use self::{
     args::{CertificateCommand, SecureArgs},
@@ -43,22 +44,21 @@ pub(crate) fn run(args: &SecureArgs) -> Result<(), String> {
     let _lock = lock(&args.issue.dir)?;
     check_unused(&args.issue.dir, "choose a new directory; 'quorate certificate' adds nodes and users")?;
     directory.save()?;
-    outputln!("copy the directory of each node to its host, and start it there:");
+    textln!("copy the directory of each node to its host, and start it there:");
     for (id, config) in ids.zip(&configs) {
         write_node(&directory, id, config, args.issue.days)?;
     }
-    outputln!("the super user '{ADMIN}' has the password {}", directory.admin_password.expose());
-    print_client(&directory.admin_dir());
-    outputln!(
-        "keep {} off the nodes and in a safe place: it has the keys that sign certificates",
-        args.issue.dir.join("secrets").display()
-    );
+    textln!("the super user '{ADMIN}' has the password {}", directory.admin_password.expose());
+    print_client(ADMIN, &directory.admin_dir());
+    let secrets = args.issue.dir.join("secrets").display().to_string();
+    json::print(json!({ "password": directory.admin_password.expose(), "secrets_dir": secrets }));
+    outputln!("keep {secrets} off the nodes and in a safe place: it has the keys that sign certificates");
     Ok(())
 }
 
 pub(crate) fn run_certificate(command: &CertificateCommand) -> Result<(), String> {
     use CertificateCommand::{Node, Renew, User};
-    let (Node { issue, .. } | User { issue, .. } | Renew { issue, .. }) = command;
+    let issue = command.issue();
     let _lock = lock(&issue.dir)?;
     let directory = Directory::load(&issue.dir)?;
     let directory = directory.ok_or_else(|| {
@@ -67,6 +67,7 @@ pub(crate) fn run_certificate(command: &CertificateCommand) -> Result<(), String
             issue.dir.display()
         )
     })?;
+    json::print(json!({ "issued_nodes": [], "issued_users": [] }));
     match command {
         Node { address, controller, .. } => add_node(directory, address, *controller, issue.days),
         User { user, .. } => {
@@ -75,8 +76,8 @@ pub(crate) fn run_certificate(command: &CertificateCommand) -> Result<(), String
                 "choose another name, or use 'quorate certificate renew --user'",
             )?;
             directory.write_user(user, issue.days)?;
-            outputln!("issued a certificate for User:{user}");
-            print_client(&directory.user_dir(user));
+            textln!("issued a certificate for User:{user}");
+            print_client(user, &directory.user_dir(user));
             Ok(())
         }
         Renew { nodes, users, .. } if nodes.is_empty() && users.is_empty() => {
@@ -95,7 +96,7 @@ fn add_node(
     let id = directory.topology.add(address)?;
     let config = valid_config(&directory, id, is_controller)?;
     check_unused(&directory.node_dir(id), "move it away")?;
-    outputln!("copy the directory of the node to its host, and start it there:");
+    textln!("copy the directory of the node to its host, and start it there:");
     write_node(&directory, id, &config, days)?;
     if is_controller {
         let endpoint = listener(directory.topology.node(id)?, CONTROLLER_PORT);
@@ -108,8 +109,9 @@ fn add_node(
 fn renew(directory: &Directory, nodes: &[usize], users: &[String], days: u32) -> Result<(), String> {
     for id in nodes {
         directory.write_key_store(*id, days)?;
+        push_node(directory, *id)?;
         let (file, host) = (directory.node_dir(*id).join(KEY_STORE), &directory.topology.node(*id)?.host);
-        outputln!("renewed {}: copy it to {host}; the node loads it without a restart", file.display());
+        textln!("renewed {}: copy it to {host}; the node loads it without a restart", file.display());
     }
     for user in users {
         let dir = directory.user_dir(user);
@@ -120,7 +122,8 @@ fn renew(directory: &Directory, nodes: &[usize], users: &[String], days: u32) ->
             ));
         }
         directory.write_user(user, days)?;
-        outputln!("renewed {}", dir.display());
+        push_user(user, &dir);
+        textln!("renewed {}", dir.display());
     }
     Ok(())
 }
@@ -150,14 +153,40 @@ fn valid_config(directory: &Directory, id: usize, is_controller: bool) -> Result
 
 fn write_node(directory: &Directory, id: usize, config: &str, days: u32) -> Result<(), String> {
     directory.write_node(id, config, days)?;
+    push_node(directory, id)?;
     let file = directory.node_dir(id).join("server.properties");
-    outputln!("  {}  quorate server {}", directory.topology.node(id)?, quoted(file.display()));
+    textln!("  {}  quorate server {}", directory.topology.node(id)?, quoted(file.display()));
     Ok(())
 }
 
-fn print_client(dir: &Path) {
-    outputln!("  quorate and Java  --command-config {}", quoted(dir.join(JAVA_FILE).display()));
-    outputln!("  librdkafka        kcat -F {}", quoted(dir.join(LIBRDKAFKA_FILE).display()));
+fn push_node(directory: &Directory, id: usize) -> Result<(), String> {
+    let (node, dir) = (directory.topology.node(id)?, directory.node_dir(id));
+    let fields = json!({
+        "node": id,
+        "endpoint": node.to_string(),
+        "controller_endpoint": listener(node, CONTROLLER_PORT).to_string(),
+        "dir": dir.display().to_string(),
+        "config_file": dir.join("server.properties").display().to_string(),
+        "key_store_file": dir.join(KEY_STORE).display().to_string(),
+    });
+    json::push("issued_nodes", fields);
+    Ok(())
+}
+
+fn push_user(user: &str, dir: &Path) {
+    let fields = json!({
+        "user": user,
+        "dir": dir.display().to_string(),
+        "client_file": dir.join(JAVA_FILE).display().to_string(),
+        "librdkafka_file": dir.join(LIBRDKAFKA_FILE).display().to_string(),
+    });
+    json::push("issued_users", fields);
+}
+
+fn print_client(user: &str, dir: &Path) {
+    push_user(user, dir);
+    textln!("  quorate and Java  --command-config {}", quoted(dir.join(JAVA_FILE).display()));
+    textln!("  librdkafka        kcat -F {}", quoted(dir.join(LIBRDKAFKA_FILE).display()));
 }
 
 /// Waits for other commands in the directory, which could give one id to two nodes.

@@ -1,13 +1,19 @@
 //! `quorate acl`: adds, removes, lists and explains ACLs.
 
 mod bindings;
+mod fields;
 mod why;
 
 use quorate_metadata::security::WILDCARD_PRINCIPAL;
 use quorate_security::Principal;
+use serde_json::json;
 
 use super::args::{AclArgs, AclCommand};
-use crate::{acls, cluster::ClusterClient, terminal::table::table};
+use crate::{
+    acls,
+    cluster::ClusterClient,
+    terminal::{json, table::table},
+};
 
 pub(super) async fn run(command: &AclCommand, mut cluster: ClusterClient) -> Result<(), String> {
     match command {
@@ -15,7 +21,8 @@ pub(super) async fn run(command: &AclCommand, mut cluster: ClusterClient) -> Res
             let added = bindings::of(args)?;
             added.iter().try_for_each(acls::check_effective)?;
             acls::add(&mut cluster, &added).await?;
-            added.iter().for_each(|acl| outputln!("added: {acl}"));
+            json::print(json!({ "acls": fields::of(&added) }));
+            added.iter().for_each(|acl| textln!("added: {acl}"));
             Ok(())
         }
         AclCommand::Remove { all, args } => remove(&mut cluster, args, *all).await,
@@ -32,8 +39,10 @@ async fn remove(cluster: &mut ClusterClient, args: &AclArgs, all: bool) -> Resul
         return Err(format!("{principal} has no such ACL; 'quorate acl list' lists all ACLs"));
     }
     acls::remove(cluster, &named).await?;
+    let (removed, missing): (Vec<_>, Vec<_>) = named.iter().partition(|acl| existing.contains(acl));
+    json::print(json!({ "acls": fields::of(removed), "missing_acls": fields::of(missing) }));
     for acl in &named {
-        outputln!("{}: {acl}", if existing.contains(acl) { "removed" } else { "not found" });
+        textln!("{}: {acl}", if existing.contains(acl) { "removed" } else { "not found" });
     }
     Ok(())
 }
@@ -44,6 +53,7 @@ async fn list(cluster: &mut ClusterClient, only: Option<Principal>) -> Result<()
         acls.retain(|acl| acl.principal == only.as_str() || acl.principal == WILDCARD_PRINCIPAL);
     }
     acls::sort_by_principal(&mut acls);
+    json::print(json!({ "acls": fields::of(&acls) }));
     let rows = acls.iter().map(|acl| {
         let (kind, pattern) = (acl.resource_type.name(), acl.pattern_type.name());
         [
@@ -58,6 +68,6 @@ async fn list(cluster: &mut ClusterClient, only: Option<Principal>) -> Result<()
         .map(str::to_owned)
     });
     let header = ["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"];
-    output!("{}", table(header, &rows.collect::<Vec<_>>()));
+    text!("{}", table(header, &rows.collect::<Vec<_>>()));
     Ok(())
 }

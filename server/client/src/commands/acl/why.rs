@@ -1,12 +1,14 @@
 //! `quorate acl why`: prints the rule that allows or denies an operation.
 
 use quorate_security::Principal;
+use serde_json::json;
 
+use super::fields;
 use crate::{
     acls::{self, Question, add_command},
     cluster::ClusterClient,
     commands::args::WhyArgs,
-    terminal::table::list,
+    terminal::{json, table::list},
 };
 
 pub(super) async fn run(cluster: &mut ClusterClient, args: &WhyArgs) -> Result<(), String> {
@@ -15,14 +17,29 @@ pub(super) async fn run(cluster: &mut ClusterClient, args: &WhyArgs) -> Result<(
     let command = add_command(principal.as_str(), operation.name(), resource.0.name(), &resource.1);
     let question = Question { principal, operation: *operation, resource: resource.clone(), host: *host };
     let explanation = cluster.retry(async |cluster| acls::why(cluster, &question).await).await?;
+    let decisions = explanation.reasons.iter().map(|(reason, nodes)| {
+        let remedy = reason.lacks_acl.then_some(&command);
+        json!({ "brokers": nodes, "allowed": reason.is_allowed, "text": reason.text, "remedy": remedy })
+    });
+    json::print(json!({
+        "principal": question.principal.as_str(),
+        "operation": operation.name(),
+        "resource_type": resource.0.name(),
+        "resource_name": resource.1,
+        "host": host.map(|host| host.to_string()),
+        "allowed": !explanation.reasons.is_empty() && explanation.reasons.keys().all(|reason| reason.is_allowed),
+        "decisions": Vec::from_iter(decisions),
+        "acls": fields::of(&explanation.acls),
+        "depends_on_host": explanation.depends_on_host,
+    }));
     for (reason, nodes) in &explanation.reasons {
         let place =
             if explanation.reasons.len() > 1 { format!("on broker {} ", list(nodes)) } else { String::new() };
         let remedy = if reason.lacks_acl { format!("; to allow it: {command}") } else { String::new() };
-        outputln!("{place}{}{remedy}", reason.text);
+        textln!("{place}{}{remedy}", reason.text);
     }
     if explanation.depends_on_host {
-        outputln!("some ACLs of this resource depend on the client's address: name it with --host");
+        textln!("some ACLs of this resource depend on the client's address: name it with --host");
     }
     Ok(())
 }

@@ -159,9 +159,6 @@ pub struct MirrorStatusArgs {
     /// Print each partition
     #[arg(long)]
     pub(crate) partitions: bool,
-    /// Print one line of JSON
-    #[arg(long)]
-    pub(crate) json: bool,
     /// First wait until the copies have caught up. Exits with 1 if a partition is halted
     #[arg(long)]
     pub(crate) wait: bool,

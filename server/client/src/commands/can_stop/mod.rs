@@ -12,8 +12,9 @@ use quorate_metadata::configs::{items, keys};
 use quorate_protocol::{
     bodies::describe_quorum_response::ReplicaState, errors::ErrorCode, tags::TAG_PROBLEM,
 };
+use serde_json::json;
 
-use self::rules::{Partition, Quorum, State, Voter};
+use self::rules::{Partition, Quorum, State, Verdict, Voter};
 use super::args::CanStopArgs;
 use crate::{
     brokers::describe_configs,
@@ -22,7 +23,7 @@ use crate::{
         describe_quorum::{describe_request, metadata_partition, tagged_report},
     },
     reassign::requests::{adding_replicas, has_hidden_topics, min_isrs},
-    terminal::table::list,
+    terminal::{json, table::list},
 };
 
 /// The pause after a refusal. Each attempt reads all partitions.
@@ -31,6 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(400);
 const CONTACT_AGE_MS_MAX: i64 = 3000;
 
 pub(super) async fn run(args: &CanStopArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    json::print(json!({ "can_stop": false }));
     let mut is_announced = false;
     let checked = cluster.retry(async |cluster| {
         let state = read(cluster).await?;
@@ -45,6 +47,7 @@ pub(super) async fn run(args: &CanStopArgs, mut cluster: ClusterClient) -> Resul
             false => vec![args.nodes.iter().copied().collect()],
         };
         let verdict = state.check(&stops);
+        print_json(&state, &stops, &verdict);
         if verdict.obstacles.is_empty() {
             return Ok((stops, verdict.warnings));
         }
@@ -62,8 +65,27 @@ pub(super) async fn run(args: &CanStopArgs, mut cluster: ClusterClient) -> Resul
         outputln!("warning: {warning}");
     }
     let manner = if args.each { ", one at a time" } else { "" };
-    outputln!("node {} can stop{manner}", list(stops.iter().flatten()));
+    textln!("node {} can stop{manner}", list(stops.iter().flatten()));
     Ok(())
+}
+
+fn print_json(state: &State, stops: &[BTreeSet<i32>], verdict: &Verdict) {
+    if !json::is_on() {
+        return;
+    }
+    let partitions = state.endangered(stops).map(|one| {
+        let fields =
+            json!({ "isr": one.isr, "min_isr": one.min_isr, "replication_factor": one.replication_factor });
+        json::merged(json::partition(&one.name), fields)
+    });
+    json::print(json!({
+        "can_stop": verdict.obstacles.is_empty(),
+        "nodes": Vec::from_iter(stops.iter().flatten()),
+        "endangered_partitions": Vec::from_iter(partitions),
+        "endangers_quorum": stops.iter().any(|stop| state.quorum.needs(stop)),
+        "obstacles": verdict.obstacles,
+        "warnings": verdict.warnings,
+    }));
 }
 
 async fn read(cluster: &mut ClusterClient) -> Result<State, AttemptError> {

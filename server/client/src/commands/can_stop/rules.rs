@@ -49,9 +49,8 @@ impl State {
     /// Checks several stops, each of nodes that are down at the same time.
     pub(super) fn check(&self, stops: &[BTreeSet<i32>]) -> Verdict {
         let mut verdict = Verdict::default();
-        let endangered = self.partitions.iter().filter(|one| stops.iter().any(|stop| one.needs(stop)));
         let (avoidable, unavoidable): (Vec<_>, Vec<_>) =
-            endangered.partition(|one| one.replication_factor > one.min_isr);
+            self.endangered(stops).partition(|one| one.is_redundant());
         verdict.obstacles.extend(describe(&avoidable, "would be below min.insync.replicas"));
         let outage =
             "cannot take writes during the stop, as there are no more replicas than min.insync.replicas";
@@ -67,9 +66,19 @@ impl State {
         }
         verdict
     }
+
+    /// Iterates over the partitions that one of the stops leaves below their minimum ISR.
+    pub(super) fn endangered(&self, stops: &[BTreeSet<i32>]) -> impl Iterator<Item = &Partition> {
+        self.partitions.iter().filter(move |one| stops.iter().any(|stop| one.needs(stop)))
+    }
 }
 
 impl Partition {
+    /// Returns whether a complete ISR has a replica to spare.
+    pub(super) fn is_redundant(&self) -> bool {
+        self.replication_factor > self.min_isr
+    }
+
     fn needs(&self, stop: &BTreeSet<i32>) -> bool {
         let remaining = self.isr.iter().filter(|node| !stop.contains(node)).count();
         remaining < self.isr.len() && remaining < self.min_isr.min(self.replication_factor)
@@ -90,7 +99,7 @@ impl Quorum {
         if self.is_external { 1 } else { self.voters.len() / 2 + 1 }
     }
 
-    fn needs(&self, stop: &BTreeSet<i32>) -> bool {
+    pub(super) fn needs(&self, stop: &BTreeSet<i32>) -> bool {
         let remaining =
             self.voters.iter().filter(|(node, state)| **state == Voter::CaughtUp && !stop.contains(node));
         self.voters.iter().any(|(node, state)| *state != Voter::Down && stop.contains(node))

@@ -7,8 +7,10 @@ pub(super) mod set_voters;
 mod status;
 mod switch;
 
+use serde_json::json;
+
 use super::args::QuorumCommand;
-use crate::{cluster::ClusterClient, quorum};
+use crate::{cluster::ClusterClient, quorum, terminal::json};
 
 pub(super) async fn run(command: &QuorumCommand, mut cluster: ClusterClient) -> Result<(), String> {
     match command {
@@ -19,14 +21,18 @@ pub(super) async fn run(command: &QuorumCommand, mut cluster: ClusterClient) -> 
                 return Err(format!("'{}' is not HOST:PORT", args.endpoint));
             };
             quorum::add_voter(&mut cluster, args.node, host, port).await?;
-            outputln!("node {} is a voter", args.node);
+            json::print(json!({ "node": args.node, "endpoint": args.endpoint }));
+            textln!("node {} is a voter", args.node);
         }
         QuorumCommand::RemoveVoter(args) => {
             quorum::remove_voter(&mut cluster, args.node).await?;
-            outputln!("node {} is no longer a voter", args.node);
+            json::print(json!({ "node": args.node }));
+            textln!("node {} is no longer a voter", args.node);
         }
         QuorumCommand::Status(_) => {
-            output!("{}", status::description(&cluster.retry(quorum::status).await?));
+            let status = cluster.retry(quorum::status).await?;
+            json::print(status::fields(&status));
+            text!("{}", status::description(&status));
         }
         QuorumCommand::Backup(args) => backup::run(&args.file, cluster).await?,
         QuorumCommand::Switch(args) => switch::run(args, cluster).await?,

@@ -12,13 +12,15 @@ use quorate_protocol::{
     errors::ErrorCode,
     lost_topics::AdoptTopicsRequest,
 };
+use serde_json::{Value, json};
 
 use crate::{
     cluster::{AttemptError, ClusterClient},
     commands::{adopt, args::ResumeCleanupArgs},
-    terminal::{confirmation::confirm, escape::escaped, plural::plural},
+    resource_configs::config_changes,
+    terminal::{confirmation::confirm, escape::escaped, json, plural::plural},
     topics::{
-        self, config_changes,
+        self,
         retention::{self, Cleanup},
     },
 };
@@ -26,21 +28,26 @@ use crate::{
 const SUBJECT: &str = "the pause of the cleanup";
 
 pub(crate) async fn run(args: &ResumeCleanupArgs, mut cluster: ClusterClient) -> Result<(), String> {
-    if !cluster.retry(is_paused).await? {
-        outputln!("Nothing to do: retention and compaction are not paused.");
+    let was_paused = cluster.retry(is_paused).await?;
+    json::print(
+        json!({ "dry_run": args.dry_run, "paused": was_paused, "topics": [], "problem": null, "effects": [] }),
+    );
+    if !was_paused {
+        textln!("Nothing to do: retention and compaction are not paused.");
         return Ok(());
     }
     print_lost_topics(args, &mut cluster).await?;
     print_cleanup(&mut cluster).await?;
     if args.dry_run {
-        outputln!("Dry run: nothing was changed.");
+        textln!("Dry run: nothing was changed.");
         return Ok(());
     }
     if !args.yes {
         confirm()?;
     }
     cluster.retry(resume).await?;
-    outputln!("Retention and compaction are resumed.");
+    json::print(json!({ "paused": false }));
+    textln!("Retention and compaction are resumed.");
     Ok(())
 }
 
@@ -65,6 +72,9 @@ async fn print_lost_topics(args: &ResumeCleanupArgs, cluster: &mut ClusterClient
     let mut request = AdoptTopicsRequest::default();
     request.dry_run = true;
     let lost = cluster.retry(async |cluster| topics::adopt(cluster, &request).await).await?;
+    json::print(
+        json!({ "topics": Vec::from_iter(lost.topics.iter().map(adopt::topic_json)), "problem": lost.missing_brokers }),
+    );
     if let Some(missing) = &lost.missing_brokers {
         outputln!("Lost topics may have logs that are not listed here: {}.", escaped(missing.clone()));
     }
@@ -90,10 +100,11 @@ async fn print_cleanup(cluster: &mut ClusterClient) -> Result<(), String> {
             let topic = cluster.topic(&topic.name, false).await?;
             retention::estimate(cluster, &topic, &sizes).await
         });
-        let effects = cleanup
-            .await
-            .map_or_else(|error| vec![format!("the effect is unknown: {error}")], |one| describe(&one));
+        let cleanup = cleanup.await;
+        let effects =
+            cleanup.as_ref().map_or_else(|error| vec![format!("the effect is unknown: {error}")], describe);
         if !effects.is_empty() {
+            json::push("effects", effect_json(&topic.name, &cleanup));
             is_affected = true;
             outputln!("{}", escaped(format!("{}: {}", topic.name, effects.join("; "))));
         }
@@ -102,6 +113,22 @@ async fn print_cleanup(cluster: &mut ClusterClient) -> Result<(), String> {
         outputln!("Retention deletes no records at once, and no topic is compacted.");
     }
     Ok(())
+}
+
+fn effect_json(topic: &str, cleanup: &Result<Cleanup, String>) -> Value {
+    let known = cleanup.as_ref().ok();
+    let (retention_ms, records) = known.and_then(|cleanup| cleanup.by_time).unzip();
+    let (retention_bytes, bytes) = known.and_then(|cleanup| cleanup.by_size).unzip();
+    json!({
+        "topic": topic,
+        "compacted": known.map(|cleanup| cleanup.is_compacted),
+        "retention_ms": retention_ms,
+        "expired_record_count": records,
+        "retention_bytes": retention_bytes,
+        "excess_bytes": bytes,
+        "leaderless_partition_count": known.map(|cleanup| cleanup.without_leader),
+        "error": cleanup.as_ref().err(),
+    })
 }
 
 fn describe(cleanup: &Cleanup) -> Vec<String> {

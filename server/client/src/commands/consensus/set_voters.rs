@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::{endpoint::Endpoint, errors::ErrorCode};
+use serde_json::{Value, json};
 
 use crate::{
     cluster::{AttemptError, ClusterClient, is_denial},
     commands::args::SetVotersArgs,
     quorum::{self, Member, QuorumStatus, Role},
+    terminal::json,
 };
 
 type Voters<'a> = BTreeMap<i32, &'a Endpoint>;
@@ -23,6 +25,7 @@ pub(crate) async fn run(args: &SetVotersArgs, mut cluster: ClusterClient) -> Res
     if wanted.len() < args.voters.len() {
         return Err("the list has a node id twice".to_owned());
     }
+    json::print(json!({ "dry_run": args.dry_run, "changes": [] }));
     cluster.retry(async |cluster| converge(args, &wanted, cluster).await).await
 }
 
@@ -36,6 +39,11 @@ async fn converge(
     loop {
         let status =
             quorum::observe(cluster).await?.status.map_err(|reason| AttemptError::no_controller(&reason))?;
+        let voters =
+            Vec::from_iter(status.members.iter().filter(|member| is_voter(member)).map(|voter| voter.node));
+        json::print(
+            json!({ "voters": voters, "backend": status.report.as_ref().map(|report| &report.backend) }),
+        );
         if check_backend(&status, args.consensus.as_deref()).map_err(AttemptError::Fatal)? == "etcd" {
             outputln!(
                 "the cluster runs on etcd, where every running controller takes part: nothing to change"
@@ -44,11 +52,7 @@ async fn converge(
         }
         let steps = plan(&status.members, wanted, args.remove_only).map_err(AttemptError::Fatal)?;
         let Some(&step) = steps.first() else {
-            let voters = status.members.iter().filter(|member| is_voter(member));
-            outputln!(
-                "the voters are {}",
-                voters.map(|voter| voter.node.to_string()).collect::<Vec<_>>().join(", ")
-            );
+            textln!("the voters are {}", Vec::from_iter(voters.iter().map(i32::to_string)).join(", "));
             return Ok(());
         };
         if let Some(switch) =
@@ -60,13 +64,15 @@ async fn converge(
             )));
         }
         if args.dry_run {
-            steps.iter().for_each(|step| outputln!("would {step}"));
+            json::print(json!({ "changes": Vec::from_iter(steps.iter().map(Step::fields)) }));
+            steps.iter().for_each(|step| textln!("would {step}"));
             return Ok(());
         }
         if previous.replace(step) == Some(step) {
             return Err(AttemptError::Retriable(format!("the request to {step} has had no lasting effect")));
         }
         send(step, cluster).await?;
+        json::push("changes", step.fields());
     }
 }
 
@@ -141,6 +147,17 @@ fn plan<'a>(members: &[Member], wanted: &Voters<'a>, remove_only: bool) -> Resul
 
 fn is_voter(member: &Member) -> bool {
     matches!(member.role, Role::Leader | Role::Voter)
+}
+
+impl Step<'_> {
+    fn fields(&self) -> Value {
+        match self {
+            Self::Add(node, endpoint) => {
+                json!({ "action": "add", "node": node, "endpoint": endpoint.to_string() })
+            }
+            Self::Remove(node) => json!({ "action": "remove", "node": node, "endpoint": null }),
+        }
+    }
 }
 
 impl std::fmt::Display for Step<'_> {

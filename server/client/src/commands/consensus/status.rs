@@ -4,10 +4,11 @@ use quorate_metadata::{
     report::NodeReport,
     switch::{Switch, SwitchStep},
 };
+use serde_json::{Value, json};
 
 use crate::{
     quorum::{Member, QuorumStatus},
-    terminal::{escape::escaped, table::table},
+    terminal::{escape::escaped, json, table::table},
 };
 
 pub(super) fn description(status: &QuorumStatus) -> String {
@@ -19,6 +20,44 @@ pub(super) fn description(status: &QuorumStatus) -> String {
     text.extend(report.iter().flat_map(generation_lines).map(|line| escaped(line) + "\n"));
     text.extend(advice.iter().map(|advice| format!("to do: {}\n", escaped(advice))));
     text
+}
+
+pub(super) fn fields(status: &QuorumStatus) -> Value {
+    let members = status.members.iter().map(|member| {
+        json!({
+            "node": member.node,
+            "role": member.role.name(),
+            "endpoint": member.endpoint,
+            "lag": member.lag,
+            "last_contact_ms": member.last_contact_ms,
+            "problem": member.problem,
+        })
+    });
+    let report = status.report.as_ref();
+    let switch = report.and_then(|report| report.switch.as_ref());
+    let switch = switch.filter(|switch| switch.step != SwitchStep::Finalized);
+    json!({
+        "leader": status.leader,
+        "leader_epoch": status.epoch,
+        "high_watermark": status.high_watermark,
+        "members": Vec::from_iter(members),
+        "membership_change": status.change,
+        "backend": report.map(|report| &report.backend),
+        "generation": report.map(|report| report.number),
+        "switch": switch.map(switch_fields),
+        "waiting_for": Vec::from_iter(report.iter().flat_map(|report| &report.waiting_for)),
+        "warnings": status.advice,
+    })
+}
+
+pub(super) fn switch_fields(switch: &Switch) -> Value {
+    json!({
+        "backend": switch.target.backend,
+        "generation": switch.target.number,
+        "source_backend": switch.source_backend,
+        "step": switch.step.name(),
+        "problem": json::non_empty(&switch.reason),
+    })
 }
 
 fn generation_lines(report: &NodeReport) -> Vec<String> {

@@ -3,15 +3,19 @@
 use std::time::Duration;
 
 use quorate_consensus::ids::NodeId;
-use quorate_metadata::report::NodeReport;
+use quorate_metadata::{report::NodeReport, switch::SwitchStep};
 use quorate_protocol::generations::{SwitchAction, SwitchBackendRequest};
+use serde_json::json;
 
-use super::progress::{Outcome, Progress};
+use super::{
+    progress::{Outcome, Progress},
+    status::switch_fields,
+};
 use crate::{
     cluster::{AttemptError, ClusterClient},
     commands::args::{FinalizeArgs, SwitchArgs},
     switch,
-    terminal::{shell::quoted, signals::Signals},
+    terminal::{json, shell::quoted, signals::Signals},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -33,24 +37,31 @@ pub(super) async fn run(args: &SwitchArgs, mut cluster: ClusterClient) -> Result
     };
     let number = begin(&mut cluster, &request).await?;
     let (backend, flags) = (&args.to, args.cluster.flags());
+    json::print(json!({ "backend": backend, "generation": number, "dry_run": args.dry_run, "step": null }));
+    let print_step = |step: SwitchStep| json::print(json!({ "step": step.name() }));
     let outcome = watch(&mut cluster, Progress::new(number, request.action)).await.map_err(|error| {
         let error = error.trim_end_matches('.');
         format!("{error}. The switch continues without this command, see: quorate consensus status{flags}")
     })?;
     match outcome {
         Outcome::Switched => {
-            outputln!("switched to {backend}: generation {number}");
+            print_step(SwitchStep::Adopted);
+            textln!("switched to {backend}: generation {number}");
             outputln!("Change this line in the configuration of every node: consensus={backend}");
             outputln!("Then run: quorate consensus finalize{flags}");
         }
         Outcome::Prepared => {
-            outputln!("prepared: generation {number} on {backend} is ready");
+            print_step(SwitchStep::Prepared);
+            textln!("prepared: generation {number} on {backend} is ready");
             outputln!(
                 "To complete the switch, run: quorate consensus switch --to {}{flags}",
                 quoted(backend)
             );
         }
-        Outcome::Rehearsed => outputln!("dry run passed: the cluster can switch to {backend}"),
+        Outcome::Rehearsed => {
+            print_step(SwitchStep::Rehearsed);
+            textln!("dry run passed: the cluster can switch to {backend}");
+        }
         Outcome::Failed(reason) => return Err(reason),
     }
     Ok(())
@@ -61,8 +72,9 @@ pub(super) async fn cancel(mut cluster: ClusterClient) -> Result<(), String> {
     connect(&mut cluster).await?;
     cluster.retry(async |cluster| switch::request(cluster, &request).await).await?;
     let cancelled = cluster.retry(switch::report).await?.switch.ok_or("the controller reports no switch")?;
+    json::print(switch_fields(&cancelled));
     let (target, source) = (cancelled.target.backend, cancelled.source_backend);
-    outputln!("cancelled the switch to {target}: the cluster continues on {source}");
+    textln!("cancelled the switch to {target}: the cluster continues on {source}");
     Ok(())
 }
 
@@ -84,7 +96,9 @@ pub(super) async fn finalize(args: &FinalizeArgs, mut cluster: ClusterClient) ->
         result
     });
     let number = finalized.await?;
-    outputln!("finalized generation {number} on {}", cluster.retry(switch::report).await?.backend);
+    let backend = cluster.retry(switch::report).await?.backend;
+    json::print(json!({ "backend": backend, "generation": number, "step": SwitchStep::Finalized.name() }));
+    textln!("finalized generation {number} on {backend}");
     Ok(())
 }
 

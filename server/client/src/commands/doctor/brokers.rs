@@ -12,6 +12,7 @@ use quorate_protocol::{
     schemas,
 };
 use quorate_tls::Certificate;
+use serde_json::json;
 
 use super::report::{Checked, Passed, Problem};
 use crate::{
@@ -20,7 +21,7 @@ use crate::{
         BrokerConnection, ClusterClient, REQUEST_TIMEOUT, describe_quorum::describe_request, endpoint,
         topics_request,
     },
-    terminal::plural::plural,
+    terminal::{json, plural::plural},
 };
 
 pub(super) const MIN_ISR: &str = keys::MIN_INSYNC_REPLICAS.key.name;
@@ -133,6 +134,7 @@ pub(super) async fn metadata(cluster: &ClusterClient, client: &Client) -> Checke
     };
     match response.cluster_id.as_deref() {
         Some(id) if !response.brokers.is_empty() => {
+            json::print(json!({ "cluster_id": id }));
             Ok(Passed::ok(format!("cluster {id}, {}", plural(response.brokers.len(), "broker")))
                 .with(response))
         }
@@ -167,6 +169,7 @@ pub(super) async fn addresses(
     let mut brokers = Vec::new();
     for advertised in &metadata.brokers {
         let (id, address) = (advertised.node_id.0, endpoint(&advertised.host, advertised.port));
+        json::push("endpoints", json!({ "broker": id, "endpoint": address }));
         let error =
             match identify(cluster, metadata.cluster_id.as_deref(), (id, &address), may_read_configs).await {
                 Ok(broker) => {

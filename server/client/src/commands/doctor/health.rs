@@ -11,6 +11,7 @@ use quorate_protocol::{
     },
     errors::ErrorCode,
 };
+use serde_json::{Value, json};
 
 use super::{
     brokers::{Broker, CLEANUP_PAUSED, MIN_ISR},
@@ -25,7 +26,7 @@ use crate::{
     disks::{Disks, FREE_SPACE, MIB},
     offsets::{EARLIEST, TopicPartition, list_offsets},
     reassign::{adding_replicas, running_brokers},
-    terminal::{plural::plural, table::list},
+    terminal::{json, plural::plural, table::list},
 };
 
 /// A disk with less free space causes a warning.
@@ -56,6 +57,7 @@ pub(super) async fn controller(cluster: &mut ClusterClient, brokers: &[Broker]) 
     if let Some(fault) = fault {
         return Err(Problem::new(fault, "see the log of the active controller, and docs/recovery.md"));
     }
+    json::print(json!({ "controller": quorum.leader_id.0 }));
     let summary = format!("node {} is active", quorum.leader_id.0);
     Ok(match (missing_voter(&quorum), warning.or_else(|| differing_key(&quorum, brokers))) {
         (Some(voter), _) => Passed::warning(format!(
@@ -99,6 +101,13 @@ pub(super) async fn disks(brokers: &[Broker]) -> Checked {
         for directory in &disks.directories {
             let name = disks.name(directory);
             let (error, free) = (ErrorCode(directory.error_code), directory.usable_bytes);
+            let fields = json!({
+                "broker": broker.id,
+                "log_dir": directory.log_dir.as_str(),
+                "usable_bytes": json::known(free),
+                "total_bytes": json::known(directory.total_bytes),
+            });
+            json::push("log_dirs", fields);
             if !error.is_none() {
                 let remedy = "mount or replace the disk, and restart the broker";
                 return Err(Problem::new(format!("{name} is offline: {error}"), remedy));
@@ -142,11 +151,8 @@ pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
             partition.replicas.retain(|node| adding.is_none_or(|adding| !adding.contains(node)));
         }
     }
-    let mut under_replicated = Vec::new();
+    let (mut under_replicated, total) = (Vec::new(), count_partitions(&topics));
     for topic in &topics {
-        let is_degraded = |partition: &&PartitionDescription| {
-            partition.leader < 0 || partition.replicas.iter().any(|node| !partition.isr.contains(node))
-        };
         let degraded: Vec<_> = topic.partitions.iter().filter(is_degraded).collect();
         if degraded.is_empty() {
             continue;
@@ -173,7 +179,6 @@ pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
     let remedy =
         "the log of the leader names the cause and the remedy: its files may be damaged, denied or removed";
     cluster.retry(read_sole_leaders).await.map_err(|error| Problem::new(error, remedy))?;
-    let total: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     let summary = format!("{} of {total} are under-replicated", under_replicated.len());
     let remedy = under_replicated
         .first()
@@ -184,6 +189,30 @@ pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
     } else {
         Passed::warning(format!("{summary}; {}", warnings.join("; ")))
     })
+}
+
+fn is_degraded(partition: &&PartitionDescription) -> bool {
+    partition.leader < 0 || partition.replicas.iter().any(|node| !partition.isr.contains(node))
+}
+
+/// Returns the number of partitions. The result of `--json` gets it too, and all that lack a replica or a leader.
+fn count_partitions(topics: &[TopicDescription]) -> usize {
+    let total = topics.iter().map(|topic| topic.partitions.len()).sum();
+    let degraded = topics.iter().flat_map(|topic| {
+        topic.partitions.iter().filter(is_degraded).map(|partition| {
+            json!({
+                "topic": topic.name,
+                "partition": partition.index,
+                "leader": json::known(partition.leader),
+                "replicas": partition.replicas,
+                "isr": partition.isr,
+            })
+        })
+    });
+    json::print(
+        json!({ "partition_count": total, "under_replicated_partitions": Value::from_iter(degraded) }),
+    );
+    total
 }
 
 /// Describes the first partition whose replicas are fewer than `min.insync.replicas` until others are added, as after a recovery.
@@ -269,6 +298,9 @@ async fn min_isr(cluster: &mut ClusterClient, topic: &str) -> Result<usize, Atte
 }
 
 pub(super) fn clocks(skews: &ClockSkews) -> Checked {
+    skews
+        .iter()
+        .for_each(|(broker, skew)| json::push("clock_skews", json!({ "broker": broker, "skew_ms": skew })));
     match skews.iter().max_by_key(|(_, skew)| skew.unsigned_abs()) {
         Some((broker, skew)) if skew.unsigned_abs() > SKEW_MS_MAX => {
             let direction = if *skew > 0 { "ahead of" } else { "behind" };

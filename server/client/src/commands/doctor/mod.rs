@@ -8,18 +8,34 @@ mod report;
 mod security;
 mod tiers;
 
+use serde_json::json;
+
 use self::{
     brokers::Broker,
     probe::Probe,
     report::{Passed, report},
 };
-use crate::{cluster::ClusterClient, terminal::signals::Signals};
+use crate::{
+    cluster::ClusterClient,
+    terminal::{json, signals::Signals},
+};
 
 /// Runs the command.
 ///
 /// # Errors
 /// Names the check that has failed.
-pub(super) async fn run(mut cluster: ClusterClient) -> Result<(), String> {
+pub(super) async fn run(cluster: ClusterClient) -> Result<(), String> {
+    // Each check fills in its own fields.
+    json::print(json!({
+        "checks": [], "cluster_id": null, "endpoints": [], "certificate_expiry_ms": null, "controller": null, "tiers": null,
+        "log_dirs": [], "partition_count": null, "under_replicated_partitions": [], "clock_skews": [],
+    }));
+    let outcome = Box::pin(check_all(cluster)).await;
+    json::print(json!({ "healthy": outcome.is_ok() }));
+    outcome
+}
+
+async fn check_all(mut cluster: ClusterClient) -> Result<(), String> {
     let address = cluster.bootstrap_servers.first().ok_or("bootstrap.servers has no address")?;
     let client = report("connection", brokers::connect(&cluster, address).await)?;
     if let Some(login) = security::login(&cluster) {

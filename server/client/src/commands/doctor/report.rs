@@ -2,7 +2,9 @@
 
 use std::fmt::Display;
 
-use crate::commands::access::DENIAL_REMEDY;
+use serde_json::json;
+
+use crate::{commands::access::DENIAL_REMEDY, terminal::json};
 
 pub(super) type Checked<T = ()> = Result<Passed<T>, Problem>;
 
@@ -60,13 +62,21 @@ impl Problem {
 /// Prints the result of a check, and returns its value.
 pub(super) fn report<T>(check: &str, checked: Checked<T>) -> Result<T, String> {
     let check = checked.as_ref().err().and_then(|problem| problem.check).unwrap_or(check);
-    let print = |status, text: &str| outputln!("{status:<8} {check:<11} {text}");
+    let print = |status, text: &str| textln!("{status:<8} {check:<11} {text}");
     match checked {
         Ok(Passed { status, summary, value }) => {
+            json::push(
+                "checks",
+                json!({ "check": check, "status": status, "text": summary, "remedy": null }),
+            );
             print(status, &summary);
             Ok(value)
         }
         Err(Problem { finding, remedy, .. }) => {
+            json::push(
+                "checks",
+                json!({ "check": check, "status": "failed", "text": finding, "remedy": remedy }),
+            );
             print("FAILED", &finding);
             print("remedy", &remedy);
             Err(format!("the check '{check}' has failed"))

@@ -2,6 +2,7 @@
 
 use quorate_metadata::security::Operation;
 use quorate_protocol::client::Client;
+use serde_json::json;
 
 use super::{
     brokers::Broker,
@@ -9,7 +10,7 @@ use super::{
 };
 use crate::{
     cluster::{ClusterClient, REQUEST_TIMEOUT, is_allowed},
-    terminal::plural::plural,
+    terminal::{json, plural::plural},
 };
 
 /// Leaves time to renew a certificate and to copy it to its host.
@@ -30,6 +31,7 @@ pub(super) fn certificates(cluster: &ClusterClient, brokers: &[Broker]) -> Optio
         Some((broker.certificate.as_ref()?.validity.not_after_ms, broker.client.endpoint()))
     });
     let (expiry_ms, owner) = brokers.chain(own.map(|expiry_ms| (expiry_ms, "this client"))).min()?;
+    json::print(json!({ "certificate_expiry_ms": expiry_ms }));
     let days = expiry_ms.saturating_sub(cluster.runtime.clock.wall_ms()) / DAY_MS;
     let left = plural(days.max(0), "day");
     Some(if days < DAYS_LEFT_MIN {

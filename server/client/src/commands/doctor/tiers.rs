@@ -2,12 +2,16 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use serde_json::json;
+
 use super::report::{Checked, Passed, Problem};
 use crate::{
     cluster::{ClusterClient, REQUEST_TIMEOUT},
+    commands::topic_tiers::usage_json,
     status::{self, NodeTiers, TierRunbook, TierUsage},
     terminal::{
         escape::escaped,
+        json,
         plural::plural,
         units::{duration, size},
     },
@@ -16,7 +20,13 @@ use crate::{
 /// Returns `None` if the cluster does not use a bucket.
 pub(super) async fn check(cluster: &mut ClusterClient) -> Option<Checked> {
     match cluster.retry(async |cluster| status::node_tiers(cluster, REQUEST_TIMEOUT).await).await {
-        Ok(nodes) => (!nodes.is_empty()).then(|| evaluate(&nodes)),
+        Ok(nodes) if nodes.is_empty() => None,
+        Ok(nodes) => {
+            let (sum, topics, backup_age_ms) = totals(&nodes);
+            let fields = json!({ "topic_count": topics, "backup_age_ms": backup_age_ms });
+            json::print(json!({ "tiers": json::merged(usage_json(&sum), fields) }));
+            Some(evaluate(&nodes))
+        }
         Err(error) => Some(Err(Problem::unexpected(error))),
     }
 }
@@ -53,14 +63,20 @@ fn evaluate(nodes: &BTreeMap<i32, NodeTiers>) -> Checked {
     })
 }
 
-fn summary(nodes: &BTreeMap<i32, NodeTiers>) -> String {
+/// Returns the usage, the number of tiered topics, and the age of the backup in ms.
+fn totals(nodes: &BTreeMap<i32, NodeTiers>) -> (TierUsage, u64, Option<u64>) {
     let mut sum = TierUsage::default();
     nodes.values().for_each(|node| sum.include(&node.usage));
     let age = nodes.values().filter_map(|node| u64::try_from(node.backup_age_ms).ok()).max();
+    (sum, nodes.values().map(|node| node.topics).max().unwrap_or(0), age)
+}
+
+fn summary(nodes: &BTreeMap<i32, NodeTiers>) -> String {
+    let (sum, topics, age) = totals(nodes);
     let backup = age.map(|age| format!(", the backup is {} old", duration(Duration::from_millis(age))));
     format!(
         "{} with {} in the bucket, upload lag {}{}",
-        plural(nodes.values().map(|node| node.topics).max().unwrap_or(0), "tiered topic"),
+        plural(topics, "tiered topic"),
         size(sum.remote_bytes),
         size(sum.lag_bytes),
         backup.unwrap_or_default()

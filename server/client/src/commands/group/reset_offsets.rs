@@ -1,12 +1,14 @@
 //! `quorate group reset-offsets`: moves the offsets of a group without members.
 
+use serde_json::json;
+
 use super::describe::offset_column;
 use crate::{
     cluster::ClusterClient,
     commands::args::ResetOffsetsArgs,
     groups::reset::{Plan, Reset},
     offsets::TopicPartition,
-    terminal::{plural::plural, table::table},
+    terminal::{json, plural::plural, table::table},
 };
 
 /// Prints the old and new offsets, and commits the new ones with `--execute`.
@@ -23,18 +25,28 @@ pub(super) async fn run(args: &ResetOffsetsArgs, mut cluster: ClusterClient) -> 
         }
     });
     let plan = plan.await?;
+    let items = plan.resets.iter().map(|((topic, index), reset)| {
+        json!({
+            "topic": topic,
+            "partition": index,
+            "committed_offset": reset.from,
+            "new_offset": reset.to,
+            "note": json::non_empty(&reset.note),
+        })
+    });
+    json::print(json!({ "group": group, "dry_run": !args.execute, "partitions": Vec::from_iter(items) }));
     let (title, absent) = offset_column(plan.is_share());
     let row = |((topic, index), reset): (&TopicPartition, &Reset)| {
         let from = reset.from.map_or_else(|| absent.to_owned(), |from| from.to_string());
         [topic.clone(), index.to_string(), from, reset.to.to_string(), reset.note.clone()]
     };
     let rows: Vec<[String; 5]> = plan.resets.iter().map(row).collect();
-    output!("{}", table(["TOPIC", "PARTITION", title, "NEW OFFSET", "NOTE"], &rows));
+    text!("{}", table(["TOPIC", "PARTITION", title, "NEW OFFSET", "NOTE"], &rows));
     if !args.execute {
         outputln!("dry run: no offset was changed; commit the new offsets with --execute");
         return Ok(());
     }
     plan.commit(&mut cluster).await?;
-    outputln!("committed {} of group '{group}'", plural(plan.resets.len(), "offset"));
+    textln!("committed {} of group '{group}'", plural(plan.resets.len(), "offset"));
     Ok(())
 }

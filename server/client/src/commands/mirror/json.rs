@@ -5,17 +5,16 @@ use serde_json::{Value, json};
 
 use crate::{
     mirror::status::{MirrorStatus, Overview, PartitionStatus, TopicStatus},
-    terminal::escape::is_control,
+    terminal::json::line,
 };
 
 /// Returns one line without control characters.
 pub(super) fn text(overview: &Overview) -> String {
     let mirrors = Vec::from_iter(overview.mirrors.iter().map(mirror));
-    let text = json!({ "mirrors": mirrors, "unused_sources": overview.unused_sources }).to_string();
-    text.chars().map(|c| if is_control(c) { format!("\\u{:04x}", u32::from(c)) } else { c.into() }).collect()
+    line(&json!({ "mirrors": mirrors, "unused_sources": overview.unused_sources }))
 }
 
-fn mirror(mirror: &MirrorStatus) -> Value {
+pub(super) fn mirror(mirror: &MirrorStatus) -> Value {
     let (spec, groups) = (&mirror.spec, &mirror.groups);
     let errors = mirror.errors.iter().chain(&mirror.absent_brokers);
     let errors = errors.map(|(broker, text)| json!({ "broker": broker, "text": text }));

@@ -2,6 +2,7 @@
 
 mod json;
 mod operator;
+mod results;
 mod status;
 pub(super) mod way_back;
 
@@ -32,6 +33,7 @@ pub(super) async fn run(command: &MirrorCommand, mut cluster: ClusterClient) -> 
     let (now_ms, limit) = (cluster.runtime.clock.wall_ms(), cluster.timeout.max(LEADER_TIMEOUT));
     let mut terminal = Terminal::new(cluster.runtime.clock.clone(), yes);
     let session = &mut session(mirror, &mut cluster, &mut terminal)?;
+    results::begin(&mirror.source, Some(command));
     match command {
         C::Status(_) => Ok(()),
         C::Check { selection, .. } => Box::pin(check::run(session, &selected(selection, now_ms))).await,
@@ -51,14 +53,19 @@ pub(super) async fn run(command: &MirrorCommand, mut cluster: ClusterClient) -> 
         C::Delete { args, delete_topics } => {
             Box::pin(delete::run(session, &args.topics, *delete_topics)).await
         }
-    }
+    }?;
+    results::end(session).await;
+    Ok(())
 }
 
 pub(super) async fn migrate(args: &MigrateArgs, mut cluster: ClusterClient) -> Result<(), String> {
     let changes = changes(&args.spec, cluster.runtime.clock.wall_ms());
     let mut terminal = Terminal::new(cluster.runtime.clock.clone(), args.yes);
     let session = &mut session(&args.mirror, &mut cluster, &mut terminal)?;
-    migrate::run(session, &changes, &options(&args.promotion, &[])).await
+    results::begin(&args.mirror.source, None);
+    migrate::run(session, &changes, &options(&args.promotion, &[])).await?;
+    results::end(session).await;
+    Ok(())
 }
 
 fn session<'a>(

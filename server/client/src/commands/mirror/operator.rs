@@ -8,9 +8,10 @@ use std::{
 use futures_util::FutureExt as _;
 use quorate_consensus::runtime::{Clock, Moment};
 
+use super::results;
 use crate::{
-    mirror::Operator,
-    terminal::{confirmation::confirm, escape::escaped, signals::Signals},
+    mirror::{Operator, StepResult},
+    terminal::{confirmation::confirm, escape::escaped, json, signals::Signals},
 };
 
 const BAR_WIDTH: usize = 20;
@@ -75,7 +76,14 @@ impl Operator for Terminal {
     }
 
     fn warn(&mut self, line: &str) {
+        json::push("warnings", line.into());
         self.show(&format!("warning: {line}"));
+    }
+
+    fn record(&mut self, result: StepResult<'_>) {
+        if json::is_on() {
+            results::record(result);
+        }
     }
 
     fn progress(&mut self, text: &str, fraction: Option<f64>) {

@@ -24,7 +24,7 @@ const SOURCE_AGE_MS_MAX: u64 = 2000;
 
 pub(super) async fn run(args: &MirrorStatusArgs, cluster: &mut ClusterClient) -> Result<(), String> {
     let mut terminal = Terminal::new(cluster.runtime.clock.clone(), false);
-    terminal.uses_stderr = args.json;
+    terminal.uses_stderr = args.cluster.json;
     let mut session = Session::new(cluster, "", &mut terminal);
     session.flags = args.cluster.flags();
     let mut overview = Overview::default();
@@ -45,7 +45,7 @@ pub(super) async fn run(args: &MirrorStatusArgs, cluster: &mut ClusterClient) ->
     }
     drop(session);
     drop(terminal);
-    if args.json {
+    if args.cluster.json {
         outputln!("{}", json::text(&overview));
     } else {
         print(&overview, args);

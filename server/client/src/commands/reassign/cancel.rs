@@ -1,14 +1,17 @@
 //! `quorate rebalance --cancel`.
 
+use serde_json::json;
+
 use super::report;
 use crate::{
     cluster::ClusterClient,
     commands::args::ReassignArgs,
     reassign::{requests, throttle},
-    terminal::plural::plural,
+    terminal::{json, plural::plural},
 };
 
 pub(crate) async fn run(args: &ReassignArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    json::print(json!({ "dry_run": args.dry_run, "moves": [], "throttle_removed": false }));
     let moves = cluster.retry(requests::ongoing).await?;
     report::print_moves(&moves);
     outputln!("{} to cancel", plural(moves.len(), "reassignment"));
@@ -20,7 +23,8 @@ pub(crate) async fn run(args: &ReassignArgs, mut cluster: ClusterClient) -> Resu
         outputln!("no reassignment is in progress; completed ones stay");
     }
     if throttle::remove_throttle(&mut cluster).await? {
-        outputln!("removed the throttle");
+        json::print(json!({ "throttle_removed": true }));
+        textln!("removed the throttle");
     }
     cluster.retry(requests::require_all_topics).await
 }

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::json;
+
 use super::{Goal, Layout, execute, plan, report};
 use crate::{
     cluster::{AttemptError, ClusterClient},
     commands::args::{DrainArgs, ReassignArgs},
     reassign::{cordon, planner::Brokers, requests, throttle},
-    terminal::table::list,
+    terminal::{json, table::list},
 };
 
 /// Limits the plans of a drain: without a cordon, new topics may keep adding replicas.
@@ -19,6 +21,7 @@ pub(crate) async fn others(args: &DrainArgs, mut cluster: ClusterClient) -> Resu
     let layout = Layout::read(&mut cluster).await?;
     let known = layout.brokers.keys().copied().chain(layout.replicas().map(|(_, node)| node));
     let nodes = Vec::from_iter(known.filter(|node| !args.keep.contains(node)).collect::<BTreeSet<_>>());
+    begin_json(&nodes, &layout, !may_change);
     for (&node, broker) in
         layout.brokers.iter().filter(|(node, one)| one.is_cordoned && args.keep.contains(node))
     {
@@ -31,7 +34,7 @@ pub(crate) async fn others(args: &DrainArgs, mut cluster: ClusterClient) -> Resu
         }
     }
     if nodes.is_empty() {
-        outputln!("no broker to drain: the cluster has none besides {}", list(&args.keep));
+        textln!("no broker to drain: the cluster has none besides {}", list(&args.keep));
         return Ok(());
     }
     match layout.describe_replicas(&nodes) {
@@ -64,7 +67,15 @@ pub(crate) async fn named(
 ) -> Result<(), String> {
     let layout = Layout::read(&mut cluster).await?;
     check_known(&mut cluster, nodes, &layout).await?;
+    begin_json(nodes, &layout, args.dry_run);
     drain(nodes, layout, args, &mut cluster).await
+}
+
+fn begin_json(nodes: &[i32], layout: &Layout, is_dry_run: bool) {
+    report::begin_json(is_dry_run);
+    json::print(
+        json!({ "brokers": nodes, "cordoned_brokers": [], "drained": layout.describe_replicas(nodes).is_none() }),
+    );
 }
 
 async fn drain(
@@ -83,7 +94,9 @@ async fn drain(
         }
         Box::pin(execute(Goal::Drain(nodes), &plan, args, cluster)).await?;
         layout = Layout::read(cluster).await?;
-        let Some(replicas) = layout.describe_replicas(nodes) else {
+        let left = layout.describe_replicas(nodes);
+        json::print(json!({ "drained": left.is_none() }));
+        let Some(replicas) = left else {
             for (node, broker) in &mut layout.brokers {
                 broker.is_disk_full = plan.brokers.get(node).is_some_and(|before| before.is_disk_full);
             }
@@ -104,7 +117,10 @@ async fn cordon_all(cluster: &mut ClusterClient, nodes: &[i32], brokers: &Broker
             sent => sent.map(|()| None),
         });
         match refusal.await? {
-            None => cordoned.push(node),
+            None => {
+                json::push("cordoned_brokers", json!(node));
+                cordoned.push(node);
+            }
             Some(refusal) => outputln!("not cordoned, so new topics may get replicas on {refusal}"),
         }
     }

@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_metadata::internal_topics::is_internal;
+use serde_json::json;
 
 use crate::{
     disks::FREE_SPACE,
     reassign::{
         Move,
-        planner::{Assignments, Brokers, MinIsrs, lacks_space},
+        planner::{Assignments, Broker, Brokers, MinIsrs, lacks_space},
     },
     terminal::{
+        json,
         plural::plural,
         table::{list, table},
     },
@@ -19,25 +21,70 @@ use crate::{
 /// A difference between two brokers' preferred leaders of a topic that rounding explains.
 const LEADER_DIFFERENCE_MAX: usize = 2;
 
-/// Formats the replicas and preferred leaders of each broker before and after the plan.
-pub(super) fn loads_table(brokers: &Brokers, original: &Assignments, planned: &Assignments) -> String {
-    let change = |counts: &dyn Fn(&Vec<i32>) -> bool| {
-        let [before, after] =
-            [original, planned].map(|one| one.values().filter(|replicas| counts(replicas)).count());
+/// The replicas and preferred leaders of a broker, before and after a plan.
+pub(super) struct Load<'a> {
+    node: i32,
+    broker: &'a Broker,
+    replicas: [usize; 2],
+    preferred_leaders: [usize; 2],
+}
+
+/// Gives the result of `--json` the fields of a plan without moves.
+pub(super) fn begin_json(is_dry_run: bool) {
+    json::print(json!({ "dry_run": is_dry_run, "moves": [], "loads": [], "lacks_space": false }));
+}
+
+pub(super) fn loads<'a>(
+    brokers: &'a Brokers,
+    original: &Assignments,
+    planned: &Assignments,
+) -> Vec<Load<'a>> {
+    let count = |counts: &dyn Fn(&Vec<i32>) -> bool| {
+        [original, planned].map(|one| one.values().filter(|replicas| counts(replicas)).count())
+    };
+    let loads = brokers.iter().map(|(node, broker)| Load {
+        node: *node,
+        broker,
+        replicas: count(&|replicas| replicas.contains(node)),
+        preferred_leaders: count(&|replicas| replicas.first() == Some(node)),
+    });
+    loads.collect()
+}
+
+fn print_loads(loads: &[Load<'_>]) {
+    let items = loads.iter().map(|load| {
+        let ([replicas, target_replicas], [leaders, target_leaders]) =
+            (load.replicas, load.preferred_leaders);
+        json!({
+            "broker": load.node,
+            "rack": load.broker.rack,
+            "running": load.broker.is_running,
+            "cordoned": load.broker.is_cordoned,
+            "disk_full": load.broker.is_disk_full,
+            "replica_count": replicas,
+            "target_replica_count": target_replicas,
+            "preferred_leader_count": leaders,
+            "target_preferred_leader_count": target_leaders,
+        })
+    });
+    json::print(json!({ "loads": Vec::from_iter(items) }));
+    let change = |[before, after]: [usize; 2]| {
         if before == after { before.to_string() } else { format!("{before} -> {after}") }
     };
-    let rows = brokers.iter().map(|(node, broker)| {
-        [
-            node.to_string(),
-            broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
-            change(&|replicas| replicas.contains(node)),
-            change(&|replicas| replicas.first() == Some(node)),
-        ]
+    let rows = loads.iter().map(|load| {
+        let rack = load.broker.rack.clone().unwrap_or_else(|| "-".to_owned());
+        [load.node.to_string(), rack, change(load.replicas), change(load.preferred_leaders)]
     });
-    table(["BROKER", "RACK", "REPLICAS", "PREFERRED LEADERS"], &rows.collect::<Vec<_>>())
+    output!("{}\n", table(["BROKER", "RACK", "REPLICAS", "PREFERRED LEADERS"], &rows.collect::<Vec<_>>()));
 }
 
 pub(super) fn print_moves(moves: &[Move]) {
+    for Move { topic, index, from, to } in moves.iter().filter(|_| json::is_on()) {
+        json::push(
+            "moves",
+            json!({ "topic": topic, "partition": index, "replicas": from, "target_replicas": to }),
+        );
+    }
     let row = |one: &Move| [one.topic.clone(), one.index.to_string(), list(&one.from), list(&one.to)];
     if !moves.is_empty() {
         let rows: Vec<_> = moves.iter().map(row).collect();
@@ -45,9 +92,9 @@ pub(super) fn print_moves(moves: &[Move]) {
     }
 }
 
-pub(super) fn print_plan(moves: &[Move], loads: &str) {
+pub(super) fn print_plan(moves: &[Move], loads: &[Load<'_>]) {
     print_moves(moves);
-    output!("{loads}\n");
+    print_loads(loads);
     let copies = moves.iter().flat_map(Move::adding).count();
     outputln!("{} to reassign, {} to copy", plural(moves.len(), "partition"), plural(copies, "replica"));
 }
@@ -57,7 +104,7 @@ pub(crate) fn print_cordoned(brokers: &Brokers, nodes: &[i32]) {
     /// The default of the internal topics.
     const USUAL_REPLICATION_FACTOR: usize = 3;
     for node in nodes {
-        outputln!("broker {node} is {}", cordoned(*node));
+        textln!("broker {node} is {}", cordoned(*node));
     }
     let left = brokers.iter().filter(|(node, broker)| !broker.is_cordoned && !nodes.contains(node)).count();
     if !nodes.is_empty() && left < USUAL_REPLICATION_FACTOR {
@@ -89,7 +136,7 @@ pub(super) fn unavailable_brokers(brokers: &Brokers, assignments: &Assignments) 
     nodes.into_iter().filter_map(describe).collect()
 }
 
-/// Prints what a rebalance leaves uneven, beyond the totals of [`loads_table`].
+/// Prints what a rebalance leaves uneven, beyond the totals of [`loads`].
 pub(super) fn print_imbalances(brokers: &Brokers, planned: &Assignments) {
     for broker in unavailable_brokers(brokers, planned) {
         outputln!("left out: {broker}");

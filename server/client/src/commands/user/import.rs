@@ -1,10 +1,12 @@
 //! `quorate user import`: creates users from the SCRAM keys of another cluster.
 
-use std::{fs::File, io, path::Path};
+use std::{collections::BTreeSet, fs::File, io, path::Path};
+
+use serde_json::json;
 
 use crate::{
     cluster::ClusterClient,
-    terminal::plural::plural,
+    terminal::{json, plural::plural},
     users::{export_file, import::import},
 };
 
@@ -16,11 +18,14 @@ pub(super) async fn run(cluster: &mut ClusterClient, file: &Path, replaces: bool
         users.map_err(|problem| format!("{}: {problem}", file.display()))
     }?;
     let kept = import(cluster, &users, replaces).await?;
+    let is_kept = BTreeSet::from_iter(kept.iter().map(String::as_str));
+    let imported = Vec::from_iter(users.names().filter(|name| !is_kept.contains(name)));
+    json::print(json!({ "imported_users": imported, "kept_users": kept }));
     for user in &kept {
-        outputln!("kept user '{user}', which has other keys here");
+        textln!("kept user '{user}', which has other keys here");
     }
-    let imported = plural(users.names().len().saturating_sub(kept.len()), "user");
-    outputln!(
+    let imported = plural(imported.len(), "user");
+    textln!(
         "imported {imported}{}",
         if kept.is_empty() { "" } else { "; --replace also imports the kept ones" }
     );

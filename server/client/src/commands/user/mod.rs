@@ -7,13 +7,14 @@ use std::fs;
 
 use quorate_metadata::security::ScramMechanism;
 use quorate_security::Principal;
+use serde_json::{Value, json};
 
 use super::args::{PasswordArgs, UserCommand};
 use crate::{
     acls,
     cluster::ClusterClient,
     config::create_private,
-    terminal::{plural::plural, shell::quoted, table::table},
+    terminal::{json, plural::plural, shell::quoted, table::table},
     users,
 };
 
@@ -38,10 +39,12 @@ pub(super) async fn run(command: &UserCommand, mut cluster: ClusterClient) -> Re
         UserCommand::Delete { user, .. } => delete(&mut cluster, user, mechanisms(user)?).await,
         UserCommand::Import { file, replace, .. } => import::run(&mut cluster, file, *replace).await,
         UserCommand::List(_) => {
+            let items = existing.iter().map(|(user, mechanisms)| user_json(user, mechanisms));
+            json::print(json!({ "users": Vec::from_iter(items) }));
             let rows = existing.iter().map(|(user, mechanisms)| {
                 [user.clone(), mechanisms.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")]
             });
-            output!("{}", table(["USER", "MECHANISMS"], &rows.collect::<Vec<_>>()));
+            text!("{}", table(["USER", "MECHANISMS"], &rows.collect::<Vec<_>>()));
             Ok(())
         }
     }
@@ -67,15 +70,19 @@ async fn set_password(
     let unknown_before = cluster.unknown_outcomes;
     let outcome = users::set_password(cluster, &args.user, mechanisms, &password).await;
     if outcome.is_ok() {
-        outputln!("{verb} user '{}'", args.user);
+        textln!("{verb} user '{}'", args.user);
     } else if cluster.unknown_outcomes == unknown_before {
         // The error of the change matters more than one of the removal.
         drop(args.output.as_ref().map(fs::remove_file));
         return outcome;
     }
+    let client_file = args.output.as_ref().map(|path| path.display().to_string());
+    let generated = (args.generate && args.output.is_none()).then(|| password.expose());
+    json::print(user_json(&args.user, mechanisms));
+    json::print(json!({ "client_file": client_file, "password": generated }));
     match &args.output {
-        Some(path) => outputln!("wrote {}", path.display()),
-        None if args.generate => outputln!("password: {}", password.expose()),
+        Some(path) => textln!("wrote {}", path.display()),
+        None if args.generate => textln!("password: {}", password.expose()),
         None => {}
     }
     outcome.map_err(|problem| format!("the new password may be in effect: {problem}"))
@@ -90,10 +97,15 @@ async fn delete(
     // A cluster without an authorizer has no ACLs.
     let remaining = acls::list(cluster, Some(principal.as_str())).await.unwrap_or_default();
     users::delete(cluster, user, mechanisms).await?;
-    outputln!("deleted user '{user}'");
+    json::print(json::merged(user_json(user, mechanisms), json!({ "remaining_acl_count": remaining.len() })));
+    textln!("deleted user '{user}'");
     if !remaining.is_empty() {
         let acls = plural(remaining.len(), "ACL");
         outputln!("the name still has {acls}: quorate acl remove {} --all", quoted(principal));
     }
     Ok(())
+}
+
+fn user_json(user: &str, mechanisms: &[ScramMechanism]) -> Value {
+    json!({ "user": user, "mechanisms": Vec::from_iter(mechanisms.iter().map(ToString::to_string)) })
 }

@@ -8,6 +8,7 @@ use crate::{
     groups::Position,
     mirror::{
         offset_tables::{offset_of, show_ends, show_offsets},
+        operator::StepResult,
         session::Session,
         status::{PartitionStatus, TopicStatus},
         wording::{counted, extent, short_table, skipped, some_of},
@@ -70,9 +71,9 @@ pub(super) async fn show_address(session: &mut Session<'_>) -> Result<(), String
     let request = topics_request(Some(Vec::new()));
     let brokers =
         Box::pin(session.cluster.retry(async |cluster| cluster.send(&request).await)).await?.brokers;
-    let addresses =
-        Vec::from_iter(brokers.iter().map(|broker| endpoint(&broker.host, broker.port))).join(",");
-    session.operator.show(&format!("Start the applications with bootstrap.servers={addresses}"));
+    let addresses = Vec::from_iter(brokers.iter().map(|broker| endpoint(&broker.host, broker.port)));
+    session.operator.record(StepResult::BootstrapServers(&addresses));
+    session.operator.show(&format!("Start the applications with bootstrap.servers={}", addresses.join(",")));
     Ok(())
 }
 

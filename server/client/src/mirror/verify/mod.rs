@@ -20,6 +20,7 @@ use quorate_protocol::{
 
 use self::batches::{Comparison, Mismatch, Range, Sides};
 use super::{
+    operator::StepResult,
     reader::Bound,
     selection,
     session::Session,
@@ -49,7 +50,7 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String]) -> Result<(), S
     }
     let mut source = session.open_source(&status).await?;
     let mut sides = Sides::open(session, &mut source, &selection::names(&topics)).await?;
-    let mut differences = other_topics(&sides, &topics);
+    let mut differences = other_topics(session, &sides, &topics);
     let provable = Box::pin(provable(session, &mut sides, &topics)).await?;
     let ranges = Box::pin(ranges(session, &mut sides, &status, &topics)).await?;
     let Comparison { mismatches, bytes, offsets } = Box::pin(sides.compare(session, ranges)).await?;
@@ -57,12 +58,26 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String]) -> Result<(), S
     let mut compacted_count = 0;
     for Mismatch { partition, offset, text, .. } in mismatches {
         let name = format!("{}-{}", partition.0, partition.1);
-        if !by_key.contains(&partition.0) {
+        let (topic, index) = (partition.0.as_str(), Some(partition.1));
+        if !by_key.contains(topic) {
+            session.operator.record(StepResult::Difference {
+                topic,
+                partition: index,
+                offset: Some(offset),
+                text: &text,
+            });
             differences.push(format!("{name} at offset {offset}: {text}"));
         } else if status.topic(&partition.0).is_some_and(|topic| topic.state.is_copy()) {
             compacted_count += 1;
-            let difference = Box::pin(keys::compare(session, &mut sides, &partition)).await?;
-            differences.extend(difference.map(|text| format!("{name}: {text}")));
+            if let Some(text) = Box::pin(keys::compare(session, &mut sides, &partition)).await? {
+                session.operator.record(StepResult::Difference {
+                    topic,
+                    partition: index,
+                    offset: None,
+                    text: &text,
+                });
+                differences.push(format!("{name}: {text}"));
+            }
         } else {
             session
                 .operator
@@ -73,9 +88,21 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String]) -> Result<(), S
     if !differences.is_empty() {
         return Err(report_differences(session, &differences));
     }
+    session.operator.record(StepResult::Verified { topics: &topics, offsets, bytes, is_complete });
+    let line = summary(&topics, offsets, bytes, compacted_count);
+    session.operator.show(&(line + if is_complete { "" } else { "; see the warnings" }));
+    if !provable.is_empty() {
+        let partitions = counted(provable.len(), "partition");
+        session.alter(MirrorAction::Resume(Resume::new(provable))).await?;
+        session.operator.show(&format!("no tombstone was missed, which ends the halt of {partitions}"));
+    }
+    Ok(())
+}
+
+fn summary(topics: &[TopicStatus], offsets: i64, bytes: u64, compacted_count: usize) -> String {
     let mut line = format!(
         "verified {}: {} ({}) are equal byte for byte",
-        extent(&topics),
+        extent(topics),
         counted(offsets, "offset"),
         size(bytes)
     );
@@ -85,13 +112,7 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String]) -> Result<(), S
             counted(compacted_count, "compacted partition")
         );
     }
-    session.operator.show(&(line + if is_complete { "" } else { "; see the warnings" }));
-    if !provable.is_empty() {
-        let partitions = counted(provable.len(), "partition");
-        session.alter(MirrorAction::Resume(Resume::new(provable))).await?;
-        session.operator.show(&format!("no tombstone was missed, which ends the halt of {partitions}"));
-    }
-    Ok(())
+    line
 }
 
 /// Returns the partitions whose halt ends if no key differs: those that reach the source's last stable offset. They have passed
@@ -154,7 +175,7 @@ pub(super) async fn tails(
 }
 
 /// Describes the topics of the source that have another id or partition count.
-fn other_topics(sides: &Sides<'_>, topics: &[TopicStatus]) -> Vec<String> {
+fn other_topics(session: &mut Session<'_>, sides: &Sides<'_>, topics: &[TopicStatus]) -> Vec<String> {
     let differs = |topic: &TopicStatus| {
         let (name, found) = (&topic.name, sides.theirs.topic(&topic.name)?);
         let (ours, theirs) = (topic.partitions.len(), found.partitions.len());
@@ -165,7 +186,17 @@ fn other_topics(sides: &Sides<'_>, topics: &[TopicStatus]) -> Vec<String> {
             format!("topic {name} has {} here, and {theirs} in the source", counted(ours, "partition"))
         })
     };
-    topics.iter().filter_map(differs).collect()
+    let differences = topics.iter().filter_map(|topic| {
+        let text = differs(topic)?;
+        session.operator.record(StepResult::Difference {
+            topic: &topic.name,
+            partition: None,
+            offset: None,
+            text: &text,
+        });
+        Some(text)
+    });
+    differences.collect()
 }
 
 /// Returns the offsets that both sides must have.
