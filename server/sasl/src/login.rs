@@ -114,6 +114,22 @@ impl Login {
         Ok(last?.session_lifetime)
     }
 
+    /// Returns the token of an OAUTHBEARER login, for services that accept it over HTTP.
+    pub async fn access_token(&self) -> Result<Secret, String> {
+        match &self.0 {
+            Credentials::OAuth(source) => source.token(Clock::system().wall_ms()).await,
+            Credentials::Bearer(token) => Ok(token.clone()),
+            _ => Err(format!("the mechanism {} has no access token", self.mechanism())),
+        }
+    }
+
+    /// Replaces the token that a service has rejected at the next use.
+    pub fn discard_access_token(&self) {
+        if let Credentials::OAuth(source) = &self.0 {
+            source.discard();
+        }
+    }
+
     fn name_and_secret(&self) -> Option<(&str, &Secret)> {
         match &self.0 {
             Credentials::Plain(account) | Credentials::Scram(_, account) => {

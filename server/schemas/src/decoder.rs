@@ -1,0 +1,267 @@
+//! Finds the schemas of a topic's records.
+
+use std::{sync::Arc, time::Duration};
+
+use quorate_consensus::runtime::{Clock, Moment};
+use quorate_protocol::records::{Headers, Record};
+
+use crate::{
+    Format, Part, Schema, SchemaId, SchemaSource, Schemas,
+    field::{Field, Plan, Selection},
+    internal::InternalTopic,
+    json_lines,
+    registry::{Failure, FailureKind, Query, Registered, Registry, Wait},
+    wire_format::Framed,
+};
+
+/// The schemas that a decoder keeps, so that most records need no lock.
+const RECENT_SCHEMAS_MAX: usize = 16;
+/// Binary data that begins with a zero byte looks like an id. After this many failed lookups, they are paced.
+const FAILED_LOOKUPS_MAX: usize = 32;
+const PACED_LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
+/// A decoder waits for an unavailable registry once in this time.
+const OUTAGE_WAIT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A record with its place in the log.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct RecordInput<'a> {
+    pub partition: i32,
+    pub offset: i64,
+    /// In ms since the Unix epoch.
+    pub timestamp: i64,
+    pub record: Record<'a>,
+}
+
+impl<'a> RecordInput<'a> {
+    pub fn new(partition: i32, offset: i64, timestamp: i64, record: Record<'a>) -> Self {
+        Self { partition, offset, timestamp, record }
+    }
+}
+
+/// A record whose key and value are decoded at their first use.
+pub struct DecodedRecord<'a> {
+    pub partition: i32,
+    pub offset: i64,
+    /// In ms since the Unix epoch.
+    pub timestamp: i64,
+    pub headers: Headers<'a>,
+    pub key: Field<'a>,
+    pub value: Field<'a>,
+    pub(crate) topic: Arc<str>,
+}
+
+impl DecodedRecord<'_> {
+    /// Returns the JSON that [`crate::LineReader`] reads back, without a newline and without control characters.
+    pub fn json_line(&self) -> String {
+        json_lines::write(self)
+    }
+
+    pub(crate) fn field(&self, part: Part) -> &Field<'_> {
+        match part {
+            Part::Key => &self.key,
+            Part::Value => &self.value,
+        }
+    }
+}
+
+/// Decodes the records of one topic, for one search or one command.
+pub struct RecordDecoder {
+    topic: Arc<str>,
+    key: PartDecoder,
+    value: PartDecoder,
+    lookups: Lookups,
+}
+
+struct Lookups {
+    registry: Option<Arc<Registry>>,
+    last_outage_wait: Option<Moment>,
+}
+
+struct PartDecoder {
+    part: Part,
+    format: Format,
+    internal: Option<InternalTopic>,
+    /// Lets a registry with contexts find an id.
+    subject: Arc<str>,
+    selected: Option<Selection>,
+    /// The last one is the newest.
+    recent: Vec<(SchemaId, Schema)>,
+    failed_lookups: usize,
+    next_lookup: Moment,
+}
+
+impl RecordDecoder {
+    pub(crate) fn new(schemas: &Schemas, topic: &str, key: &Format, value: &Format) -> Result<Self, String> {
+        Ok(Self {
+            topic: topic.into(),
+            key: PartDecoder::new(schemas, topic, Part::Key, key)?,
+            value: PartDecoder::new(schemas, topic, Part::Value, value)?,
+            lookups: Lookups { registry: schemas.registry.clone(), last_outage_wait: None },
+        })
+    }
+
+    /// Returns true, without parsing, if key and value can only be null, text, JSON or bytes, without an id or a problem.
+    pub fn is_plain(&self, record: &Record<'_>) -> bool {
+        [(&self.key, record.key), (&self.value, record.value)].into_iter().all(|(decoder, bytes)| {
+            decoder.detects()
+                && bytes.is_none_or(|bytes| Framed::find(decoder.part, bytes, record.headers).is_none())
+        })
+    }
+
+    /// Returns true if the text of every key and value is in its bytes, except for the escapes of JSON.
+    pub fn is_literal(&self) -> bool {
+        self.key.detects() && self.value.detects() && self.lookups.registry.is_none()
+    }
+
+    /// Suspends only to load a schema, and may be cancelled then. A failure is the [`Field::problem`] of a field.
+    pub async fn decode<'a>(&mut self, input: RecordInput<'a>) -> DecodedRecord<'a> {
+        let RecordInput { partition, offset, timestamp, record } = input;
+        let key = Field::new(record.key, self.key.plan(&record, record.key, &mut self.lookups).await);
+        let value = Field::new(record.value, self.value.plan(&record, record.value, &mut self.lookups).await);
+        DecodedRecord {
+            partition,
+            offset,
+            timestamp,
+            headers: record.headers,
+            key,
+            value,
+            topic: self.topic.clone(),
+        }
+    }
+}
+
+impl PartDecoder {
+    fn new(schemas: &Schemas, topic: &str, part: Part, format: &Format) -> Result<Self, String> {
+        let subject = match format {
+            Format::Schema { source: SchemaSource::Subject { name, .. }, .. } => name.clone(),
+            _ => part.subject(topic),
+        };
+        if format.needs_registry() {
+            schemas.registry_for(format)?;
+        }
+        Ok(Self {
+            part,
+            format: format.clone(),
+            internal: InternalTopic::of(topic),
+            subject: subject.into(),
+            selected: format.file().map(|name| select(schemas.file(name)?, format)).transpose()?,
+            recent: Vec::new(),
+            failed_lookups: 0,
+            next_lookup: Moment::default(),
+        })
+    }
+
+    fn detects(&self) -> bool {
+        self.format == Format::Auto && self.internal.is_none()
+    }
+
+    async fn plan<'a>(
+        &mut self,
+        record: &Record<'a>,
+        bytes: Option<&'a [u8]>,
+        lookups: &mut Lookups,
+    ) -> Plan<'a> {
+        let Some(bytes) = bytes else { return Plan::Plain(Format::Auto) };
+        let mut framed = Framed::find(self.part, bytes, record.headers);
+        let uses_id = match (&self.format, self.internal, &mut framed) {
+            (Format::Auto, Some(topic), _) => return Plan::Internal(topic, self.part, record.key),
+            (Format::Auto, None, Some(_)) => true,
+            (Format::Json, _, Some(framed)) if !framed.is_doubtful => return Plan::FramedJson(*framed),
+            (Format::Schema { source: SchemaSource::Registry, .. }, _, None) => {
+                return Plan::Failed("no schema id: the bytes are not in Confluent's wire format".to_owned());
+            }
+            (Format::Schema { source: SchemaSource::Registry, .. }, _, Some(framed)) => {
+                framed.is_doubtful = false;
+                true
+            }
+            // Older records of a subject have older versions.
+            (Format::Schema { source, .. }, ..) => matches!(source, SchemaSource::Subject { .. }),
+            (format, ..) => return Plan::Plain(format.clone()),
+        };
+        if self.selected.is_none()
+            && let Format::Schema {
+                source: source @ (SchemaSource::Subject { .. } | SchemaSource::Id(_)),
+                ..
+            } = &self.format
+        {
+            let found = lookups.find(&Query::of(source, &self.subject), true).await;
+            match found
+                .map_err(|failure| failure.to_string())
+                .and_then(|found| select(&found.schema, &self.format))
+            {
+                Ok(selected) => self.selected = Some(selected),
+                Err(problem) => return Plan::Failed(problem),
+            }
+        }
+        let named = match framed.filter(|_| uses_id) {
+            Some(framed) => Some(self.schema(framed.id, lookups).await),
+            None => None,
+        };
+        Plan::Schemas { framed, named, selected: self.selected.clone() }
+    }
+
+    async fn schema(&mut self, id: SchemaId, lookups: &mut Lookups) -> Result<Schema, Failure> {
+        if let Some((_, schema)) = self.recent.iter().rev().find(|(recent, _)| *recent == id) {
+            return Ok(schema.clone());
+        }
+        let (query, now) = (Query::Id(id, self.subject.clone()), Clock::system().now());
+        let is_cached = lookups.registry.as_ref().is_some_and(|registry| registry.cached(&query).is_some());
+        let found = lookups.find(&query, now >= self.next_lookup).await;
+        match &found {
+            Ok(found) => {
+                if self.recent.len() == RECENT_SCHEMAS_MAX {
+                    self.recent.remove(0);
+                }
+                self.recent.push((id, found.schema.clone()));
+            }
+            Err(failure)
+                if !is_cached && matches!(failure.kind, FailureKind::Unknown | FailureKind::Rejected) =>
+            {
+                self.failed_lookups += 1;
+                if self.failed_lookups >= FAILED_LOOKUPS_MAX {
+                    self.next_lookup = Clock::system().now().plus(PACED_LOOKUP_INTERVAL);
+                }
+            }
+            Err(_) => {}
+        }
+        found.map(|found| found.schema)
+    }
+}
+
+impl Lookups {
+    async fn find(&mut self, query: &Query, may_request: bool) -> Result<Registered, Failure> {
+        let Some(registry) = &self.registry else {
+            return Err(Failure::new(FailureKind::Skipped, "no schema registry is configured"));
+        };
+        if let Some(cached) = registry.cached(query) {
+            return cached;
+        }
+        if !may_request {
+            return Err(Failure::new(
+                FailureKind::Skipped,
+                format!("{query} was not requested: too many ids are unknown"),
+            ));
+        }
+        let now = Clock::system().now();
+        let has_waited = self.last_outage_wait.is_some_and(|last| now.since(last) < OUTAGE_WAIT_INTERVAL);
+        let found = Box::pin(registry.find(query, if has_waited { Wait::Short } else { Wait::Full })).await;
+        match &found {
+            Err(failure) if failure.kind == FailureKind::Outage && !has_waited => {
+                self.last_outage_wait = Some(now)
+            }
+            Err(_) => {}
+            Ok(_) => self.last_outage_wait = None,
+        }
+        found
+    }
+}
+
+pub(crate) fn select(schema: &Schema, format: &Format) -> Result<Selection, String> {
+    let name = if let Format::Schema { message, .. } = format { message.as_deref() } else { None };
+    Ok(Selection {
+        schema: schema.clone(),
+        message: schema.message_by_name(name)?,
+        is_message_fixed: name.is_some(),
+    })
+}

@@ -1,0 +1,183 @@
+//! Loads a schema with its references through Confluent's REST API.
+
+use std::{collections::BTreeSet, fmt, sync::Arc};
+
+use serde::Deserialize;
+
+use super::{
+    failure::{Failure, FailureKind, printable},
+    http::RestClient,
+    url::escape,
+};
+use crate::{SchemaId, SchemaKind, SchemaSource};
+
+/// Each takes a request. The compiler has the same limit.
+const REFERENCES_MAX: usize = 500;
+/// Above the limit of the compiler, which has the better message.
+const TEXT_BYTES_MAX: usize = 8 << 20;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Query {
+    /// Each context of a registry has its own ids. The subject selects the context.
+    Id(SchemaId, Arc<str>),
+    /// A subject with a version; `None` for the latest one.
+    Version(Arc<str>, Option<i32>),
+}
+
+/// The texts of a schema, before their compilation.
+pub(super) struct Sources {
+    pub(super) id: Option<i32>,
+    pub(super) kind: SchemaKind,
+    pub(super) text: String,
+    /// Names and texts, each after its own references.
+    pub(super) references: Vec<(String, String)>,
+}
+
+/// Registries omit or null the fields that have their default.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Response {
+    schema: String,
+    schema_type: Option<String>,
+    id: Option<i32>,
+    subject: Option<String>,
+    references: Option<Vec<Reference>>,
+}
+
+#[derive(Deserialize)]
+struct Reference {
+    name: String,
+    subject: String,
+    version: i32,
+}
+
+impl Query {
+    /// `subject` is that of the topic.
+    pub(crate) fn of(source: &SchemaSource, subject: &Arc<str>) -> Self {
+        match source {
+            SchemaSource::Id(id) => Self::Id(SchemaId::Number(*id), subject.clone()),
+            SchemaSource::Subject { name, version } => Self::Version(name.as_str().into(), *version),
+            SchemaSource::Registry | SchemaSource::File(_) => Self::Version(subject.clone(), None),
+        }
+    }
+
+    pub(super) async fn fetch(&self, client: &RestClient) -> Result<Sources, Failure> {
+        let mut root = self.get(client).await?;
+        let kind = match root.schema_type.as_deref() {
+            None | Some("" | "AVRO") => SchemaKind::Avro,
+            Some("PROTOBUF") => SchemaKind::Protobuf,
+            Some("JSON") => SchemaKind::Json,
+            Some(other) => {
+                return Err(self.invalid(&format!("its type {} is not supported", printable(other))));
+            }
+        };
+        let references = self.fetch_references(client, root.take_references()).await?;
+        let id = if let Self::Id(SchemaId::Number(id), _) = self { Some(*id) } else { root.id };
+        Ok(Sources { id, kind, text: root.schema, references })
+    }
+
+    pub(super) fn invalid(&self, reason: &str) -> Failure {
+        Failure::new(FailureKind::Rejected, format!("{self} is unusable: {reason}"))
+    }
+
+    /// Walks the references depth first. Each name is loaded once, which also ends cycles.
+    async fn fetch_references(
+        &self,
+        client: &RestClient,
+        direct: Vec<Reference>,
+    ) -> Result<Vec<(String, String)>, Failure> {
+        let (mut loaded, mut names, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
+        let mut stack = vec![(None, direct.into_iter())];
+        while let Some((_, references)) = stack.last_mut() {
+            let Some(Reference { name, subject, version }) = references.next() else {
+                loaded.extend(stack.pop().and_then(|(named_text, _)| named_text));
+                continue;
+            };
+            // The compiler has Protobuf's own files.
+            if name.starts_with("google/protobuf/") || !names.insert(name.clone()) {
+                continue;
+            }
+            if names.len() > REFERENCES_MAX || bytes > TEXT_BYTES_MAX {
+                let limit = TEXT_BYTES_MAX >> 20;
+                return Err(
+                    self.invalid(&format!("it has more than {REFERENCES_MAX} references or {limit} MiB"))
+                );
+            }
+            let query = Self::Version(subject.into(), Some(version).filter(|version| *version > 0));
+            let mut response = query.get(client).await.map_err(|failure| match failure.kind {
+                FailureKind::Outage => failure,
+                _ => self.invalid(&format!("reference {}: {failure}", printable(&name))),
+            })?;
+            bytes += response.schema.len();
+            let references = response.take_references().into_iter();
+            stack.push((Some((name, response.schema)), references));
+        }
+        Ok(loaded)
+    }
+
+    async fn get(&self, client: &RestClient) -> Result<Response, Failure> {
+        let is_unknown = |failure: &Failure| failure.kind == FailureKind::Unknown;
+        let body = match self {
+            Self::Id(SchemaId::Number(id), subject) => {
+                match client.get(&format!("/schemas/ids/{id}?subject={}", escape(subject))).await {
+                    // Some registries then search only that subject, but a record may have the schema of any.
+                    Err(failure) if is_unknown(&failure) => client.get(&format!("/schemas/ids/{id}")).await,
+                    outcome => outcome,
+                }
+            }
+            Self::Id(SchemaId::Guid(guid), _) => client.get(&format!("/schemas/guids/{guid}")).await,
+            // Records and references still use a version after its soft deletion.
+            Self::Version(subject, Some(version)) => {
+                client.get(&format!("/subjects/{}/versions/{version}?deleted=true", escape(subject))).await
+            }
+            Self::Version(subject, None) => {
+                client.get(&format!("/subjects/{}/versions/latest", escape(subject))).await
+            }
+        };
+        let body = body.map_err(|failure| match failure.kind {
+            FailureKind::Unknown => {
+                Failure::new(failure.kind, format!("{self} is unknown to the schema registry ({failure})"))
+            }
+            _ => failure,
+        })?;
+        let mut response: Response = serde_json::from_slice(&body).map_err(|_| {
+            self.invalid("the response is not a schema: check the URL of the schema registry")
+        })?;
+        if let Self::Version(subject, _) = self
+            && context(subject).is_some()
+        {
+            response.subject = Some(subject.to_string());
+        }
+        Ok(response)
+    }
+}
+
+impl Response {
+    /// A reference without a context has that of its schema.
+    fn take_references(&mut self) -> Vec<Reference> {
+        let mut references = self.references.take().unwrap_or_default();
+        if let Some(own) = self.subject.as_deref().and_then(context) {
+            for reference in references.iter_mut().filter(|reference| context(&reference.subject).is_none()) {
+                reference.subject = format!(":.{own}:{}", reference.subject);
+            }
+        }
+        references
+    }
+}
+
+/// Returns the context of a subject such as `:.eu:orders-value`.
+fn context(subject: &str) -> Option<&str> {
+    Some(subject.strip_prefix(":.")?.split_once(':')?.0)
+}
+
+impl fmt::Display for Query {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Id(id, _) => write!(formatter, "schema {id}"),
+            Self::Version(subject, None) => write!(formatter, "subject '{}'", printable(subject)),
+            Self::Version(subject, Some(version)) => {
+                write!(formatter, "version {version} of subject '{}'", printable(subject))
+            }
+        }
+    }
+}

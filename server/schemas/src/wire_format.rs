@@ -1,0 +1,131 @@
+//! Confluent's wire format, which names the schema of a key or value.
+//!
+//! ```text
+//! 0 | schema id i32    | message indexes | payload
+//! 1 | GUID of 16 bytes | message indexes | payload
+//! ```
+//! Only Protobuf has message indexes: their count and each index as a zigzag varint, or a single 0 for the first message.
+//! Everything before the payload may be in a header instead.
+
+use std::fmt;
+
+use quorate_protocol::{primitives::Reader, records::Headers};
+use uuid::Uuid;
+
+use crate::{Message, Part, Schema, SchemaKind};
+
+/// Registries count their ids up, Confluent Cloud from 100,001.
+const USUAL_ID_MAX: i32 = 1 << 24;
+/// One for each level of nested messages.
+const INDEXES_MAX: usize = 100;
+
+/// The name of a schema in a registry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum SchemaId {
+    Number(i32),
+    Guid(Uuid),
+}
+
+impl fmt::Display for SchemaId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(id) => id.fmt(formatter),
+            Self::Guid(guid) => guid.fmt(formatter),
+        }
+    }
+}
+
+/// A key or value with a schema id.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Framed<'a> {
+    pub(crate) id: SchemaId,
+    /// Other binary data often begins in this way, so only a successful decoding proves that it is an id.
+    pub(crate) is_doubtful: bool,
+    /// The bytes after the id.
+    rest: &'a [u8],
+    /// The key or value, if the id is in a header.
+    separate_payload: Option<&'a [u8]>,
+}
+
+impl<'a> Framed<'a> {
+    /// A header takes precedence, as in Confluent's deserializers.
+    pub(crate) fn find(part: Part, bytes: &'a [u8], headers: Headers<'a>) -> Option<Self> {
+        let header = headers.filter(|header| header.name == header_name(part)).last();
+        if let Some((id, rest)) = header.and_then(|header| split_id(header.value?)) {
+            return Some(Self { id, is_doubtful: false, rest, separate_payload: Some(bytes) });
+        }
+        let (id, rest) = split_id(bytes)?;
+        let may_be_int64 = part == Part::Key && bytes.len() == size_of::<i64>();
+        let is_doubtful = may_be_int64 || !matches!(id, SchemaId::Number(..USUAL_ID_MAX));
+        Some(Self { id, is_doubtful, rest, separate_payload: None })
+    }
+
+    /// Returns the message that the indexes select, unless `selected` replaces it, and the payload.
+    pub(crate) fn split(
+        &self,
+        schema: &Schema,
+        selected: Option<&Message>,
+    ) -> Result<(Message, &'a [u8]), String> {
+        let mut reader = Reader::new(self.rest);
+        let indexes = match schema.kind() {
+            SchemaKind::Protobuf => {
+                read_indexes(&mut reader).ok_or("invalid message indexes after the id")?
+            }
+            _ => Vec::new(),
+        };
+        let message =
+            selected.map_or_else(|| schema.message_by_indexes(&indexes), |message| Ok(message.clone()))?;
+        Ok((message, self.separate_payload.unwrap_or(reader.rest())))
+    }
+
+    /// The payload of a schema that has no message indexes.
+    pub(crate) fn payload(&self) -> &'a [u8] {
+        self.separate_payload.unwrap_or(self.rest)
+    }
+}
+
+pub(crate) fn header_name(part: Part) -> &'static [u8] {
+    match part {
+        Part::Key => b"__key_schema_id",
+        Part::Value => b"__value_schema_id",
+    }
+}
+
+/// Returns the bytes before a payload of `message`.
+pub(crate) fn prefix(id: i32, message: &Message) -> Vec<u8> {
+    let mut prefix = vec![0];
+    prefix.extend(id.to_be_bytes());
+    match message.indexes() {
+        [] => {}
+        [0] => prefix.push(0),
+        indexes => {
+            let numbers = indexes.iter().map(|index| u64::from(index.unsigned_abs()));
+            for number in [indexes.len() as u64].into_iter().chain(numbers) {
+                prost::encoding::encode_varint(number << 1, &mut prefix);
+            }
+        }
+    }
+    prefix
+}
+
+fn split_id(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
+    match bytes.split_first()? {
+        (0, rest) => {
+            let (id, rest) = rest.split_first_chunk()?;
+            // No registry assigns the id 0, with which all small 64-bit numbers begin.
+            Some(i32::from_be_bytes(*id)).filter(|id| *id > 0).map(|id| (SchemaId::Number(id), rest))
+        }
+        (1, rest) => {
+            rest.split_first_chunk().map(|(guid, rest)| (SchemaId::Guid(Uuid::from_bytes(*guid)), rest))
+        }
+        _ => None,
+    }
+}
+
+fn read_indexes(reader: &mut Reader<'_>) -> Option<Vec<i32>> {
+    let mut next =
+        || reader.unsigned_varint().ok().filter(|zigzag| zigzag % 2 == 0).map(|zigzag| zigzag >> 1);
+    let count = next().filter(|count| *count as usize <= INDEXES_MAX)?;
+    (0..count).map(|_| next().map(u32::cast_signed)).collect()
+}
