@@ -25,8 +25,8 @@ const CODE_ABOUT_KAFKA: [&str; 4] = [
 /// Only the tools of the Kafka cluster that has the users can export them.
 const SECTION_ON_KAFKA: &str = "Importing users";
 
-/// A remark that the tool works too, and the scripts that need no Java.
-const PERMITTED: [&str; 3] = ["works too", "work too", "quorate tool "];
+/// Remarks that are no steps, and the scripts that need no Java.
+const PERMITTED: [&str; 4] = ["works too", "work too", "in the format of ", "quorate tool "];
 
 /// The beginnings of the names of Kafka's scripts, after `kafka-`.
 const TOOLS: &str = "acls broker-api-versions client-metrics cluster.sh configs console- consumer-groups delegation-tokens \

@@ -7,7 +7,7 @@ mod adopt;
 pub mod args;
 mod broker;
 mod can_stop;
-mod config;
+mod configs;
 mod consensus;
 mod consume;
 mod cordon;
@@ -94,7 +94,7 @@ pub fn set_voters(args: &SetVotersArgs) -> Result<(), String> {
 
 /// As [`run`], for the commands below `quorate config`.
 pub fn run_config(command: &ConfigCommand) -> Result<(), String> {
-    block_on(&Access::of_config(command), async |cluster| config::run(command, cluster).await)
+    block_on(&Access::of_config(command), async |cluster| configs::run(command, cluster).await)
 }
 
 /// As [`run`], for the commands below `quorate token`.

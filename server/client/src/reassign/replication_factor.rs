@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{planner::Brokers, requests::Move};
-use crate::cluster::PartitionDescription;
+use crate::{cluster::PartitionDescription, terminal::plural::plural};
 
 /// The drawbacks of a set of replicas, the worst first. Most count replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -97,8 +97,9 @@ impl<'a> Choice<'a> {
         let most = replicas.len() + candidates.len();
         if most < factor {
             return Err(format!(
-                "can have at most {most} replicas, because new ones need running brokers that are not cordoned: start, \
-                 uncordon or add brokers"
+                "can have at most {}, because new ones need running brokers that are not cordoned: start, \
+                 uncordon or add brokers",
+                plural(most, "replica")
             ));
         }
         let (fixed, is_moving) = (replicas.len(), ongoing.is_some());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_metadata::configs::keys::group::SHARE_AUTO_OFFSET_RESET;
 use serde_json::json;
 
 use super::describe::offset_column;
@@ -29,7 +30,7 @@ pub(super) async fn run(args: &DeleteOffsetsArgs, mut cluster: ClusterClient) ->
         return Ok(());
     }
     if !args.yes {
-        let key = if plan.is_share() { "share.auto.offset.reset" } else { "auto.offset.reset" };
+        let key = if plan.is_share() { SHARE_AUTO_OFFSET_RESET.name } else { "auto.offset.reset" };
         outputln!(
             "This deletes {}. It then skips or repeats records, by {key}.",
             offsets(plan.offsets.len())
