@@ -59,7 +59,7 @@ test.describe(() => {
     await expect(page.locator(".record")).toContainText("Avro, schema id 1");
     await expect(page.locator(".json")).toContainText("<script>alert(1)</script>");
     await page.goto(`/records?topic=notes&text=ONERROR&filter=${encodeURIComponent("value.n == 1")}`);
-    await expect(values(page)).toHaveText([/^{"n":1,"text":.*<script>.*Avro 1$/, /Avro 1$/]);
+    await expect(values(page)).toHaveText([/^{"n":1,"text":.*<script>.*Avro #1$/, /Avro #1$/]);
   });
 
   test("the records of Confluent's serializers are decoded and edited", { tag: "@open" }, async ({ page, cluster, registry }) => {
@@ -102,7 +102,7 @@ test.describe(() => {
     const id = await registry.register("notes-value", NOTE);
     await cluster.produce("notes", [note(id, 1, "first"), note(id, 2, "cut").slice(0, -1), note(99, 3, "x"), note(id, 4, "LAST")]);
     await page.goto("/records?topic=notes&from=oldest");
-    await expect(values(page)).toHaveText([/first/, /^not decoded00 00 00 00 01 04/, /^not decoded.*schema 99/, /LAST/]);
+    await expect(values(page)).toHaveText([/first/, /^not decoded00 00 00 00 01 04/, /^not decoded.*schema #99/, /LAST/]);
     await expect(page.locator("#notices")).toContainText("offset 1 of partition 0 is not decoded: the bytes do not fit");
     await field(page, "Filter").fill("value.n = 4");
     await press(page, "Search");
@@ -224,7 +224,7 @@ test("without a registry the id is shown, and internal topics are decoded", asyn
   await cluster.createTopic("schemas-none");
   await cluster.produce("schemas-none", [note(7, 1, "Some Text")]);
   await page.goto("/records?topic=schemas-none&text=sOME");
-  await expect(values(page)).toContainText(["schema 7"]);
+  await expect(values(page)).toContainText(["schema #7"]);
   await expect(page.locator("#notices")).toContainText("set quorate.console.schema.registry.url");
   await cluster.quorate(["consume", "schemas-none", "--group=schemas-<b>group", "--max=1"]);
   await page.goto("/records?topic=__consumer_offsets&text=SCHEMAS-NONE");

@@ -1,7 +1,8 @@
 // `make screenshots`: writes every page to target/screenshots, and the README's picture.
 const { join } = require("node:path");
 const { setTimeout } = require("node:timers/promises");
-const { test, expect } = require("../harness");
+const { expect } = require("../harness");
+const { test, withRegistry } = require("../harness/registry");
 const { openShop } = require("./shop");
 
 /** @typedef {import("@playwright/test").Page} Page */
@@ -10,7 +11,7 @@ const ROOT = join(__dirname, "../../..");
 const VIEWPORTS = { narrow: { width: 390, height: 844 }, wide: { width: 1280, height: 864 } };
 // Cuts off long lists.
 const HEIGHT_MAX = 2400;
-// Charts begin when their page opens.
+// The charts need some time with traffic.
 const CHART_TIME_MS = 40_000;
 
 const LIVE_PAGES = {
@@ -24,6 +25,14 @@ const PAGES = {
   consensus: "/consensus",
   mirrors: "/mirrors",
   runbook: "/runbook?page=runbooks",
+  "cluster-configs": "/cluster/configs",
+  broker: "/broker?id=1",
+  "config-set": "/config/alter",
+  "config-alter": "/config/alter?broker=1&key=log.retention.ms",
+  "topics-sorted": "/topics?sort=-records",
+  "topic-consumers": "/topic/consumers?name=orders",
+  "topic-delete-records": "/topic/delete-records?name=orders&before=offset&value=10",
+  "topic-replication": "/topic/replication?name=orders&factor=2",
   "topic-configs": "/topic/configs?name=orders",
   "topic-transactions": "/topic/transactions?name=payments",
   "topic-create": "/topic/create?name=returns&partitions=6",
@@ -41,6 +50,8 @@ const PAGES = {
   "group-members": "/group?id=billing&tab=members",
   "group-share": "/group?id=label-printers",
   "group-reset": "/group/reset?id=nightly-export&to=latest",
+  "group-configs": "/group/configs?id=label-printers",
+  "group-delete-offsets": "/group/delete-offsets?id=nightly-export",
   "group-delete": "/group/delete?id=nightly-export",
   transactions: "/transactions",
   transaction: "/transaction?id=payments-2",
@@ -101,6 +112,47 @@ test("a reassignment has its screenshots", async ({ page, cluster }) => {
   await expect.poll(() => cluster.quorate(["topic", "describe", "search-index"])).toContain("adding");
   await cluster.logIn(page);
   await visit(page, { "reassignments-cancel": "/reassignments/cancel", reassignments: "/reassignments" });
+});
+
+test.describe(() => {
+  test.use({ ownCluster: "quorate.console.read.only=true" });
+
+  test("the read-only mode has its screenshots", async ({ page, cluster }) => {
+    await cluster.createTopic("orders", { partitions: 3 });
+    await cluster.logIn(page);
+    await visit(page, { "read-only": "/topic?name=orders" });
+    await page.goto("/topic/delete?name=orders");
+    await capture(page, "read-only-action");
+  });
+});
+
+test.describe(() => {
+  test.use({ ownCluster: withRegistry });
+
+  test("decoded records have their screenshots", async ({ page, cluster, registry }) => {
+    const types = { id: "long", customer: "string", total: { type: "bytes", logicalType: "decimal", precision: 9, scale: 2 } };
+    const fields = Object.entries(types).map(([name, type]) => ({ name, type }));
+    await registry.register("invoices-value", { type: "record", name: "Invoice", fields });
+    await cluster.createTopic("invoices");
+    const invoice = (/** @type {number} */ n) => `${n}\t{"id":${48_000 + n},"customer":"customer-${n % 5}","total":${n * 37}.90}\n`;
+    const produce = ["produce", "invoices", "--schema-registry", registry.url, "--key-format=int32", "--key-separator=\t"];
+    await cluster.produce("invoices", ["\0\0\0\0\x09unknown"]);
+    await cluster.quorate(produce, { input: Array.from({ length: 8 }, (_, n) => invoice(n)).join("") });
+    await cluster.logIn(page);
+    const list = "topic=invoices&key-format=int32";
+    await visit(page, {
+      "records-decoded": `/records?${list}`,
+      "records-filtered": `/records?${list}&filter=value.total>100`,
+      "records-export": `/records/export?${list}&filter=value.total>100`,
+      "records-produce-schema": "/records/produce?topic=invoices",
+      "record-decoded": `/record?${list}&partition=0&offset=3`,
+      "record-undecoded": `/record?${list}&partition=0&offset=0`,
+      "record-send": `/record/send?${list}&partition=0&offset=3`,
+      "record-edit": `/record/edit?${list}&partition=0&offset=3`,
+    });
+    await page.goto(`/records?${list}&filter=value.total=100`);
+    await capture(page, "records-invalid-filter");
+  });
 });
 
 /** @param {import("@playwright/test").BrowserContext} context */

@@ -1,7 +1,7 @@
 //! The form that writes a changed copy of a record. A key, a value or a header that is not changed keeps its bytes.
 
 use maud::html;
-use quorate_client::records::Header;
+use quorate_client::records::{Header, parse_header};
 use quorate_protocol::{
     builder::NewRecord,
     records::{Record, RecordHeader},
@@ -185,14 +185,13 @@ async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
         context.params.merge(original.fields.clone());
         form.command = command(&context.params, context.command());
     }
-    let is_escaped = |(line, header): &(String, Header)| {
-        quorate_client::records::parse_header(line).as_ref() != Some(header)
-    };
+    let is_escaped = |(line, header): &(String, Header)| parse_header(line).as_ref() != Some(header);
     let own = [Part::Key, Part::Value].map(|part| original.fields.text(draft::format_field(part)));
     let fields = html! {
         @if let Some(problem) = &original.problem {
             (ui::notice(Tone::Warning, html! { "The record is not decoded: " (ui::message(problem)) }))
         }
+        (ui::hidden(send::ORIGINAL_KEY, original.fields.text("key")))
         (draft::fields(context, own))
         @if original.headers.iter().any(is_escaped) {
             (ui::notice(Tone::Info, "Some headers are null or no plain text. The form keeps their bytes while their lines are unchanged. The command does not."))

@@ -87,7 +87,7 @@ fn filter_field(expression: &str, error: Option<&str>) -> Markup {
                 autocomplete="off" autocapitalize="off" spellcheck="false";
             div #hint-filter {
                 @if let Some(error) = error { p.invalid role="alert" { (ui::message(error)) } }
-                p.hint { @for example in EXAMPLES { code { (example) } " " } }
+                p.hint { "Such as " @for example in EXAMPLES { code { (example) } " " } }
             }
         }
     }

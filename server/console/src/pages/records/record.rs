@@ -1,7 +1,11 @@
 //! The page of one record. An opened row of a list shows its element `record`.
 
 use maud::{Markup, html};
-use quorate_client::records::{Outcome, TopicReader};
+use quorate_client::{
+    FailureCause,
+    records::{Outcome, TopicReader},
+};
+use quorate_metadata::internal_topics::is_internal;
 use quorate_protocol::records::{Headers, Record};
 use quorate_schemas::Field;
 
@@ -71,6 +75,12 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
         }
         // The command would print the next record.
         Ok(Lookup::Missing(reason)) => ui::empty("No record at this offset", reason),
+        // The command would fail too.
+        Err(error)
+            if context.cluster.failure_cause().is_some_and(|cause| cause != FailureCause::Rejected) =>
+        {
+            return Err(error.into());
+        }
         Err(error) => html! { (context.failure(error).notice()) (ui::command(&consume.to_string())) },
     };
     let params = &context.params;
@@ -83,7 +93,7 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
         .crumb(&address.topic, &address.list_url())
         .actions(ui::button(&onward, "List from here", Tone::Neutral))
         .asset("records.css")
-        .fixed(html! { div.record-formats { (ui::filters("/record", "Decode", menus)) } })
+        .fixed(ui::filters("/record", "Decode", menus))
         .fixed(html! { div.record.stack { (body) } }))
 }
 
@@ -97,7 +107,7 @@ fn parts(context: &Context, address: &Address, found: &Found, [key, value]: &[De
             (value_card(&record, value, &address.url("/record"), context.params.text("format")))
             div.stack { (details(address, found, [key, value])) (headers(record.headers)) }
         }
-        @if !quorate_metadata::internal_topics::is_internal(&address.topic) {
+        @if !is_internal(&address.topic) {
             div.toolbar {
                 (ui::button(&address.url("/record/send"), "Send again", Tone::Neutral))
                 (ui::button(&address.url("/record/edit"), "Edit and send", Tone::Neutral))

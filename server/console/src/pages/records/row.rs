@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use quorate_client::records::{Outcome, StoredRecord};
 use quorate_protocol::{batch::BatchHeader, records::Record};
-use quorate_schemas::{DecodedRecord, Field};
+use quorate_schemas::{DecodedRecord, Field, SchemaId};
 
 use super::{
     content::{self, Excerpt},
@@ -59,7 +59,11 @@ impl Cells {
         Self {
             key: excerpt(key, KEY_BYTES_MAX),
             value: excerpt(value, VALUE_BYTES_MAX),
-            schema: value.schema_id().map(|id| format!("{kind} {id}")),
+            // A GUID would leave no room for the value.
+            schema: value.schema_id().map(|id| match id {
+                SchemaId::Number(id) => format!("{kind} #{id}"),
+                _ => kind.to_owned(),
+            }),
             problem: Problem::of(value).or_else(|| Problem::of(key)),
         }
     }

@@ -171,7 +171,7 @@ fn a_batch_of_many_records_yields() {
 #[test]
 fn an_expression_may_end_a_search_at_any_record_and_its_errors_are_counted() {
     let values = Vec::from_iter(
-        (0..300).map(|n| if n % 100 == 1 { "text".to_owned() } else { format!(r#"{{"n":{n}}}"#) }),
+        (0..300).map(|n| if n % 100 == 1 { r#"{"n":"text"}"#.to_owned() } else { format!(r#"{{"n":{n}}}"#) }),
     );
     let mut logs = [Log::default()];
     logs[0].append(Codec::None, &Vec::from_iter(values.iter().map(|value| (0, value.as_bytes()))));

@@ -27,11 +27,15 @@ pub(super) const ACTION: Action = Action {
 /// Each takes about 50 bytes of memory, and a record has room for millions.
 const HEADERS_MAX: usize = 100_000;
 
+/// The hidden field with the key before an edit.
+pub(super) const ORIGINAL_KEY: &str = "original-key";
+
 /// The topic and the partition to write to. An empty partition is that of the key.
 pub(super) fn target(params: &Params) -> (&str, &str) {
     let topic = params.get("to").map_or(params.text("topic"), str::trim);
+    let is_same_key = !params.has(ORIGINAL_KEY) || params.text(ORIGINAL_KEY) == params.text("key");
     match params.text("to-partition").trim() {
-        "" if topic == params.text("topic") => (topic, params.text("partition").trim()),
+        "" if topic == params.text("topic") && is_same_key => (topic, params.text("partition").trim()),
         partition => (topic, partition),
     }
 }
@@ -56,7 +60,7 @@ pub(super) fn form_page(
         div.fields {
             (Field::text("to", "Topic", params.get("to").unwrap_or(&address.topic)).required())
             (Field::number("to-partition", "Partition", params.text("to-partition"))
-                .hint("Empty for the record's partition, or in another topic for the hash of the key."))
+                .hint("Empty for the same partition. With another topic or key, the hash of the key selects it."))
         }
         (fields)
     };
@@ -112,4 +116,24 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
             .collect(),
     };
     draft::write(context, (&topic, partition), record, &address.formats).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_keeps_its_partition_only_with_its_topic_and_its_key() {
+        for (fields, expected) in [
+            ("", ("t", Some(3))),
+            ("to=t&original-key=a&key=a", ("t", Some(3))),
+            ("to=t&original-key=a&key=b", ("t", None)),
+            ("to=+u+", ("u", None)),
+            ("to=u&to-partition=1", ("u", Some(1))),
+        ] {
+            let params = Params::parse(format!("topic=t&partition=3&{fields}").as_bytes()).unwrap();
+            let (topic, partition) = parse_target(&params).unwrap();
+            assert_eq!((topic.as_str(), partition), expected, "{fields}");
+        }
+    }
 }

@@ -1,9 +1,6 @@
 //! The requests of a search.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-};
+use std::{collections::BTreeMap, ops::Range};
 
 use quorate_client::{
     offsets::{EARLIEST, LATEST},
@@ -22,6 +19,7 @@ use crate::context::Context;
 pub(super) struct Source {
     pub(super) reader: TopicReader,
     online: Vec<i32>,
+    /// Without a leader, or with one that does not respond.
     pub(super) offline: Vec<i32>,
     pub(super) is_controller_missing: bool,
 }
@@ -29,17 +27,18 @@ pub(super) struct Source {
 impl Source {
     /// Describes the topic, and binds the cursor of `query` to it.
     pub(super) async fn open(context: &mut Context, query: &mut Query) -> Result<Self, String> {
-        // A live tail outlasts the hang of a broker.
-        let unresponsive = context.cluster.unresponsive_brokers();
-        context.cluster.find_unresponsive(&unresponsive).await;
         let is_controller_missing = context.cluster.is_controller_missing().await;
         let reader = TopicReader::open(&mut context.cluster, &query.topic).await?;
         query.cursor.bind(reader.topic.id);
-        let (selected, mut online, mut offline) = (query.partitions(), Vec::new(), Vec::new());
-        for partition in
-            reader.topic.partitions.iter().filter(|partition| selected.contains(&partition.index))
-        {
-            if partition.leader >= 0 { online.push(partition.index) } else { offline.push(partition.index) }
+        let selected = query.partitions();
+        let partitions =
+            reader.topic.partitions.iter().filter(|partition| selected.contains(&partition.index));
+        let leaders = partitions.clone().map(|partition| partition.leader).collect();
+        let unresponsive = context.cluster.find_unresponsive(&leaders).await;
+        let (mut online, mut offline) = (Vec::new(), Vec::new());
+        for partition in partitions {
+            let is_online = partition.leader >= 0 && !unresponsive.contains(&partition.leader);
+            if is_online { online.push(partition.index) } else { offline.push(partition.index) }
         }
         Ok(Self { reader, online, offline, is_controller_missing })
     }
@@ -50,18 +49,7 @@ impl Source {
         context: &mut Context,
         timestamp: i64,
     ) -> Result<BTreeMap<i32, i64>, String> {
-        loop {
-            let offsets = self.reader.offsets(&mut context.cluster, &self.online, timestamp).await;
-            let partitions = self.reader.topic.partitions.iter();
-            let brokers = context.cluster.unresponsive_brokers();
-            let hanging = partitions.filter(|partition| brokers.contains(&partition.leader));
-            let hanging = BTreeSet::from_iter(hanging.map(|partition| partition.index));
-            if offsets.is_ok() || !self.online.iter().any(|index| hanging.contains(index)) {
-                return offsets;
-            }
-            self.offline.extend(self.online.extract_if(.., |index| hanging.contains(index)));
-            self.offline.sort_unstable();
-        }
+        self.reader.offsets(&mut context.cluster, &self.online, timestamp).await
     }
 
     /// The offsets of each partition with a leader, from its start or from the time of `start`.
