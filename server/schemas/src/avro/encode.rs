@@ -1,0 +1,313 @@
+//! Converts JSON to Avro's binary encoding.
+
+use std::{cmp::Reverse, mem, sync::Arc};
+
+use uuid::Uuid;
+
+use super::{
+    binary::Output,
+    logical::Meaning,
+    types::{Field, Node, Record, Type, TypeId, Types},
+};
+use crate::datum::{Budget, Datum, Exact, Mismatch, Temporal};
+
+/// The cost of a branch that does not fit, as bytes of the budget. Nested unions could otherwise take exponential time.
+const FAILED_BRANCH_BYTES: usize = 256;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Notation {
+    /// The JSON of `decode`. A union's value may also be wrapped, to select the branch.
+    Natural,
+    /// The JSON encoding of the specification: unions are wrapped, and bytes are the characters U+0000 to U+00FF.
+    Standard,
+    /// The standard notation without the wrappers.
+    Default,
+}
+
+/// A string can be valid in both notations, so one notation applies to the whole value.
+pub(super) fn encode(types: &Types, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
+    let mut standard = Encoder::new(types, Notation::Standard, datum);
+    let is_standard = standard.value(types.root(), datum).is_ok();
+    if is_standard && standard.is_surely_standard {
+        return Ok(standard.output.0);
+    }
+    let mut natural = Encoder::new(types, Notation::Natural, datum);
+    match natural.value(types.root(), datum) {
+        Ok(()) => Ok(natural.output.0),
+        Err(_) if is_standard && !standard.has_printable_decimal => Ok(standard.output.0),
+        Err(error) => Err(error),
+    }
+}
+
+struct Encoder<'a> {
+    types: &'a Types,
+    notation: Notation,
+    output: Output,
+    budget: Budget,
+    /// The value has a wrapped union, or bytes that are not printable ASCII.
+    is_surely_standard: bool,
+    /// A string such as "12,50" is more likely a mistyped number than the bytes of a decimal.
+    has_printable_decimal: bool,
+}
+
+impl<'a> Encoder<'a> {
+    fn new(types: &'a Types, notation: Notation, datum: &Datum) -> Self {
+        let (output, budget) = (Output::default(), Budget::for_encoding(datum));
+        Self { types, notation, output, budget, is_surely_standard: false, has_printable_decimal: false }
+    }
+
+    fn value(&mut self, node: &Node, datum: &Datum) -> Result<(), Mismatch> {
+        match &node.kind {
+            Type::Union(branches) => self.union(branches, datum),
+            Type::Record(_) | Type::Array(_) | Type::Map(_) => {
+                self.budget.enter()?;
+                let result = self.container(node, datum);
+                self.budget.leave();
+                result
+            }
+            _ => self.scalar(node, datum),
+        }
+    }
+
+    fn container(&mut self, node: &Node, datum: &Datum) -> Result<(), Mismatch> {
+        let types = self.types;
+        let count = match (&node.kind, datum) {
+            (Type::Record(record), Datum::Object(given)) => return self.record(&node.name, record, given),
+            (Type::Array(id), Datum::List(items)) => {
+                self.output.size(items.len());
+                for (index, item) in items.iter().enumerate() {
+                    self.value(types.get(*id), item).map_err(|error| error.in_item(index))?;
+                }
+                items.len()
+            }
+            (Type::Map(id), Datum::Object(entries)) => {
+                self.output.size(entries.len());
+                for (key, value) in entries {
+                    self.budget.spend(key.len())?;
+                    self.output.bytes(key.as_bytes());
+                    self.value(types.get(*id), value).map_err(|error| error.in_field(key))?;
+                }
+                entries.len()
+            }
+            (Type::Array(_), _) => return Err(Mismatch::expected("a list", datum)),
+            _ => return Err(Mismatch::expected("an object", datum)),
+        };
+        if count > 0 {
+            self.output.size(0);
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, name: &str, record: &Record, given: &[(Arc<str>, Datum)]) -> Result<(), Mismatch> {
+        self.budget.spend(record.fields.len() + given.len())?;
+        let mut values = vec![None; record.fields.len()];
+        for (key, value) in given {
+            let Some(slot) = record.positions.get(&**key).and_then(|position| values.get_mut(*position))
+            else {
+                return Err(Mismatch::unknown_field(
+                    key,
+                    name,
+                    record.fields.iter().map(|field| &*field.name),
+                ));
+            };
+            if slot.replace(value).is_some() {
+                return Err(Mismatch::new("it has two values").in_field(key));
+            }
+        }
+        for (field, value) in record.fields.iter().zip(values) {
+            let result = match value {
+                Some(value) => self.value(self.types.get(field.id), value),
+                None => self.absent(field),
+            };
+            result.map_err(|error| error.in_field(&field.name))?;
+        }
+        Ok(())
+    }
+
+    /// Writes the default, or else null if the type allows it.
+    fn absent(&mut self, field: &Field) -> Result<(), Mismatch> {
+        let notation = mem::replace(&mut self.notation, Notation::Default);
+        let result = self.value(self.types.get(field.id), field.default.as_ref().unwrap_or(&Datum::Null));
+        self.notation = notation;
+        result.map_err(|error| match field.default {
+            _ if self.budget.is_exhausted() => error,
+            Some(_) => Mismatch::new("it is missing, and its default does not fit its type"),
+            None => Mismatch::new("it is missing, and has no default"),
+        })
+    }
+
+    fn union(&mut self, branches: &[TypeId], datum: &Datum) -> Result<(), Mismatch> {
+        self.budget.spend(branches.len())?;
+        let attempts = self.attempts(branches, datum);
+        let start = self.output.0.len();
+        let mut errors = Vec::new();
+        for (index, node, value) in attempts {
+            self.output.size(index);
+            match self.value(node, value) {
+                Ok(()) => {
+                    self.is_surely_standard |= !std::ptr::eq(value, datum);
+                    return Ok(());
+                }
+                Err(error) => errors.push(error),
+            }
+            self.output.0.truncate(start);
+            self.budget.spend(FAILED_BRANCH_BYTES)?;
+        }
+        // The branch that failed deepest in the value is most likely the intended one.
+        Err(errors.into_iter().min_by_key(|error| Reverse(error.depth())).unwrap_or_else(|| {
+            let names = Mismatch::list(branches.iter().map(|id| self.types.get(*id).name.as_str()));
+            Mismatch::expected(&format!("one of [{names}]"), datum)
+        }))
+    }
+
+    /// Returns the branches to try with their indexes and values: a branch that a wrapper names, then by preference.
+    fn attempts<'d>(&self, branches: &[TypeId], datum: &'d Datum) -> Vec<(usize, &'a Node, &'d Datum)> {
+        let types = self.types;
+        let nodes = || branches.iter().map(|id| types.get(*id)).enumerate();
+        let mut attempts = Vec::new();
+        if let (Some([(key, value)]), false) = (datum.as_object(), self.notation == Notation::Default) {
+            let by_short_name = || nodes().find(|(_, node)| node.name.rsplit('.').next() == Some(&**key));
+            let named = nodes().find(|(_, node)| node.name == **key).or_else(by_short_name);
+            attempts.extend(named.map(|(index, node)| (index, node, value)));
+        }
+        if self.notation != Notation::Standard || *datum == Datum::Null {
+            let ranked = nodes().filter_map(|(index, node)| Some((rank(&node.kind, datum)?, index, node)));
+            let mut ranked: Vec<_> = ranked.collect();
+            // A default belongs to the first branch that it fits.
+            if self.notation != Notation::Default {
+                ranked.sort_by_key(|(rank, ..)| *rank);
+            }
+            attempts.extend(ranked.into_iter().map(|(_, index, node)| (index, node, datum)));
+        }
+        attempts
+    }
+
+    fn scalar(&mut self, node: &Node, datum: &Datum) -> Result<(), Mismatch> {
+        self.budget.spend(datum.text_bytes())?;
+        let expected = |what| Mismatch::expected(what, datum);
+        // Of all strings only the names of the numbers that JSON lacks are floats.
+        let float =
+            Some(datum).filter(|_| matches!(datum.as_str(), None | Some("NaN" | "Infinity" | "-Infinity")));
+        match (&node.kind, datum) {
+            (Type::Null, Datum::Null) => {}
+            (Type::Boolean, Datum::Bool(value)) => self.output.0.push(u8::from(*value)),
+            (Type::Boolean, _) => return Err(expected("true or false")),
+            (Type::Int(temporal), _) => self.integer::<i32>(datum, *temporal, "an int")?,
+            (Type::Long(temporal), _) => self.integer::<i64>(datum, *temporal, "a long")?,
+            (Type::Float, _) => {
+                let number = float.and_then(Datum::to_float::<f32>).ok_or_else(|| expected("a float"))?;
+                self.output.0.extend(number.to_le_bytes());
+            }
+            (Type::Double, _) => {
+                let number = float.and_then(Datum::to_float::<f64>).ok_or_else(|| expected("a double"))?;
+                self.output.0.extend(number.to_le_bytes());
+            }
+            (Type::String, Datum::Text(text)) => self.output.bytes(text.as_bytes()),
+            (Type::String, _) => return Err(expected("a string")),
+            (Type::Uuid, Datum::Text(text))
+                if self.notation == Notation::Default || Uuid::try_parse(text).is_ok() =>
+            {
+                self.output.bytes(text.as_bytes());
+            }
+            (Type::Uuid, _) => return Err(expected("a UUID")),
+            (Type::Enum(symbols), _) => {
+                let position = datum.as_str().and_then(|symbol| symbols.positions.get(symbol));
+                let names = || Mismatch::list(symbols.symbols.iter().map(String::as_str));
+                self.output.size(
+                    *position.ok_or_else(|| Mismatch::expected(&format!("one of [{}]", names()), datum))?,
+                );
+            }
+            (Type::Bytes(meaning), _) => {
+                let bytes = self.bytes(*meaning, None, datum)?;
+                self.output.bytes(&bytes);
+            }
+            (Type::Fixed(size, meaning), _) => {
+                let bytes = self.bytes(*meaning, Some(*size), datum)?;
+                if bytes.len() != *size {
+                    return Err(Mismatch::new(format!(
+                        "{} has {size} bytes, not {}",
+                        node.name,
+                        bytes.len()
+                    )));
+                }
+                self.output.0.extend(bytes);
+            }
+            _ => return Err(expected(&node.name)),
+        }
+        Ok(())
+    }
+
+    fn integer<T: TryFrom<i64>>(
+        &mut self,
+        datum: &Datum,
+        temporal: Option<Temporal>,
+        name: &str,
+    ) -> Result<(), Mismatch> {
+        let number = match datum.as_str() {
+            Some(text) => temporal
+                .filter(|_| self.notation != Notation::Standard)
+                .and_then(|temporal| temporal.parse(text)),
+            None => datum.to_integer(),
+        };
+        let Some(number) = number.filter(|number| T::try_from(*number).is_ok()) else {
+            return Err(Mismatch::expected(&temporal.map_or(name.to_owned(), Temporal::describe), datum));
+        };
+        self.output.long(number);
+        Ok(())
+    }
+
+    fn bytes(&mut self, meaning: Meaning, size: Option<usize>, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
+        let raw = datum
+            .as_str()
+            .and_then(|text| text.chars().map(|c| u8::try_from(c).ok()).collect::<Option<Vec<_>>>());
+        let is_decimal = matches!(meaning, Meaning::Decimal { .. } | Meaning::BigDecimal);
+        match (self.notation, raw) {
+            (Notation::Default, Some(raw)) => Ok(raw),
+            // The bytes of a small decimal can be digits by chance, those of a larger one hardly.
+            (Notation::Standard, Some(raw))
+                if !(is_decimal && raw.len() > 2 && Exact::of(datum).is_some()) =>
+            {
+                let is_printable = raw.iter().all(|byte| (b' '..=b'~').contains(byte));
+                self.is_surely_standard |= !is_printable;
+                self.has_printable_decimal |= is_printable && is_decimal;
+                meaning.decode(&raw).map(|_| raw)
+            }
+            (Notation::Standard, _) => Err(Mismatch::expected("a string of bytes", datum)),
+            _ => meaning.encode(datum, size),
+        }
+    }
+}
+
+/// Orders the branches that may fit a value without a wrapper. The lowest loses least; equal ones keep their order.
+fn rank(kind: &Type, datum: &Datum) -> Option<u8> {
+    let is_number = matches!(datum, Datum::Int(_) | Datum::Uint(_) | Datum::Float(_) | Datum::Decimal(_));
+    Some(match (kind, datum) {
+        (Type::Null, Datum::Null) | (Type::Boolean, Datum::Bool(_)) | (Type::Array(_), Datum::List(_)) => 0,
+        (Type::Record(record), Datum::Object(given)) => u8::from(record.fields.len() != given.len()),
+        (Type::Fixed(_, Meaning::Duration), Datum::Object(_)) => 1,
+        (Type::Map(_), Datum::Object(_)) => 2,
+        (
+            Type::String
+            | Type::Uuid
+            | Type::Enum(_)
+            | Type::Fixed(_, Meaning::Uuid)
+            | Type::Int(Some(_))
+            | Type::Long(Some(_)),
+            Datum::Text(_),
+        ) => 0,
+        (Type::Bytes(Meaning::Plain) | Type::Fixed(_, Meaning::Plain), Datum::Text(_)) => 1,
+        (Type::Bytes(_) | Type::Fixed(..) | Type::Double, Datum::Text(_)) => 2,
+        (Type::Float, Datum::Text(_)) => 3,
+        _ if !is_number => return None,
+        (Type::Int(None) | Type::Long(None), Datum::Int(_)) => 0,
+        (
+            Type::Bytes(Meaning::Decimal { .. } | Meaning::BigDecimal)
+            | Type::Fixed(_, Meaning::Decimal { .. }),
+            _,
+        ) => 1,
+        (Type::Double, _) => 2,
+        (Type::Float, _) => 3,
+        (Type::Int(_) | Type::Long(_), _) => 4,
+        _ => return None,
+    })
+}

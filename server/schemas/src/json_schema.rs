@@ -1,0 +1,163 @@
+//! JSON Schema, which `boon` validates in both directions.
+
+#[cfg(test)]
+mod json_schema_test;
+mod meter;
+mod prepare;
+
+use std::error::Error;
+
+use boon::{
+    CompileError, Compiler, Draft, ErrorKind, InstanceToken, SchemaIndex, Schemas, UrlLoader, ValidationError,
+};
+use serde_json::Value;
+
+use self::prepare::Preparer;
+use crate::datum::{Datum, Mismatch, excerpt};
+
+/// The base of relative references in a schema without an `$id`.
+const BASE_URL: &str = "schema:///";
+const MAIN_URL: &str = "schema:///(schema)";
+
+pub(crate) struct JsonSchema {
+    schemas: Schemas,
+    main: SchemaIndex,
+    title: String,
+}
+
+impl JsonSchema {
+    pub(crate) fn parse(text: &str, references: &[(String, String)]) -> Result<Self, String> {
+        let mut preparer = Preparer::default();
+        let main = preparer.document(text)?;
+        let title = main.get("title").and_then(Value::as_str).unwrap_or_default().to_owned();
+        let references = references.iter().map(|(name, text)| match preparer.document(text) {
+            Ok(document) => Ok((name.clone(), document)),
+            Err(error) => Err(format!("{}: {error}", excerpt(name))),
+        });
+        let mut compiler = Compiler::new();
+        // This replaces the default loader, which reads files.
+        compiler.use_loader(Box::new(References(references.collect::<Result<_, _>>()?)));
+        // The default of Confluent's registry and clients.
+        compiler.set_default_draft(Draft::V7);
+        meter::install(&mut compiler);
+        let mut schemas = Schemas::new();
+        let explain = |error| describe(&error).replace(MAIN_URL, "the schema").replace(BASE_URL, "");
+        compiler.add_resource(MAIN_URL, main).map_err(explain)?;
+        let main = compiler.compile(MAIN_URL, &mut schemas).map_err(explain)?;
+        Ok(Self { schemas, main, title })
+    }
+
+    pub(crate) fn title(&self) -> &str {
+        &self.title
+    }
+
+    pub(crate) fn decode(&self, payload: &[u8]) -> Result<Datum, String> {
+        let datum =
+            Datum::parse(str::from_utf8(payload).map_err(|_| "invalid JSON: the text is not UTF-8")?)?;
+        self.validate(&datum, payload.len()).map(|()| datum)
+    }
+
+    pub(crate) fn encode(&self, datum: &Datum) -> Result<Vec<u8>, String> {
+        let payload = datum.to_string().into_bytes();
+        self.validate(datum, payload.len()).map(|()| payload)
+    }
+
+    fn validate(&self, datum: &Datum, payload_bytes: usize) -> Result<(), String> {
+        let json = serde_json::to_value(datum).map_err(|error| error.to_string())?;
+        meter::run(payload_bytes, || {
+            self.schemas.validate(&json, self.main).map_err(|error| mismatch(&error).into())
+        })
+    }
+}
+
+/// Returns the documents that the `$ref`s of a schema name, without fragments.
+pub(crate) fn references(text: &str) -> Vec<String> {
+    let schema = Datum::parse(text).unwrap_or(Datum::Null);
+    let (mut pending, mut found) = (vec![&schema], Vec::new());
+    while let Some(value) = pending.pop() {
+        let document = value.get("$ref").and_then(Datum::as_str).and_then(|url| url.split('#').next());
+        found.extend(document.filter(|document| !document.is_empty()).map(percent_decoded));
+        pending.extend(value.as_list().unwrap_or_default());
+        pending.extend(value.as_object().unwrap_or_default().iter().map(|(_, value)| value));
+    }
+    found.sort();
+    found.dedup();
+    found
+}
+
+/// The only source of other documents.
+struct References(Vec<(String, Value)>);
+
+impl UrlLoader for References {
+    /// The name of a reference is the text of a `$ref`, and `url` is that text resolved against some base.
+    fn load(&self, url: &str) -> Result<Value, Box<dyn Error>> {
+        let decoded = percent_decoded(url);
+        let fit = |(name, document): &(String, Value)| {
+            let name = percent_decoded(name.split('#').next().unwrap_or_default());
+            let path: Vec<_> = name.split('/').skip_while(|part| matches!(*part, "" | "." | "..")).collect();
+            let id = document.get("$id").or(document.get("id")).and_then(Value::as_str);
+            let by_id = (id.map(|id| id.trim_end_matches('#')) == Some(url)).then_some(0);
+            let by_path = decoded.ends_with(&format!("/{}", path.join("/"))).then_some(path.len());
+            (name == decoded).then_some(usize::MAX).or(by_path).or(by_id)
+        };
+        let best = self
+            .0
+            .iter()
+            .filter_map(|reference| Some((fit(reference)?, reference)))
+            .max_by_key(|(fit, _)| *fit);
+        best.map(|(_, (_, document))| document.clone()).ok_or_else(|| "not a reference".into())
+    }
+}
+
+fn percent_decoded(url: &str) -> String {
+    let query = format!("={}", url.replace('+', "%2B").replace('&', "%26"));
+    form_urlencoded::parse(query.as_bytes()).map(|(_, decoded)| decoded).collect()
+}
+
+fn describe(error: &CompileError) -> String {
+    match error {
+        CompileError::LoadUrlError { url, .. } => {
+            format!("the $ref {url} is not among the schema's references, and no URL is ever loaded")
+        }
+        CompileError::ValidationError { url, src } => {
+            format!("{}: {}", url.trim_end_matches('#'), mismatch(src))
+        }
+        other => format!("{other:#}"),
+    }
+}
+
+/// Reports the cause that is deepest in the value. Among the branches of a `oneOf` that is most likely the intended one,
+/// and else a branch of the value's type.
+fn mismatch(error: &ValidationError<'_, '_>) -> Mismatch {
+    let weight = |cause: &ValidationError<'_, '_>| {
+        (
+            cause.causes.is_empty(),
+            cause.instance_location.tokens.len(),
+            !matches!(cause.kind, ErrorKind::Type { .. }),
+        )
+    };
+    let (mut pending, mut best) = (vec![error], error);
+    while let Some(cause) = pending.pop() {
+        if weight(cause) > weight(best) {
+            best = cause;
+        }
+        // The causes of this error have locations within the name.
+        if matches!(cause.kind, ErrorKind::PropertyName { .. }) {
+            best = cause;
+            break;
+        }
+        pending.extend(cause.causes.iter().rev());
+    }
+    let reason = match &best.kind {
+        ErrorKind::Type { got, want } => {
+            let names: Vec<_> = want.iter().map(|name| name.to_string()).collect();
+            format!("expected {}, found {got}", names.join(" or "))
+        }
+        ErrorKind::FalseSchema => "the schema allows no value here".to_owned(),
+        other => other.to_string(),
+    };
+    best.instance_location.tokens.iter().rev().fold(Mismatch::new(reason), |mismatch, token| match token {
+        InstanceToken::Prop(name) => mismatch.in_field(name),
+        InstanceToken::Item(index) => mismatch.in_item(*index),
+    })
+}

@@ -1,0 +1,119 @@
+use std::sync::LazyLock;
+
+use proptest::{prelude::*, test_runner::RngSeed};
+
+use crate::schema::{Message, SchemaKind::Json, testing::*};
+
+const ORDER: &str = r##"{"title":"Order","type":"object","required":["id"],"additionalProperties":false,
+    "definitions":{"item":{"properties":{"price":{"type":"number","minimum":0,"multipleOf":0.01}}}},
+    "properties":{"id":{"type":"integer"},"format":{"enum":[{"a":1}]},"mail":{"format":"email","pattern":"^\\w{1,64}$"},
+        "secret":{"pattern":"^(?=.*1)"},"note":{"oneOf":[{"type":"null"},{"type":"string","maxLength":3}]},
+        "items":{"items":{"$ref":"#/definitions/item","type":"string"}},"next":{"$ref":"#"}}}"##;
+
+const FULL_ORDER: &str = r#"{"mail":"me","id":1,"format":{"a":1},"secret":"x","note":null,"items":[{"price":19.990}],"next":{"id":2}}"#;
+
+static ORDERS: LazyLock<Message> = LazyLock::new(|| first(Json, ORDER));
+
+#[test]
+fn both_directions_validate_and_keep_the_text() {
+    assert_eq!(ORDERS.name(), "Order");
+    assert_eq!(echo(&ORDERS, FULL_ORDER), FULL_ORDER);
+    for (json, error) in [
+        ("{}", "missing properties 'id'"),
+        (r#"{"id":1,"nxet":1}"#, "additionalProperties 'nxet' not allowed"),
+        (r#"{"id":1,"next":{"id":"2"}}"#, "field next.id: expected integer, found string"),
+        (r#"{"id":1,"items":[{},{"price":-1}]}"#, "field items[1].price: must be >=0"),
+        (r#"{"id":1,"note":"long"}"#, "field note: length must be <=3"),
+        (r#"{"id":1,"mail":"-"}"#, "field mail: '-' does not match"),
+    ] {
+        let refusal = encode(&ORDERS, json).unwrap_err();
+        assert!(refusal.starts_with(error), "{refusal}");
+        assert_eq!(decode(&ORDERS, json.as_bytes()), Err(refusal));
+    }
+    assert!(decode(&ORDERS, b"\xff").unwrap_err().starts_with("invalid JSON"));
+}
+
+#[test]
+fn each_draft_has_its_own_rules() {
+    for (draft, rules, valid, invalid) in [
+        ("draft-04", r#""minimum":1,"exclusiveMinimum":true"#, "2", "1"),
+        ("draft-06", r#""const":1"#, "1", "2"),
+        ("draft-07", r##""$ref":"#/definitions/a","definitions":{"a":{"minimum":1}},"maximum":1"##, "2", "0"),
+        ("draft/2019-09", r##""$ref":"#/$defs/a","$defs":{"a":{"minimum":1}},"maximum":1"##, "1", "2"),
+        (
+            "draft/2020-12",
+            r#""prefixItems":[{"type":"null"}],"unevaluatedItems":false"#,
+            "[null]",
+            "[null,1]",
+        ),
+        ("unknown", r#""items":[{"type":"null"}]"#, "[null,1]", "[1]"),
+    ] {
+        let message =
+            first(Json, &format!(r#"{{"$schema":"http://json-schema.org/{draft}/schema#",{rules}}}"#));
+        assert_eq!(echo(&message, valid), valid, "{draft}");
+        assert!(encode(&message, invalid).is_err(), "{draft}");
+    }
+    let error = parse(Json, r#"{"properties":{"a":{"type":5}}}"#, &[]).unwrap_err();
+    assert!(error.starts_with("invalid JSON Schema: the schema: field properties.a.type: "), "{error}");
+}
+
+#[test]
+fn a_reference_is_found_by_its_name_or_id_and_never_loaded() {
+    let id = r#"{"$id":"urn:shop:id","type":"integer"}"#;
+    for (base, reference, name) in [
+        ("", "id.json", "id.json"),
+        ("https://shop.invalid/v1/order.json", "../types/id.json#", "../types/id.json"),
+        ("", "https://shop.invalid/id.json", "https://shop.invalid/id.json"),
+        ("", "urn:shop:id", "id"),
+    ] {
+        let main = format!(r#"{{"$id":"{base}","items":{{"$ref":"{reference}"}}}}"#);
+        let message = parse(Json, &main, &[("other.json", "false"), (name, id)])
+            .unwrap()
+            .message_by_name(None)
+            .unwrap();
+        assert_eq!(echo(&message, "[1,null]"), "field [1]: expected integer, found null");
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("id.json");
+    std::fs::write(&path, id).unwrap();
+    for url in [format!("file://{}", path.display()), path.display().to_string()] {
+        let error = parse(Json, &format!(r#"{{"$ref":"{url}"}}"#), &[]).unwrap_err();
+        assert!(error.contains("is not among the schema's references"), "{error}");
+    }
+}
+
+#[test]
+fn references_cannot_take_exponential_time_or_overflow_the_stack() {
+    let chain = |draft: &str, links: usize, link: fn(&str) -> String| {
+        let named =
+            |n: usize| format!(r#""d{n}":{},"#, link(&format!(r##"{{"$ref":"#/definitions/d{}"}}"##, n + 1)));
+        let definitions: String = (0..links).map(named).collect();
+        let start =
+            format!(r##""$schema":"http://json-schema.org/{draft}/schema","$ref":"#/definitions/d0""##);
+        first(Json, &format!(r#"{{{start},"definitions":{{{definitions}"d{links}":true}}}}"#))
+    };
+    on_small_stack(|| {
+        for draft in ["draft-07", "draft/2020-12"] {
+            let doubling = chain(draft, 25, |next| format!(r#"{{"allOf":[{next},{next}]}}"#));
+            assert!(echo(&doubling, "1").ends_with("exceeds the limit of its steps"), "{draft}");
+        }
+        assert!(
+            echo(&chain("draft-07", 1200, str::to_owned), "1").ends_with("exceeds the limit of its depth")
+        );
+        assert!(encode(&first(Json, r##"{"$ref":"#"}"##), "1").is_err());
+        let deep = r#"{"id":1,"next":"#.repeat(25) + r#"{"id":1}"# + &"}".repeat(25);
+        assert_eq!(echo(&ORDERS, &deep), deep);
+    });
+    let wide = format!(r#"{{"anyOf":[{}true]}}"#, "true,".repeat(20_000));
+    assert!(parse(Json, &wide, &[]).unwrap_err().contains("more than 20000 subschemas"));
+    assert!(parse(Json, r##"{"$ref":"#/x/const","x":{"const":{"$ref":"#"}}}"##, &[]).is_err());
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(256) })]
+
+    #[test]
+    fn a_damaged_payload_is_refused_or_stable(payload in mutations(FULL_ORDER.into())) {
+        assert_refused_or_stable(&ORDERS, &payload);
+    }
+}

@@ -1,0 +1,247 @@
+//! A compiled schema of any kind, and its messages.
+
+#[cfg(test)]
+mod schema_test;
+#[cfg(test)]
+pub(crate) mod testing;
+
+use std::{
+    fmt,
+    panic::{self, AssertUnwindSafe},
+    path::Path,
+    sync::Arc,
+    thread,
+};
+
+use crate::{
+    avro::AvroSchema,
+    datum::{Datum, Mismatch, check_payload_size, excerpt},
+    files::{self, Sources},
+    json_schema::JsonSchema,
+    protobuf::ProtobufSchema,
+};
+
+/// The parsers of schemas and filters recurse with large frames. Only the touched pages take memory.
+const COMPILER_STACK_BYTES: usize = 64 << 20;
+/// The crates quote schemas and values in their errors.
+const ERROR_CHARS_MAX: usize = 1000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum SchemaKind {
+    Avro,
+    Protobuf,
+    Json,
+}
+
+impl fmt::Display for SchemaKind {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Avro => "Avro",
+            Self::Protobuf => "Protobuf",
+            Self::Json => "JSON Schema",
+        })
+    }
+}
+
+enum Compiled {
+    Avro(AvroSchema),
+    Protobuf(ProtobufSchema),
+    Json(JsonSchema),
+}
+
+/// A schema with its references resolved. Clones share it.
+#[derive(Clone)]
+pub struct Schema {
+    compiled: Arc<Compiled>,
+    text_bytes: usize,
+}
+
+impl Schema {
+    /// Compiles a schema as a registry returns it. `references` has the names and texts of all schemas that it needs,
+    /// directly or not. Nothing is loaded from a file or a URL.
+    pub fn parse(kind: SchemaKind, text: &str, references: &[(String, String)]) -> Result<Self, String> {
+        on_compiler_thread(|| Self::compile(kind, "schema", text, references))
+    }
+
+    /// Compiles an `.avsc`, `.proto` or `.json` file, with the imports and named types that it needs from beside it.
+    pub fn read(path: &Path) -> Result<Self, String> {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+        let compiled = on_compiler_thread(|| {
+            let Some(extension @ ("avsc" | "proto" | "json")) = extension.to_str() else {
+                return Err("the name of a schema file must end in .avsc, .proto or .json".to_owned());
+            };
+            let text = files::read(path)?;
+            let (kind, references) = match extension {
+                "proto" => (SchemaKind::Protobuf, files::protobuf_imports(path, &text)?),
+                "json" if !AvroSchema::is_record(&text) => {
+                    (SchemaKind::Json, files::json_references(path, &text)?)
+                }
+                _ => match Self::compile(SchemaKind::Avro, &name, &text, &[]) {
+                    Ok(schema) => return Ok(schema),
+                    Err(_) => (SchemaKind::Avro, files::avro_siblings(path, &text)),
+                },
+            };
+            Self::compile(kind, &name, &text, &references)
+        });
+        compiled.map_err(|error| format!("{}: {error}", path.display()))
+    }
+
+    fn compile(
+        kind: SchemaKind,
+        name: &str,
+        text: &str,
+        references: &[(String, String)],
+    ) -> Result<Self, String> {
+        let text_bytes = Sources::check_sizes(text, references)?;
+        let compiled = match kind {
+            SchemaKind::Avro => AvroSchema::parse(text, references).map(Compiled::Avro),
+            SchemaKind::Protobuf => ProtobufSchema::parse(name, text, references).map(Compiled::Protobuf),
+            SchemaKind::Json => JsonSchema::parse(text, references).map(Compiled::Json),
+        };
+        let noun = if kind == SchemaKind::Json { "" } else { " schema" };
+        let compiled = compiled.map_err(|error| format!("invalid {kind}{noun}: {error}"))?;
+        Ok(Self { compiled: Arc::new(compiled), text_bytes })
+    }
+
+    pub fn kind(&self) -> SchemaKind {
+        match *self.compiled {
+            Compiled::Avro(_) => SchemaKind::Avro,
+            Compiled::Protobuf(_) => SchemaKind::Protobuf,
+            Compiled::Json(_) => SchemaKind::Json,
+        }
+    }
+
+    /// Returns the size of the text with that of the references.
+    pub fn text_bytes(&self) -> usize {
+        self.text_bytes
+    }
+
+    /// Returns the full names of the messages, nested ones after their parents. Avro and JSON Schema have one message.
+    pub fn messages(&self) -> Vec<String> {
+        self.names().map(str::to_owned).collect()
+    }
+
+    /// Finds a message by its full name, or by an end of it that is unique. `None` is the first message.
+    pub fn message_by_name(&self, name: Option<&str>) -> Result<Message, String> {
+        let Some(name) = name else { return self.message_by_indexes(&[]) };
+        let name = name.trim_start_matches('.');
+        if let Some(position) = self.names().position(|full| full == name) {
+            return Ok(Message { schema: self.clone(), position });
+        }
+        let suffix = format!(".{name}");
+        let matching: Vec<_> = self.names().enumerate().filter(|(_, full)| full.ends_with(&suffix)).collect();
+        match matching.as_slice() {
+            [(position, _)] => Ok(Message { schema: self.clone(), position: *position }),
+            [] => Err(format!(
+                "the schema has no message {}; its messages are: {}",
+                excerpt(name),
+                Mismatch::list(self.names())
+            )),
+            _ => Err(format!(
+                "the message name {} is ambiguous; use one of: {}",
+                excerpt(name),
+                Mismatch::list(matching.iter().map(|(_, full)| *full))
+            )),
+        }
+    }
+
+    /// Finds a message by the indexes of Confluent's wire format. No indexes are the first message.
+    pub fn message_by_indexes(&self, indexes: &[i32]) -> Result<Message, String> {
+        let position = match &*self.compiled {
+            Compiled::Protobuf(schema) => schema.position(indexes)?,
+            Compiled::Avro(_) | Compiled::Json(_) => 0,
+        };
+        Ok(Message { schema: self.clone(), position })
+    }
+
+    fn names(&self) -> impl Iterator<Item = &str> {
+        (0..).map_while(|position| self.name(position))
+    }
+
+    fn name(&self, position: usize) -> Option<&str> {
+        match &*self.compiled {
+            Compiled::Avro(schema) => (position == 0).then(|| schema.name()),
+            Compiled::Protobuf(schema) => schema.name(position),
+            Compiled::Json(schema) => (position == 0).then(|| schema.title()),
+        }
+    }
+}
+
+impl fmt::Debug for Schema {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("Schema").field(&self.kind()).field(&self.name(0)).finish()
+    }
+}
+
+/// One type of a schema, which converts payloads without any framing.
+#[derive(Clone, Debug)]
+pub struct Message {
+    schema: Schema,
+    position: usize,
+}
+
+impl Message {
+    pub fn kind(&self) -> SchemaKind {
+        self.schema.kind()
+    }
+
+    /// Returns the full name of the message or Avro type, or the title of a JSON Schema.
+    pub fn name(&self) -> &str {
+        self.schema.name(self.position).unwrap_or_default()
+    }
+
+    /// Returns the message indexes of Confluent's wire format, which only Protobuf has.
+    pub fn indexes(&self) -> &[i32] {
+        match &*self.schema.compiled {
+            Compiled::Protobuf(schema) => schema.indexes(self.position),
+            Compiled::Avro(_) | Compiled::Json(_) => &[],
+        }
+    }
+
+    pub fn decode(&self, payload: &[u8]) -> Result<Datum, String> {
+        check_payload_size(payload.len())?;
+        guarded(|| match &*self.schema.compiled {
+            Compiled::Avro(schema) => Ok(schema.decode(payload)?),
+            Compiled::Protobuf(schema) => Ok(schema.decode(self.position, payload)?),
+            Compiled::Json(schema) => schema.decode(payload),
+        })
+    }
+
+    /// Accepts the JSON of `decode`, and the standard JSON of Avro and Protobuf.
+    pub fn encode(&self, datum: &Datum) -> Result<Vec<u8>, String> {
+        let payload = guarded(|| match &*self.schema.compiled {
+            Compiled::Avro(schema) => Ok(schema.encode(datum)?),
+            Compiled::Protobuf(schema) => Ok(schema.encode(self.position, datum)?),
+            Compiled::Json(schema) => schema.encode(datum),
+        })?;
+        check_payload_size(payload.len())?;
+        Ok(payload)
+    }
+}
+
+pub(crate) fn on_compiler_thread<T: Send>(
+    compile: impl FnOnce() -> Result<T, String> + Send,
+) -> Result<T, String> {
+    thread::scope(|scope| {
+        let builder = thread::Builder::new().name("compiler".to_owned()).stack_size(COMPILER_STACK_BYTES);
+        let compiler = builder.spawn_scoped(scope, || guarded(compile));
+        let compiler = compiler.map_err(|error| format!("cannot start a thread: {error}"))?;
+        compiler.join().unwrap_or_else(|_| Err("internal error in the compiler".to_owned()))
+    })
+}
+
+/// Turns a panic into an error, and shortens a long error. The work shares no mutable state.
+fn guarded<T>(work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    let result = panic::catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        let reason =
+            panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+        Err(format!("internal error: {}", reason.unwrap_or("a panic")))
+    });
+    result.map_err(|mut error| {
+        if let Some((end, _)) = error.char_indices().nth(ERROR_CHARS_MAX) {
+            error.replace_range(end.., "…");
+        }
+        error
+    })
+}
