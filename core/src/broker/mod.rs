@@ -47,7 +47,7 @@ pub use config::BrokerConfig;
 pub use controller::describe_quorum::{TAG_CHANGE, TAG_PROBLEM, TAG_WARNING, describe_quorum, store_warning};
 pub use controller_client::{channel::ForwardError, forwarding::ClientIdentity, lifecycle::BrokerState};
 pub use coordinator::{
-    metrics::GroupMetrics,
+    metrics::{CommittedLag, GroupMetrics},
     shares::{SharePartitionOffset, ShareStateMetrics},
     transactions::TransactionMetrics,
 };

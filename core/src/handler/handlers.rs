@@ -17,6 +17,7 @@ use quorate_protocol::{
 use super::{
     broker_loggers::{LoggerError, Loggers},
     fetch_session::sessions::FetchSessions,
+    history::History,
     key_stores::KeyStores,
     other_thread::LargeResponses,
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
@@ -65,6 +66,7 @@ pub struct Handlers {
     loggers: OnceLock<Box<dyn Loggers>>,
     pub(super) key_stores: OnceLock<Arc<dyn KeyStores>>,
     pub(super) node_status: OnceLock<EncodeStatus>,
+    pub(super) history: OnceLock<Arc<dyn History>>,
 }
 
 type EncodeStatus = Box<dyn Fn() -> Option<Bytes> + Send + Sync>;
@@ -146,6 +148,7 @@ impl Handlers {
             loggers: OnceLock::new(),
             key_stores: OnceLock::new(),
             node_status: OnceLock::new(),
+            history: OnceLock::new(),
             broker,
         })
     }

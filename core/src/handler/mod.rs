@@ -21,8 +21,10 @@ mod describe_acls;
 mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
+mod describe_counts;
 mod describe_delegation_token;
 mod describe_generation;
+mod describe_history;
 mod describe_log_dirs;
 mod describe_mirrors;
 mod describe_producers;
@@ -41,6 +43,7 @@ mod forwarding;
 mod group;
 mod handlers;
 mod hello;
+mod history;
 mod image;
 mod incremental_alter_configs;
 mod internal_topic;
@@ -89,6 +92,7 @@ pub use connection::{serve, serve_with_context};
 pub use describe_cluster::TAG_SHUTTING_DOWN;
 pub use describe_tiers::node_tiers;
 pub use handlers::{Handlers, Limits};
+pub use history::History;
 pub use key_stores::KeyStores;
 pub use login::login;
 pub use metrics::HandlerMetrics;
@@ -105,8 +109,10 @@ const LOCAL_APIS: &[Declaration<Handler>] = &[
     describe_client_quotas::API,
     describe_cluster::API,
     describe_configs::API,
+    describe_counts::API,
     describe_delegation_token::API,
     describe_generation::API,
+    describe_history::API,
     describe_log_dirs::API,
     describe_mirrors::API,
     describe_producers::API,

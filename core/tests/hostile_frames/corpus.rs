@@ -6,8 +6,10 @@ use quorate_core::protocol::{
     accept_loss::AcceptLossRequest,
     apis::{Api, ApiKey},
     bodies::*,
+    counts::DescribeCountsRequest,
     generations::*,
     header,
+    history::DescribeHistoryRequest,
     lost_topics::{AdoptTopicsRequest, ListLogsRequest},
     mirror::*,
     observe::ObserveRequest,
@@ -155,6 +157,17 @@ fn of_tiers(key: ApiKey, version: i16) -> Option<BytesMut> {
             let mut request = DescribeTiersRequest::default();
             request.topics = vec!["topic".to_owned()];
             request.partitions = vec![PartitionName { topic: "topic".to_owned(), index: 0 }];
+            encoded(&request, version)
+        }
+        ApiKey::DESCRIBE_COUNTS => {
+            let mut request = DescribeCountsRequest::default();
+            request.topics = vec!["topic".to_owned()];
+            request.partitions = vec![PartitionName { topic: "topic".to_owned(), index: 0 }];
+            encoded(&request, version)
+        }
+        ApiKey::DESCRIBE_HISTORY => {
+            let mut request = DescribeHistoryRequest::default();
+            (request.topic, request.group) = (Some("topic".to_owned()), Some("group".to_owned()));
             encoded(&request, version)
         }
         ApiKey::RESTORE_TOPIC => {

@@ -14,6 +14,7 @@ use super::{
     ConnectionCounter, Format, PartitionCounter, Sample,
     clients::ClientsPage,
     encoding,
+    history::History,
     latency::{self, Latencies, LatencyWindow},
     requests::request_name,
     shares, summary,
@@ -38,7 +39,7 @@ pub(crate) struct Exporter {
 }
 
 impl Exporter {
-    /// Creates the exporter, and advances its window of latencies until `scope` stops.
+    /// Creates the exporter, and advances its window of latencies and the history of a broker until `scope` stops.
     pub(crate) fn start(
         broker: &Arc<Broker>,
         handlers: &Arc<Handlers>,
@@ -58,6 +59,9 @@ impl Exporter {
             window: Mutex::default(),
         });
         scope.spawn(exporter.clone().advance_window(scope.clone()));
+        if broker.config.roles.broker {
+            History::start(handlers, scope);
+        }
         exporter
     }
 

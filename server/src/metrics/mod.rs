@@ -9,6 +9,7 @@ mod encoding;
 mod exporter;
 mod generation;
 mod groups;
+mod history;
 mod latency;
 mod logins;
 mod mirrors;

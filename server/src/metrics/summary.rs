@@ -40,19 +40,26 @@ fn counts(broker: &Broker, counter: &PartitionCounter) -> Counts {
 }
 
 fn traffic(handlers: &Handlers) -> Traffic {
-    let (mut sum, mut syncs) = (TrafficCounts::default(), HistogramSnapshot::default());
+    let mut sum = TrafficCounts::default();
     for (_, counts) in handlers.broker().partitions.metrics().topics {
         sum += counts;
     }
-    for (_, latency) in handlers.broker().sync_latencies() {
-        syncs.add_buckets(&latency.into_buckets());
-    }
-    let produce = handlers.metrics().apis.into_iter().find(|api| api.key == ApiKey::PRODUCE);
+    let [produce_latency, sync_latency] = latencies(handlers).map(HistogramSnapshot::into_buckets);
     Traffic {
         produced_records: sum.produced_records,
         produced_bytes: sum.produced_bytes,
         fetched_bytes: sum.fetched_bytes,
-        produce_latency: produce.map(|api| api.latency.into_buckets()).unwrap_or_default(),
-        sync_latency: syncs.into_buckets(),
+        produce_latency,
+        sync_latency,
     }
+}
+
+/// Returns the latencies of Produce and of the syncs in all log directories, since the start of the node.
+pub(super) fn latencies(handlers: &Handlers) -> [HistogramSnapshot; 2] {
+    let mut syncs = HistogramSnapshot::default();
+    for (_, latency) in handlers.broker().sync_latencies() {
+        syncs.add_buckets(&latency.into_buckets());
+    }
+    let produce = handlers.metrics().apis.into_iter().find(|api| api.key == ApiKey::PRODUCE);
+    [produce.map(|api| api.latency).unwrap_or_default(), syncs]
 }

@@ -185,4 +185,22 @@ schemas! {
             left_ms: int64, partitions: [{ log_start: int64, end: int64, newest_ms: int64 }],
         }],
     };
+
+    DESCRIBE_HISTORY = 32017, versions 0..=0, flexible 0..,
+    request { include_node: bool, topic: string, group: string }
+    response {
+        error_code: int16, error_message: string, node: bytes, topic: bytes,
+        lags: [{ topic: string, samples: bytes }],
+    };
+
+    DESCRIBE_COUNTS = 32018, versions 0..=0, flexible 0..,
+    request { topics: [string], partitions: [{ topic: string, index: int32 }] }
+    response {
+        error_code: int16, error_message: string,
+        topics: [{ name: string, partitions: int64, counted: int64, offsets: int64, has_gaps: bool }],
+        partitions: [{
+            partition: { topic: string, index: int32 }, log_start: int64, high_watermark: int64, bytes: int64,
+            has_gaps: bool,
+        }],
+    };
 }

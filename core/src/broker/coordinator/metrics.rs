@@ -20,7 +20,7 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use super::{Coordinators, shards::ShardState};
+use super::{Coordinators, shards::ShardState, shares::SharePartitionOffset};
 use crate::{
     coordinator::group::{metrics::GroupOffset, request::ReadMetrics},
     ids::{NodeId, Offset, PartitionId},
@@ -91,9 +91,30 @@ pub struct GroupMetrics {
     pub lags: Vec<(GroupTopic, i64)>,
 }
 
+/// The lag of a group in a partition for which it has an offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CommittedLag {
+    /// The id of the group.
+    pub group: Arc<str>,
+    /// The name of the topic.
+    pub topic: Arc<str>,
+    /// The index of the partition.
+    pub partition: i32,
+    /// `None` if the partition has no leader, or that has not responded in time.
+    pub lag: Option<i64>,
+}
+
 impl Coordinators {
     /// Collects the metrics of this node's group coordinators. Values that are not available in time are missing.
     pub(crate) async fn group_metrics(&self) -> GroupMetrics {
+        let (mut metrics, offsets) = self.read_group_shards(SHARD_OFFSETS_MAX).await;
+        metrics.lags = self.largest_lags(&offsets).await;
+        metrics
+    }
+
+    /// Returns the metrics without the lags, and up to `offsets_max` offsets of each shard.
+    async fn read_group_shards(&self, offsets_max: usize) -> (GroupMetrics, Vec<GroupOffset>) {
         let active = self.groups.partitions_in(ShardState::Leader);
         let counters = &self.groups.counters;
         let mut metrics = GroupMetrics {
@@ -108,8 +129,7 @@ impl Coordinators {
         let deadline = clock.now().plus(READ_TIMEOUT);
         let mut offsets = Vec::new();
         for index in active {
-            let read =
-                self.groups.call_partition(&self.node, index, ReadMetrics { offsets_max: SHARD_OFFSETS_MAX });
+            let read = self.groups.call_partition(&self.node, index, ReadMetrics { offsets_max });
             let Ok(Ok(shard)) = clock.timeout(deadline.since(clock.now()), read).await else { continue };
             for (key, count) in shard.groups {
                 *metrics.groups.entry(key).or_default() += count;
@@ -120,8 +140,29 @@ impl Coordinators {
             metrics.completed_rebalances += shard.new_assignments;
             offsets.extend(shard.offsets);
         }
-        metrics.lags = self.largest_lags(&offsets).await;
-        metrics
+        (metrics, offsets)
+    }
+
+    /// See [`Broker::committed_lags`](crate::broker::Broker::committed_lags).
+    pub(crate) async fn committed_lags(&self, offsets_max: usize) -> Vec<CommittedLag> {
+        let (_, mut offsets) = self.read_group_shards(offsets_max).await;
+        let shares = self.read_share_shards(offsets_max).await;
+        offsets.extend(shares.offsets.iter().map(SharePartitionOffset::as_committed));
+        let (image, deadline) = (self.node.image_arc(), self.node.runtime.clock.now().plus(READ_TIMEOUT));
+        let with_id = |offset: GroupOffset| Some((partition_id(&image, &offset)?, offset));
+        let offsets: Vec<_> = offsets.into_iter().filter_map(with_id).collect();
+        // A dormant replica is empty, and a request for its end would activate it.
+        let (dormant, active): (BTreeSet<_>, BTreeSet<_>) =
+            offsets.iter().map(|(id, _)| *id).partition(|id| self.partitions.is_dormant(*id));
+        let mut ends = self.high_watermarks(&image, active, true, deadline).await;
+        ends.extend(dormant.into_iter().map(|id| (id, Offset(0))));
+        let lag = |(id, offset): (PartitionId, GroupOffset)| CommittedLag {
+            lag: ends.get(&id).map(|end| end.0.saturating_sub(offset.offset).max(0)),
+            group: offset.group,
+            topic: offset.topic,
+            partition: offset.partition,
+        };
+        offsets.into_iter().map(lag).collect()
     }
 
     /// Returns the largest lags by group and topic.

@@ -62,7 +62,7 @@ pub struct SharePartitionOffset {
 
 impl SharePartitionOffset {
     /// The committed offset of a consumer group with the same lag.
-    fn as_committed(&self) -> GroupOffset {
+    pub(super) fn as_committed(&self) -> GroupOffset {
         GroupOffset {
             group: self.group.clone(),
             topic: self.topic.clone(),
@@ -129,6 +129,14 @@ impl Coordinators {
 
     /// Collects the metrics of this node's share coordinators. Values that are not available in time are missing.
     pub(crate) async fn share_state_metrics(&self, offsets_max: usize) -> ShareStateMetrics {
+        let mut metrics = self.read_share_shards(offsets_max).await;
+        let committed: Vec<_> = metrics.offsets.iter().map(SharePartitionOffset::as_committed).collect();
+        metrics.lags = self.largest_lags(&committed).await;
+        metrics
+    }
+
+    /// Returns the metrics without the lags.
+    pub(super) async fn read_share_shards(&self, offsets_max: usize) -> ShareStateMetrics {
         let active = self.shares.partitions_in(ShardState::Leader);
         let mut metrics = ShareStateMetrics {
             partitions_active: active.len(),
@@ -156,8 +164,6 @@ impl Coordinators {
             });
             metrics.offsets.extend(offsets.take(offsets_max - metrics.offsets.len()));
         }
-        let committed: Vec<_> = metrics.offsets.iter().map(SharePartitionOffset::as_committed).collect();
-        metrics.lags = self.largest_lags(&committed).await;
         metrics
     }
 }

@@ -6,9 +6,11 @@ use bytes::{Bytes, BytesMut};
 use quorate_protocol::{
     apis::{ApiKey, ListenerPurposes, Permission},
     bodies::{self, RequestBody, metadata_request::MetadataRequestTopic, text, topic_name},
+    counts::DescribeCountsRequest,
     errors::ErrorCode,
     fetch_response::FetchResponse,
     generations::{BackupImageRequest, DescribeGenerationRequest, FetchImageRequest, SwitchBackendRequest},
+    history::DescribeHistoryRequest,
     internal::{ConnectionPurpose, HelloRequest, HelloResponse},
     lost_topics::{AdoptTopicsRequest, ListLogsRequest},
     mirror::{AlterMirrorRequest, ReportMirrorRequest},
@@ -455,7 +457,19 @@ fn status_cases(topic: &'static str) -> Vec<Case> {
     tiers[0].include_node = true;
     tiers[1].topics.clone_from(&usage.usage_of);
     tiers[2].partitions.clone_from(&sizes.sizes_of);
+    let mut history = [(); 3].map(|()| DescribeHistoryRequest::default());
+    history[0].include_node = true;
+    history[1].topic = Some(topic.to_owned());
+    history[2].group = Some("history".to_owned());
+    let mut counts = [(); 2].map(|()| DescribeCountsRequest::default());
+    counts[0].topics.clone_from(&usage.usage_of);
+    counts[1].partitions.clone_from(&sizes.sizes_of);
     vec![
+        Case::of(&counts[0], &needs),
+        Case::of(&counts[1], &needs),
+        Case::of(&history[0], &[cluster(Describe)]),
+        Case::of(&history[1], &needs),
+        Case::of(&history[2], &[(Describe, ResourceType::Group, "history")]),
         Case::of(&node, &[cluster(Describe)]),
         Case::of(&usage, &needs),
         Case::of(&sizes, &needs),

@@ -1,20 +1,25 @@
 //! The parts of DescribeStatus, and their permissions.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorate_protocol::{
     apis::ApiKey,
+    counts::DescribeCountsRequest,
     errors::ErrorCode,
+    history::DescribeHistoryRequest,
     status::{DescribeStatusRequest, PartitionName, TOPICS_MAX, TopicSearch},
 };
 
 use super::testing::{AUDITED, Secured, connect, named, produce};
 use crate::{
-    handler::{Handlers, testing::batch},
+    handler::{Handlers, History, testing::batch},
+    ids::TopicId,
     metadata::security::{
         CLUSTER_NAME,
         Operation::Describe,
         PermissionType::Allow,
-        ResourceType::{Cluster, Topic},
+        ResourceType::{Cluster, Group, Topic},
     },
 };
 
@@ -91,5 +96,60 @@ async fn the_status_of_the_node_needs_describe_on_the_cluster() {
     let request = DescribeStatusRequest { include_node: true, ..Default::default() };
     for (user, expected) in [("monitor", "status"), ("stranger", "")] {
         assert_eq!(connect(&handlers, "INTERNAL", user).call(&request, 0).await.node, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_are_counted_at_their_leader_and_an_empty_partition_stays_dormant() {
+    let secured = Secured::start().await;
+    let records = produce(named("orders"), batch(4));
+    secured.client("admin").exchange(ApiKey::PRODUCE, 9, |body| records.encode(body, 9)).await;
+    let mut request = DescribeCountsRequest::default();
+    request.topics = ["orders", "missing", "payroll"].map(str::to_owned).into();
+    request.partitions = [0, -1].map(|index| PartitionName { topic: "orders".to_owned(), index }).into();
+    let payroll = secured.controller().image_arc().topic("payroll").unwrap().id;
+    let running = || secured.controller().partitions.of_topic(payroll).0.len();
+    let (running_before, mut topics, mut partitions) = (running(), Vec::new(), Vec::new());
+    for node in 1..=3 {
+        let response = secured.connect(node, "INTERNAL", "admin").call(&request, 0).await;
+        let led = response.topics.into_iter().filter(|topic| topic.counted > 0);
+        topics.extend(led.map(|topic| (topic.name, topic.offsets, topic.has_gaps)));
+        partitions.extend(response.partitions.iter().map(|one| (one.log_start, one.high_watermark)));
+    }
+    topics.sort_unstable();
+    assert_eq!(topics, [("orders".to_owned(), 4, false), ("payroll".to_owned(), 0, false)]);
+    assert_eq!((partitions, running()), (vec![(0, 4)], running_before));
+}
+
+struct TwoTopics;
+
+impl History for TwoTopics {
+    fn of_node(&self) -> Bytes {
+        "node".into()
+    }
+
+    fn of_topic(&self, _: TopicId) -> Bytes {
+        "topic".into()
+    }
+
+    fn of_group(&self, _: &str) -> Vec<(String, Bytes)> {
+        ["orders", "payroll"].map(|topic| (topic.to_owned(), Bytes::new())).into()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_history_of_a_group_omits_hidden_topics() {
+    let secured = Secured::start().await;
+    secured.add("alice", Allow, &[(Describe, Group, "billing"), (Describe, Topic, "payroll")]).await;
+    let handlers = Handlers::new(secured.controller().clone());
+    handlers.expose_history(Arc::new(TwoTopics));
+    let mut request = DescribeHistoryRequest::default();
+    (request.topic, request.group) = (Some("payroll".to_owned()), Some("billing".to_owned()));
+    for (user, traffic, topics) in
+        [("admin", "topic", "orders payroll"), ("alice", "topic", "payroll"), ("stranger", "", "")]
+    {
+        let response = connect(&handlers, "INTERNAL", user).call(&request, 0).await;
+        let listed: Vec<String> = response.lags.into_iter().map(|lags| lags.topic).collect();
+        assert_eq!((response.topic, listed.join(" ")), (Bytes::from(traffic), topics.to_owned()), "{user}");
     }
 }

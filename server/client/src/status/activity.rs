@@ -2,7 +2,7 @@
 
 use quorate_metrics::HistogramSnapshot;
 
-use super::node::NodeStatus;
+use super::node::{NodeStatus, Traffic};
 
 /// The traffic of some nodes in an interval. The rates are per second.
 #[derive(Default)]
@@ -34,6 +34,16 @@ impl Activity {
         }
         (!nodes.is_empty()).then_some(sum)
     }
+
+    /// Adds the increase of a node's counters in an interval.
+    pub(super) fn add(&mut self, increase: &Traffic, interval_ms: u64) {
+        let rate = |count: u64| count as f64 * 1000.0 / interval_ms.max(1) as f64;
+        self.produced_records += rate(increase.produced_records);
+        self.produced_bytes += rate(increase.produced_bytes);
+        self.fetched_bytes += rate(increase.fetched_bytes);
+        self.produce_latency.add_buckets(&increase.produce_latency);
+        self.sync_latency.add_buckets(&increase.sync_latency);
+    }
 }
 
 fn add_difference(sum: &mut HistogramSnapshot, from: &[u64], to: &[u64]) {
@@ -50,7 +60,6 @@ mod tests {
     use quorate_metrics::Histogram;
 
     use super::*;
-    use crate::status::Traffic;
 
     fn status(uptime_ms: u64, produced_bytes: u64, micros: &[u64]) -> NodeStatus {
         let latency = Histogram::default();

@@ -1,0 +1,160 @@
+//! The last minutes of traffic and lag, by Quorate's API DescribeHistory. Kafka and earlier releases have none.
+//!
+//! Each function returns values with their ages, the oldest first, summed over the brokers that respond.
+
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+
+use prost::Message as _;
+use quorate_protocol::{
+    bodies::DescribeClusterRequest,
+    history::{DescribeHistoryRequest, DescribeHistoryResponse},
+};
+
+use super::{
+    activity::Activity,
+    samples::{Sample, Samples},
+};
+use crate::{
+    cluster::{
+        AttemptError, ClusterClient,
+        describe_status::{describe_cluster, send_to_each},
+    },
+    offsets::TopicPartition,
+};
+
+/// The lag of a group at one time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PastLag {
+    /// `None` if the lag of a partition was not known.
+    pub total: Option<i64>,
+    /// The partitions of each topic with the largest lags.
+    pub partitions: BTreeMap<TopicPartition, i64>,
+}
+
+/// The samples of a group on one broker, by topic.
+type Lags = Vec<(String, Samples)>;
+
+/// Returns the traffic of a topic, or that of the cluster with its latencies. It needs Describe on that resource.
+pub async fn traffic_history(
+    cluster: &mut ClusterClient,
+    topic: Option<&str>,
+    wait: Duration,
+) -> Result<Vec<(Duration, Option<Activity>)>, AttemptError> {
+    let mut request = DescribeHistoryRequest::default();
+    (request.include_node, request.topic) = (topic.is_none(), topic.map(str::to_owned));
+    let (responses, _) = send_to_all(cluster, &request, wait).await?;
+    let encoded = responses.into_iter().map(|found| if topic.is_none() { found.node } else { found.topic });
+    Ok(sum_traffic(&Vec::from_iter(encoded.filter_map(|bytes| Samples::decode(bytes).ok()))))
+}
+
+/// Returns the lag of a group in the topics that the client may describe. It needs Describe on the group.
+pub async fn lag_history(
+    cluster: &mut ClusterClient,
+    group: &str,
+    is_share: bool,
+    wait: Duration,
+) -> Result<Vec<(Duration, PastLag)>, AttemptError> {
+    let mut request = DescribeHistoryRequest::default();
+    request.group = Some(group.to_owned());
+    let (responses, is_complete) = send_to_all(cluster, &request, wait).await?;
+    let decode = |response: DescribeHistoryResponse| {
+        Lags::from_iter(
+            response
+                .lags
+                .into_iter()
+                .filter_map(|lags| Some((lags.topic, Samples::decode(lags.samples).ok()?))),
+        )
+    };
+    let brokers = Vec::from_iter(responses.into_iter().map(decode));
+    Ok(match is_share {
+        // Each broker has some of the share-partitions.
+        true if is_complete => sum_lags(&brokers.concat()),
+        true => Vec::new(),
+        // Each broker has the whole group for the time in which it was the coordinator.
+        false => {
+            let mut all = Vec::from_iter(brokers.iter().flat_map(|topics| sum_lags(topics)));
+            all.sort_by_key(|(age, _)| Reverse(*age));
+            all
+        }
+    })
+}
+
+/// Also returns whether all brokers have responded.
+async fn send_to_all(
+    cluster: &mut ClusterClient,
+    request: &DescribeHistoryRequest,
+    wait: Duration,
+) -> Result<(Vec<DescribeHistoryResponse>, bool), AttemptError> {
+    let unfenced = describe_cluster(cluster, &DescribeClusterRequest::default()).await?.brokers;
+    let responses = send_to_each(cluster, &Vec::from_iter(&unfenced), request, wait).await;
+    let received = Vec::from_iter(responses.into_values().flatten());
+    for response in &received {
+        AttemptError::check(response.error, "the history", response.message.as_deref())?;
+    }
+    let is_complete = received.len() == unfenced.len();
+    Ok((received, is_complete))
+}
+
+/// Brokers sample at different times. The sums are at those of the longest history.
+fn times<'a>(histories: impl Iterator<Item = &'a Samples>) -> impl Iterator<Item = u64> {
+    let longest = histories.max_by_key(|history| history.samples.first().map(|first| first.age_ms));
+    longest.into_iter().flat_map(|history| &history.samples).map(|sample| sample.age_ms)
+}
+
+fn sum_traffic(brokers: &[Samples]) -> Vec<(Duration, Option<Activity>)> {
+    let sum = |age_ms| {
+        let mut sum = Activity::default();
+        for sample in brokers.iter().filter_map(|broker| broker.near(age_ms)) {
+            sum.add(sample.traffic.as_ref()?, sample.interval_ms);
+        }
+        Some(sum)
+    };
+    times(brokers.iter()).map(|age_ms| (Duration::from_millis(age_ms), sum(age_ms))).collect()
+}
+
+fn sum_lags(topics: &[(String, Samples)]) -> Vec<(Duration, PastLag)> {
+    let sum = |age_ms| {
+        let mut sum = PastLag { total: Some(0), partitions: BTreeMap::new() };
+        for (topic, history) in topics {
+            let Some(Sample { lag, partitions, .. }) = history.near(age_ms) else { continue };
+            sum.total = sum.total.zip(*lag).map(|(total, lag)| total.saturating_add(lag));
+            sum.partitions.extend(partitions.iter().map(|one| ((topic.clone(), one.partition), one.lag)));
+        }
+        sum
+    };
+    let times = times(topics.iter().map(|(_, history)| history));
+    times.map(|age_ms| (Duration::from_millis(age_ms), sum(age_ms))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::status::Traffic;
+
+    /// Each sample is an age in seconds, with the records of 10 s that are also the lag.
+    fn history(samples: &[(u64, Option<u64>)]) -> Samples {
+        let sample = |&(age, value): &(u64, Option<u64>)| Sample {
+            age_ms: age * 1000,
+            interval_ms: 10_000,
+            traffic: value.map(|produced_records| Traffic { produced_records, ..Traffic::default() }),
+            lag: value.map(u64::cast_signed),
+            partitions: Vec::new(),
+        };
+        Samples::decode(Samples::encode_all(samples.iter().map(sample))).unwrap()
+    }
+
+    #[test]
+    fn a_restarted_broker_counts_from_its_start_and_an_unknown_value_is_a_gap() {
+        let restarted = history(&[(14, Some(100)), (4, Some(200))]);
+        let older = history(&[(31, Some(10)), (21, Some(20)), (11, None), (1, Some(40))]);
+        let rates = sum_traffic(&[restarted.clone(), older.clone(), history(&[])]).into_iter();
+        let rates = rates.map(|(age, sum)| (age.as_secs(), sum.map(|sum| sum.produced_records)));
+        assert_eq!(Vec::from_iter(rates), [(31, Some(1.0)), (21, Some(12.0)), (11, None), (1, Some(24.0))]);
+        let lags = sum_lags(&[("a".to_owned(), restarted), ("b".to_owned(), older)]);
+        assert_eq!(
+            Vec::from_iter(lags.iter().map(|(_, lag)| lag.total)),
+            [Some(10), Some(120), None, Some(240)]
+        );
+    }
+}
