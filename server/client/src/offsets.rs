@@ -14,7 +14,10 @@ use quorate_protocol::{
     schemas,
 };
 
-use crate::cluster::{AttemptError, ClusterClient, PartitionDescription, REQUEST_TIMEOUT, TopicDescription};
+use crate::{
+    cluster::{AttemptError, ClusterClient, PartitionDescription, REQUEST_TIMEOUT, TopicDescription},
+    terminal::units::parse_duration,
+};
 
 /// A partition by its topic's name.
 pub type TopicPartition = (String, i32);
@@ -77,6 +80,9 @@ pub(crate) async fn list_visible_offsets(
             offsets.insert((topic.name.to_string(), found.partition_index), found.offset);
         }
     }
+    if let Some(leader) = led.keys().find(|leader| cluster.is_unresponsive(**leader)) {
+        return Err(AttemptError::Retriable(format!("broker {leader} does not respond")));
+    }
     match partitions.iter().find(|partition| !offsets.contains_key(*partition)) {
         Some((topic, index)) => Err(AttemptError::Fatal(format!(
             "the response to ListOffsets does not contain partition {index} of topic '{topic}'"
@@ -85,8 +91,50 @@ pub(crate) async fn list_visible_offsets(
     }
 }
 
-/// Returns the topics of all responses, or the first error of a partition.
+/// As [`list_offsets`], without the partitions that have no leader, an unresponsive one, or an error.
+///
+/// # Errors
+/// [`AttemptError`], if a request to a broker that responds fails as a whole.
+pub async fn list_available_offsets(
+    cluster: &mut ClusterClient,
+    topics: &[TopicDescription],
+    partitions: &BTreeSet<TopicPartition>,
+    timestamp: i64,
+) -> Result<BTreeMap<TopicPartition, i64>, AttemptError> {
+    let (topics, mut led) = (TopicDescription::by_name(topics), LedPartitions::new());
+    for (name, index) in partitions {
+        if let Some(leader) =
+            topics.get(name).and_then(|topic| topic.partition(*index)?.reachable_leader().ok())
+        {
+            led.entry(leader).or_default().push((name.as_str(), *index));
+        }
+    }
+    let mut offsets = BTreeMap::new();
+    for topic in send_to_leaders(cluster, &led, timestamp, Isolation::ReadUncommitted).await? {
+        for found in topic.partitions.iter().filter(|found| ErrorCode(found.error_code).is_none()) {
+            offsets.insert((topic.name.to_string(), found.partition_index), found.offset);
+        }
+    }
+    Ok(offsets)
+}
+
+/// Returns the topics of all responses, or the first error of a partition. Omits unresponsive leaders.
 pub(crate) async fn request_offsets(
+    cluster: &mut ClusterClient,
+    led: &LedPartitions<'_>,
+    timestamp: i64,
+    isolation: Isolation,
+) -> Result<Vec<ListOffsetsTopicResponse>, AttemptError> {
+    let topics = send_to_leaders(cluster, led, timestamp, isolation).await?;
+    for topic in &topics {
+        if let Some(found) = topic.partitions.iter().find(|found| found.error_code != ErrorCode::NONE.0) {
+            return Err(failed(&topic.name, found.partition_index, ErrorCode(found.error_code)));
+        }
+    }
+    Ok(topics)
+}
+
+async fn send_to_leaders(
     cluster: &mut ClusterClient,
     led: &LedPartitions<'_>,
     timestamp: i64,
@@ -97,15 +145,10 @@ pub(crate) async fn request_offsets(
         for request in requests(partitions, timestamp) {
             let request = request.with_isolation_level(isolation as i8);
             let response = match timestamp {
-                EARLIEST_PENDING_UPLOAD => send_version_11(cluster, *leader, &request).await?,
-                _ => cluster.send_to(*leader, &request).await?,
+                EARLIEST_PENDING_UPLOAD => send_version_11(cluster, *leader, &request).await,
+                _ => cluster.send_to(*leader, &request).await,
             };
-            topics.extend(response.topics);
-        }
-    }
-    for topic in &topics {
-        if let Some(found) = topic.partitions.iter().find(|found| found.error_code != ErrorCode::NONE.0) {
-            return Err(failed(&topic.name, found.partition_index, ErrorCode(found.error_code)));
+            topics.extend(cluster.unless_unresponsive(*leader, response)?.unwrap_or_default().topics);
         }
     }
     Ok(topics)
@@ -144,6 +187,21 @@ pub fn parse_datetime(text: &str) -> Result<i64, String> {
     ["", ":00", "T00:00:00"].into_iter().find_map(parse).ok_or_else(|| {
         "use the format 2026-01-31T12:00:00, with an optional offset such as Z or +02:00".to_owned()
     })
+}
+
+/// As [`parse_datetime`], and also accepts ms since the Unix epoch, and a duration before `now_ms`: `90s`, `15m`, `2h`, `7d`.
+///
+/// The result is not negative, as such timestamps have other meanings in ListOffsets.
+pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
+    let text = text.trim();
+    let ago = match text.strip_suffix('d') {
+        Some(days) => days.trim().parse::<u32>().ok().map(|days| u64::from(days) * 86_400),
+        None => parse_duration(text).ok().map(|duration| duration.as_secs()),
+    };
+    let ago = ago.map(|seconds| now_ms.saturating_sub_unsigned(seconds * 1000));
+    let time = text.parse().ok().or(ago).map_or_else(|| parse_datetime(text), Ok);
+    time.map(|time| time.max(0))
+        .map_err(|remedy| format!("{remedy}, ms since 1970, or a time ago such as 90s, 15m, 2h or 7d"))
 }
 
 fn requests(partitions: &[(&str, i32)], timestamp: i64) -> impl Iterator<Item = ListOffsetsRequest> {
@@ -200,5 +258,13 @@ mod tests {
         assert_eq!(parse_datetime("1970-01-02T02:00:01+02:00"), Ok(86_401_000));
         assert_eq!(parse_datetime("1970-01- 2T 0:00:01"), Ok(86_401_000));
         assert!(parse_datetime("yesterday").is_err());
+    }
+
+    #[test]
+    fn a_time_is_a_date_a_number_of_ms_or_a_duration_ago() {
+        let times =
+            ["1970-01-02", "90", " 90s", "15m", "1 d", "99999d"].map(|text| parse_time(text, 100_000_000));
+        assert_eq!(times, [86_400_000, 90, 99_910_000, 99_100_000, 13_600_000, 0].map(Ok));
+        assert!(["", "d", "-5m", "1.5h", "5ms", "ä"].iter().all(|text| parse_time(text, 0).is_err()));
     }
 }

@@ -87,6 +87,13 @@ pub async fn status(cluster: &mut ClusterClient) -> Result<QuorumStatus, Attempt
 
 /// Like [`status`], and succeeds if no broker has an active controller.
 pub async fn observe(cluster: &mut ClusterClient) -> Result<Observation, AttemptError> {
+    // A broker holds the request while its controller hangs.
+    if cluster.is_partial()
+        && cluster.is_controller_missing().await
+        && let Some(reason) = cluster.late_controller()
+    {
+        return Ok(Observation { status: Err(reason), report: None });
+    }
     let quorum = cluster.send(&describe_request()).await?;
     if is_denied(&quorum) {
         return Err(AttemptError::new(ErrorCode(quorum.error_code), "the controller quorum", None));

@@ -76,9 +76,12 @@ pub async fn why(cluster: &mut ClusterClient, question: &Question) -> Result<Exp
 async fn authorizers(cluster: &mut ClusterClient) -> Result<Vec<(i32, Option<Authorizer>)>, AttemptError> {
     let mut authorizers = Vec::new();
     for node in cluster.brokers().await? {
-        let client = cluster.broker(node).await?;
-        let configs = describe_configs(&client, node, [AUTHORIZER, SUPER_USERS, ALLOW_EVERYONE]).await;
-        let configs = cluster.check_result(&client, configs)?;
+        let keys = [AUTHORIZER, SUPER_USERS, ALLOW_EVERYONE];
+        let configs = match cluster.broker(node).await {
+            Ok(client) => cluster.call(node, &client, describe_configs(&client, node, keys)).await,
+            Err(error) => Err(error),
+        };
+        let Some(configs) = cluster.unless_unresponsive(node, configs)? else { continue };
         let configs =
             configs.map_err(|code| AttemptError::new(code, &format!("configs of broker {node}"), None))?;
         let value = |key| configs.get(key).map_or("", String::as_str);

@@ -20,9 +20,11 @@ use quorate_protocol::{
 
 use super::{
     error::{ADD_LISTENER, AttemptError, LACKS_LISTENER, error_text},
+    failure::{FailureCause, Failures},
     metadata::{TopicDescription, describe, topics_request},
-    pool::{Pool, SelectedBroker},
+    pool::{OpenError, Pool, SelectedBroker, best_of},
     topic_lookup::look_up_topics,
+    watchdog::{Silent, retriable},
 };
 use crate::config::ClientConfig;
 
@@ -31,6 +33,8 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the active controller, below that of the request, so that its response arrives in time.
 pub(crate) const CONTROLLER_TIMEOUT_MS: i32 = 8000;
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// The attempts while a broker is unresponsive. They bridge the fencing of one that has exited, but not a session timeout.
+const UNRESPONSIVE_ATTEMPTS_MAX: usize = 3;
 
 /// The connections to the brokers of one cluster.
 pub struct ClusterClient {
@@ -47,11 +51,13 @@ pub struct ClusterClient {
     /// The total time spent waiting for other members of a group, which does not count against `timeout`.
     pub(crate) rebalance_wait: Duration,
     /// The brokers in the last response to Metadata.
-    endpoints: BTreeMap<i32, String>,
+    pub(super) endpoints: BTreeMap<i32, String>,
     /// The topics that this command has requested by name and found.
     described_topics: BTreeSet<String>,
     /// The broker for all requests that any broker can answer, until an attempt fails.
-    selected: Option<SelectedBroker>,
+    pub(super) selected: Option<SelectedBroker>,
+    pub(super) silent: Silent,
+    pub(super) failures: Failures,
 }
 
 impl ClusterClient {
@@ -70,6 +76,8 @@ impl ClusterClient {
             endpoints: BTreeMap::new(),
             described_topics: BTreeSet::new(),
             selected: None,
+            silent: Silent::default(),
+            failures: Failures::default(),
         }
     }
 
@@ -88,14 +96,17 @@ impl ClusterClient {
     /// another broker, as the previous one may be cut off from the cluster.
     ///
     /// # Errors
-    /// The message of the last attempt.
+    /// The message of the last attempt. [`ClusterClient::failure_cause`] has its kind.
     pub async fn retry<T>(
         &mut self,
         mut attempt: impl AsyncFnMut(&mut Self) -> Result<T, AttemptError>,
     ) -> Result<T, String> {
         let (begun, waited_before) = (self.runtime.clock.now(), self.rebalance_wait);
+        let mut attempts = 0;
         loop {
             let result = attempt(self).await;
+            self.failures.cause = result.as_ref().err().map(FailureCause::of);
+            attempts += usize::from(result.is_err() && !self.unresponsive_brokers().is_empty());
             let deadline = begun.plus(self.timeout).plus(self.rebalance_wait.saturating_sub(waited_before));
             match result {
                 Ok(value) => return Ok(value),
@@ -104,7 +115,9 @@ impl ClusterClient {
                     let remedy = self.denial_remedy.as_deref().unwrap_or("'quorate acl why' names the rule");
                     return Err(format!("{problem}; {remedy}"));
                 }
-                Err(AttemptError::Retriable(problem)) if self.runtime.clock.now() >= deadline => {
+                Err(AttemptError::Retriable(problem))
+                    if self.runtime.clock.now() >= deadline || attempts == UNRESPONSIVE_ATTEMPTS_MAX =>
+                {
                     return Err(problem);
                 }
                 Err(AttemptError::Retriable(_)) => {
@@ -157,7 +170,12 @@ impl ClusterClient {
         &mut self,
         request: &R,
     ) -> Result<R::Response, AttemptError> {
+        if self.is_partial() {
+            // A new selection finds a controller that has begun to hang.
+            self.selected = None;
+        }
         self.select_broker().await?.with_controller()?;
+        self.failures.may_have_sent_change = true;
         self.send(request).await
     }
 
@@ -166,14 +184,21 @@ impl ClusterClient {
         self.selected.as_ref().is_some_and(|selected| selected.problem.is_none())
     }
 
+    /// Returns the reason if the selected broker has no response of the active controller within the probe timeout.
+    pub(crate) fn late_controller(&self) -> Option<String> {
+        self.selected.as_ref().filter(|selected| selected.is_controller_late)?.problem.clone()
+    }
+
     /// Probes the selected broker again, and selects another if it has lost the active controller. Returns true if the
     /// resulting one reports that it has none, which needs Describe on the cluster.
     pub async fn is_controller_missing(&mut self) -> bool {
         if let Some(before) = self.selected.take().filter(|before| before.connection.is_usable(&self.runtime))
         {
-            let probed = self.pool.probe(before.connection.client.endpoint()).await.ok();
+            let probed = self.probe(before.connection.client.endpoint()).await.ok();
             // A selection may wait for brokers that hang, so an outage causes only one.
-            self.selected = probed.filter(|now| now.problem.is_none() || before.problem.is_some());
+            if let Some(probed) = probed.filter(|now| now.ends_search() || before.problem.is_some()) {
+                self.select(probed);
+            }
         }
         self.select_broker().await.is_ok_and(|selected| selected.responds && selected.problem.is_some())
     }
@@ -186,7 +211,14 @@ impl ClusterClient {
         let Some(endpoint) = self.endpoints.get(&node).cloned() else {
             return Err(AttemptError::Retriable(format!("broker {node} is fenced or not registered")));
         };
-        self.pool.connect(&endpoint).await
+        self.connect(node, &endpoint).await
+    }
+
+    /// Connects to a broker that a response has named.
+    pub(crate) async fn connect(&mut self, node: i32, endpoint: &String) -> Result<Client, AttemptError> {
+        let client = self.watchdog_at([(&node, endpoint)]).run(self.pool.connect(endpoint)).await?;
+        self.failures.may_have_sent_change = true;
+        Ok(client)
     }
 
     /// Sends a request to a broker of the last response to Metadata.
@@ -196,8 +228,17 @@ impl ClusterClient {
         request: &R,
     ) -> Result<R::Response, AttemptError> {
         let client = self.broker(node).await?;
-        let response = client.call(request, REQUEST_TIMEOUT).await;
-        self.check_result(&client, response)
+        self.call(node, &client, client.call(request, REQUEST_TIMEOUT)).await
+    }
+
+    /// As [`ClusterClient::check_result`], for a `request` on the connection to broker `node` that a watchdog may end.
+    pub(crate) async fn call<T>(
+        &mut self,
+        node: i32,
+        client: &Client,
+        request: impl Future<Output = Result<T, ClientError>>,
+    ) -> Result<T, AttemptError> {
+        self.watchdog(node).run(async { self.check_result(client, request.await) }).await
     }
 
     /// Classifies the error of a request, and discards the connection.
@@ -214,8 +255,7 @@ impl ClusterClient {
                 return AttemptError::Fatal(error.to_string());
             }
             self.unknown_outcomes += 1;
-            self.pool.connections.remove(client.endpoint());
-            self.selected = None;
+            self.discard(client);
             match error {
                 ClientError::Encode(_) | ClientError::Malformed(_) | ClientError::Refused { .. } => {
                     AttemptError::Fatal(error.to_string())
@@ -223,6 +263,12 @@ impl ClusterClient {
                 _ => AttemptError::Retriable(error.to_string()),
             }
         })
+    }
+
+    /// Stops using a connection that has failed, or has a request without a response.
+    pub(crate) fn discard(&mut self, client: &Client) {
+        self.pool.connections.remove(client.endpoint());
+        self.selected = None;
     }
 
     /// As [`AttemptError::new`], for the result of a change of the metadata.
@@ -255,19 +301,36 @@ impl ClusterClient {
             return Ok(selected.clone());
         }
         let selected = self.find_broker().await?;
+        self.select(selected.clone());
+        Ok(selected)
+    }
+
+    fn select(&mut self, broker: SelectedBroker) {
         self.pool
             .connections
-            .insert(selected.connection.client.endpoint().to_owned(), selected.connection.clone());
-        Ok(self.selected.insert(selected).clone())
+            .insert(broker.connection.client.endpoint().to_owned(), broker.connection.clone());
+        self.selected = Some(broker);
+    }
+
+    /// Probes a broker for the selection, unless it is unresponsive.
+    async fn probe(&self, endpoint: &str) -> Result<SelectedBroker, OpenError> {
+        let watchdog = self.watchdog_at(self.endpoints.iter().find(|(_, known)| *known == endpoint));
+        let probe = async { Ok(self.pool.probe(endpoint, self.silent.probe_timeout).await) };
+        watchdog.run(probe).await.unwrap_or_else(|_| Err(ClientError::Timeout(endpoint.to_owned()).into()))
     }
 
     async fn find_broker(&self) -> Result<SelectedBroker, AttemptError> {
         let advertised =
             self.endpoints.values().filter(|endpoint| !self.bootstrap_servers.contains(endpoint));
         let mut brokers: Vec<&String> = self.bootstrap_servers.iter().chain(advertised).collect();
-        let first = self.failed_attempts % brokers.len().max(1);
+        // With partial results the bootstrap server stays the first, as any other broker may hang.
+        let first = if self.is_partial() { 0 } else { self.failed_attempts % brokers.len().max(1) };
         brokers.rotate_left(first);
-        self.pool.best_of(brokers).await
+        let mut probes = Vec::new();
+        for endpoint in brokers {
+            probes.push(self.probe(endpoint));
+        }
+        best_of(probes).await
     }
 
     /// Returns whether to send an optional request that needs Describe on the cluster. The check causes no denial.
@@ -326,9 +389,12 @@ impl ClusterClient {
     async fn any_broker_has_topic(&self, name: &str) -> bool {
         const TIMEOUT: Duration = Duration::from_secs(1);
         let request = topics_request(Some(vec![name.to_owned()]));
-        let responses = self.endpoints.values().map(async |endpoint| {
-            let client = self.pool.dial(endpoint, TIMEOUT).await?.client;
-            client.call(&request, TIMEOUT).await
+        let responses = self.endpoints.iter().map(async |(node, endpoint)| {
+            let response = async {
+                let client = self.pool.dial(endpoint, TIMEOUT).await.map_err(retriable)?.client;
+                client.call(&request, TIMEOUT).await.map_err(retriable)
+            };
+            self.watchdog(*node).run(response).await
         });
         let responses = join_all(responses).await.into_iter().flatten();
         let own =
@@ -385,7 +451,7 @@ impl ClusterClient {
         request: &MetadataRequest,
     ) -> Result<Vec<(String, Result<TopicDescription, ErrorCode>)>, AttemptError> {
         let mut response = self.request_metadata(request).await?;
-        if self.endpoints.is_empty() && !self.has_controller() {
+        if self.endpoints.is_empty() && !self.selected.as_ref().is_some_and(SelectedBroker::ends_search) {
             // The bootstrap servers may be cut off, and a broker that they name up to date.
             self.update_endpoints(&response);
             self.selected = None;

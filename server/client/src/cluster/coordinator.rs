@@ -46,7 +46,7 @@ impl CoordinatorKey<'_> {
         let found = cluster.find_coordinators(key_type, vec![text(key)]).await?.into_iter().next();
         let found = found.ok_or_else(|| AttemptError::Fatal(format!("{self}: missing in the response")))?;
         self.check(ErrorCode(found.error_code), found.error_message.as_deref())?;
-        let client = cluster.pool.connect(&endpoint(&found.host, found.port)).await?;
+        let client = cluster.connect(found.node_id.0, &endpoint(&found.host, found.port)).await?;
         Ok(Coordinator { node: found.node_id.0, client })
     }
 
@@ -56,9 +56,8 @@ impl CoordinatorKey<'_> {
         cluster: &mut ClusterClient,
         request: &R,
     ) -> Result<R::Response, AttemptError> {
-        let client = self.find(cluster).await?.client;
-        let response = client.call(request, REQUEST_TIMEOUT).await;
-        cluster.check_result(&client, response)
+        let Coordinator { node, client } = self.find(cluster).await?;
+        cluster.call(node, &client, client.call(request, REQUEST_TIMEOUT)).await
     }
 
     /// As [`AttemptError::check`].

@@ -1,4 +1,4 @@
-//! Sends DescribeStatus and DescribeTiers to brokers, of which some may be down or of an earlier release.
+//! Sends DescribeStatus, DescribeHistory and DescribeTiers to brokers, of which some may be down or of an earlier release.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -53,7 +53,8 @@ pub(crate) async fn send_to_any<R: RequestBody>(
     cluster.check_result(&connection.client, response)
 }
 
-/// Returns when all brokers have responded or failed, or `wait` after the first response.
+/// Returns when all brokers have responded or failed, or `wait` after the first response. With partial results, a
+/// broker that has been late or unresponsive gets no request.
 pub(crate) async fn send_to_each<R: RequestBody>(
     cluster: &mut ClusterClient,
     brokers: &[&DescribeClusterBroker],
@@ -67,8 +68,10 @@ pub(crate) async fn send_to_each<R: RequestBody>(
         let response = send(&connection, request).await.map_err(|error| error.to_string())?;
         Ok((connection, response))
     };
+    let is_silent = |node| cluster.silent.late.contains(&node) || cluster.is_unresponsive(node);
+    let awaited = Vec::from_iter(brokers.iter().filter(|broker| !is_silent(broker.broker_id.0)));
     let mut calls: FuturesUnordered<_> =
-        brokers.iter().map(async |broker| (broker.broker_id.0, call(broker).await)).collect();
+        awaited.into_iter().map(async |broker| (broker.broker_id.0, call(broker).await)).collect();
     let (mut results, mut deadline) =
         (BTreeMap::<_, Result<_, String>>::new(), clock.now().plus(CONNECT_TIMEOUT));
     while let Ok(Some((node, result))) = clock.timeout(deadline.since(clock.now()), calls.next()).await {
@@ -89,7 +92,10 @@ pub(crate) async fn send_to_each<R: RequestBody>(
                 response.ok_or(Absence::EarlierRelease)
             }
             Some(Err(problem)) => Err(Absence::Failed(problem)),
-            None => Err(Absence::Late),
+            None => {
+                cluster.silent.late.extend(cluster.is_partial().then_some(node));
+                Err(Absence::Late)
+            }
         };
         responses.insert(node, response);
     }

@@ -7,11 +7,13 @@ mod coordinator;
 pub(crate) mod describe_quorum;
 pub(crate) mod describe_status;
 mod error;
+mod failure;
 mod metadata;
 mod own_apis;
 mod pool;
 mod rejection;
 mod topic_lookup;
+mod watchdog;
 
 pub(crate) use self::{
     change::Change,
@@ -26,6 +28,7 @@ pub(crate) use self::{
 pub use self::{
     client::ClusterClient,
     error::AttemptError,
+    failure::FailureCause,
     metadata::{PartitionDescription, TopicDescription},
 };
 pub(crate) use topic_lookup::look_up_topics;

@@ -24,6 +24,7 @@ impl ClusterClient {
         if self.check_result(&client, level)? < since.level() {
             return Err(earlier_release());
         }
+        self.failures.may_have_sent_change = true;
         let response = client.call(request, timeout).await;
         self.check_result(&client, response)
     }

@@ -51,9 +51,16 @@ pub(super) struct SelectedBroker {
     pub(super) problem: Option<String>,
     /// False if it has accepted the connection and sent no response.
     pub(super) responds: bool,
+    /// The controller has not responded within the probe timeout.
+    pub(super) is_controller_late: bool,
 }
 
 impl SelectedBroker {
+    /// Returns whether no other broker is a better choice. All would wait for the same late controller.
+    pub(super) fn ends_search(&self) -> bool {
+        self.problem.is_none() || self.is_controller_late
+    }
+
     /// Returns the connection if the broker knows the active controller.
     pub(super) fn with_controller(self) -> Result<Client, AttemptError> {
         self.problem.map_or(Ok(self.connection.client), |problem| Err(AttemptError::no_controller(&problem)))
@@ -144,39 +151,27 @@ impl Pool {
         Err(OpenError::Unverified(problem))
     }
 
-    /// Returns the first broker that knows the active controller, or else the first that responds or accepts a connection.
-    pub(super) async fn best_of(&self, brokers: Vec<&String>) -> Result<SelectedBroker, AttemptError> {
-        // The first one usually suffices. The others are probed concurrently, as each one that hangs takes seconds.
-        let mut probes = brokers.into_iter().map(|endpoint| self.probe(endpoint));
-        let first: FuturesOrdered<_> = probes.next().into_iter().collect();
-        let mut results = first.chain(probes.collect::<FuturesOrdered<_>>());
-        let (mut problems, mut without_controller) = (Vec::new(), Vec::new());
-        while let Some(result) = results.next().await {
-            match result {
-                Ok(broker) if broker.problem.is_none() => return Ok(broker),
-                Ok(broker) => without_controller.push(broker),
-                Err(problem) => problems.push(problem),
-            }
-        }
-        without_controller.into_iter().min_by_key(|broker| !broker.responds).ok_or_else(|| {
-            if let Some(rejected) = problems.iter().find(|problem| matches!(problem, OpenError::Rejected(_))) {
-                return AttemptError::Fatal(rejected.to_string());
-            }
-            let text = problems.iter().map(OpenError::to_string).collect::<Vec<_>>().join("; ");
-            if problems.iter().any(|problem| matches!(problem, OpenError::Unverified(_))) {
-                return AttemptError::Retriable(text);
-            }
-            AttemptError::Retriable(format!(
-                "cannot connect to any broker: {text}; start the cluster, or set its addresses with --bootstrap-server"
-            ))
-        })
-    }
-
-    pub(super) async fn probe(&self, endpoint: &str) -> Result<SelectedBroker, OpenError> {
+    /// Checks whether a broker knows the active controller. `limit` applies to the response of that controller.
+    pub(super) async fn probe(
+        &self,
+        endpoint: &str,
+        limit: Option<Duration>,
+    ) -> Result<SelectedBroker, OpenError> {
         let connection = self.open(endpoint).await?;
-        let described = match self.may_try(&connection.client, Operation::Describe).await {
-            Ok(true) => describe_quorum::missing_controller(&connection.client).await,
-            skipped => skipped.map(|_| None),
+        let described = match (self.may_try(&connection.client, Operation::Describe).await, limit) {
+            (Ok(true), None) => describe_quorum::missing_controller(&connection.client).await,
+            (Ok(true), Some(limit)) => {
+                match self
+                    .runtime
+                    .clock
+                    .timeout(limit, describe_quorum::missing_controller(&connection.client))
+                    .await
+                {
+                    Ok(described) => described,
+                    Err(_) => return self.with_late_controller(endpoint, limit).await,
+                }
+            }
+            (skipped, _) => skipped.map(|_| None),
         };
         let (problem, responds) = match described {
             Ok(problem) => (problem, true),
@@ -185,6 +180,48 @@ impl Pool {
                 None => (Some(error.to_string()), false),
             },
         };
-        Ok(SelectedBroker { connection, problem, responds })
+        Ok(SelectedBroker { connection, problem, responds, is_controller_late: false })
     }
+
+    /// The forwarded request blocks the later ones on its connection, so this opens another.
+    async fn with_late_controller(
+        &self,
+        endpoint: &str,
+        limit: Duration,
+    ) -> Result<SelectedBroker, OpenError> {
+        let connection = self.dial(endpoint, CONNECT_TIMEOUT).await?;
+        connection.client.negotiate(CONNECT_TIMEOUT).await?;
+        let problem = Some(format!("the controller has not responded within {} ms", limit.as_millis()));
+        Ok(SelectedBroker { connection, problem, responds: true, is_controller_late: true })
+    }
+}
+
+/// Returns the first broker that knows the active controller, or else the first that responds or accepts a connection.
+pub(super) async fn best_of(
+    probes: Vec<impl Future<Output = Result<SelectedBroker, OpenError>>>,
+) -> Result<SelectedBroker, AttemptError> {
+    // The first one usually suffices. The others are probed concurrently, as each one that hangs takes seconds.
+    let mut probes = probes.into_iter();
+    let first: FuturesOrdered<_> = probes.next().into_iter().collect();
+    let mut results = first.chain(probes.collect::<FuturesOrdered<_>>());
+    let (mut problems, mut without_controller) = (Vec::new(), Vec::new());
+    while let Some(result) = results.next().await {
+        match result {
+            Ok(broker) if broker.ends_search() => return Ok(broker),
+            Ok(broker) => without_controller.push(broker),
+            Err(problem) => problems.push(problem),
+        }
+    }
+    without_controller.into_iter().min_by_key(|broker| !broker.responds).ok_or_else(|| {
+        if let Some(rejected) = problems.iter().find(|problem| matches!(problem, OpenError::Rejected(_))) {
+            return AttemptError::Fatal(rejected.to_string());
+        }
+        let text = problems.iter().map(OpenError::to_string).collect::<Vec<_>>().join("; ");
+        if problems.iter().any(|problem| matches!(problem, OpenError::Unverified(_))) {
+            return AttemptError::Retriable(text);
+        }
+        AttemptError::Retriable(format!(
+            "cannot connect to any broker: {text}; start the cluster, or set its addresses with --bootstrap-server"
+        ))
+    })
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{describe::Member, offsets::Offsets};
 use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription},
-    offsets::{Isolation, LATEST, LedPartitions, request_offsets},
+    offsets::{Isolation, LATEST, LedPartitions, TopicPartition, request_offsets},
 };
 
 /// A partition that a group consumes.
@@ -61,8 +61,12 @@ pub(super) fn consumed_topics<'a>(members: &'a [Member], committed: &'a Offsets)
     committed.keys().chain(assigned.flat_map(BTreeMap::keys)).collect()
 }
 
-/// The ends of all partitions of some topics, by index.
-pub(super) struct LogEnds(BTreeMap<String, Vec<LogEnd>>);
+pub(super) struct LogEnds {
+    /// The ends of all partitions of some topics, by index.
+    ends: BTreeMap<String, Vec<LogEnd>>,
+    /// The indexes of those whose leaders are unresponsive.
+    unanswered: BTreeMap<String, Vec<i32>>,
+}
 
 impl LogEnds {
     pub(super) async fn request(
@@ -84,11 +88,22 @@ impl LogEnds {
                 }
             }
         }
-        Ok(Self(ends))
+        let mut unanswered = BTreeMap::<_, Vec<_>>::new();
+        for (_, partitions) in led.iter().filter(|(leader, _)| cluster.is_unresponsive(**leader)) {
+            for (topic, index) in partitions {
+                unanswered.entry((*topic).to_owned()).or_default().push(*index);
+            }
+        }
+        Ok(Self { ends, unanswered })
+    }
+
+    pub(super) fn unanswered(&self, topics: &BTreeSet<&String>) -> BTreeSet<TopicPartition> {
+        let found = topics.iter().filter_map(|topic| self.unanswered.get_key_value(*topic));
+        found.flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index))).collect()
     }
 
     pub(super) fn has(&self, topic: &str) -> bool {
-        self.0.contains_key(topic)
+        self.ends.contains_key(topic)
     }
 
     /// Returns all partitions of `topics`, and the deleted ones that have a committed offset.
@@ -97,7 +112,7 @@ impl LogEnds {
         for &topic in topics {
             let lag =
                 |index, committed, log_end| PartitionLag { topic: topic.clone(), index, committed, log_end };
-            let ends = self.0.get(topic).map_or(&[][..], Vec::as_slice);
+            let ends = self.ends.get(topic).map_or(&[][..], Vec::as_slice);
             let mut offsets = committed.get(topic).map_or(&[][..], Vec::as_slice).iter().peekable();
             for (index, end) in (0..).zip(ends) {
                 let offset = offsets.next_if(|next| next.0 == index).map(|next| next.1);
@@ -115,7 +130,8 @@ mod tests {
 
     fn total(committed: &[(i32, i64)]) -> TotalLag {
         let ends = [("t", vec![LogEnd::Offset(7), LogEnd::NoLeader]), ("t2", vec![LogEnd::Offset(9)])];
-        let ends = LogEnds(ends.map(|(topic, ends)| (topic.to_owned(), ends)).into());
+        let ends = ends.map(|(topic, ends)| (topic.to_owned(), ends)).into();
+        let ends = LogEnds { ends, unanswered: BTreeMap::new() };
         let topic = "t".to_owned();
         let committed = Offsets::from([(topic.clone(), committed.to_vec())]);
         TotalLag::of(&ends.lags(&[&topic].into(), &committed))

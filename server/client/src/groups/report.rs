@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     cluster::{AttemptError, ClusterClient, Coordinator, endpoint, look_up_topics},
-    offsets::Isolation,
+    offsets::{Isolation, TopicPartition},
 };
 
 /// The parts of a group that the client may describe.
@@ -36,11 +36,14 @@ pub struct DetailedReport {
     share_offsets: ShareOffsets,
     /// The consumed topics that the client may not describe.
     pub(crate) hidden_topics: Vec<String>,
+    /// The partitions whose leaders are unresponsive.
+    unanswered: BTreeSet<TopicPartition>,
 }
 
 impl From<Report> for DetailedReport {
     fn from(report: Report) -> Self {
-        Self { report, streams: None, share_offsets: ShareOffsets::new(), hidden_topics: Vec::new() }
+        let (hidden_topics, unanswered) = Default::default();
+        Self { report, streams: None, share_offsets: ShareOffsets::new(), hidden_topics, unanswered }
     }
 }
 
@@ -57,6 +60,11 @@ impl DetailedReport {
     /// Returns true if the start offset of a share group could not be read.
     pub fn is_unavailable(&self, partition: &PartitionLag) -> bool {
         self.share_offset(partition).is_some_and(|offset| !offset.error.is_none())
+    }
+
+    /// Returns true if the log end is [`LogEnd::NoLeader`] only because the leader is unresponsive.
+    pub fn is_leader_unresponsive(&self, partition: &PartitionLag) -> bool {
+        !self.unanswered.is_empty() && self.unanswered.contains(&(partition.topic.clone(), partition.index))
     }
 
     /// As [`TotalLag::of`]. A partition of a share group counts as leaderless if its state is unavailable too.
@@ -118,6 +126,17 @@ impl State {
         consumed_topics(self.group.as_ref().map_or(&[], |group| &group.members), &self.committed)
     }
 
+    fn limit_to(&mut self, topic: &str) {
+        self.committed.retain(|name, _| name == topic);
+        self.streams = None;
+        let Some(group) = &mut self.group else { return };
+        group.members.retain_mut(|member| {
+            let Some(assignment) = &mut member.assignment else { return false };
+            assignment.retain(|name, indexes| name == topic && !indexes.is_empty());
+            !assignment.is_empty()
+        });
+    }
+
     /// The topics whose absence would explain the state of a streams group.
     fn required_topics(&self) -> impl Iterator<Item = &String> {
         let is_waiting = self.group.as_ref().is_some_and(|group| group.state == "NotReady");
@@ -140,6 +159,19 @@ pub async fn detailed_reports(
     names: &[String],
 ) -> Result<impl Iterator<Item = (String, Result<DetailedReport, ErrorCode>)> + use<>, AttemptError> {
     let states = states(cluster, names).await?;
+    with_lags(cluster, states).await
+}
+
+/// As [`detailed_reports`], limited to one topic: its partitions, and the members that are assigned some. Omits the groups
+/// without offsets and assignments in it.
+pub async fn topic_reports(
+    cluster: &mut ClusterClient,
+    names: &[String],
+    topic: &str,
+) -> Result<impl Iterator<Item = (String, Result<DetailedReport, ErrorCode>)> + use<>, AttemptError> {
+    let mut states = states(cluster, names).await?;
+    states.iter_mut().flat_map(|(_, state)| state).for_each(|state| state.limit_to(topic));
+    states.retain(|(_, state)| !state.as_ref().is_ok_and(|state| state.topics().is_empty()));
     with_lags(cluster, states).await
 }
 
@@ -172,6 +204,7 @@ async fn with_lags(
         let hidden_topics = Vec::from_iter(hidden.iter().filter(|topic| topics.contains(topic)).cloned());
         let missing = state.required_topics().filter(|topic| !ends.has(topic) && !hidden.contains(topic));
         let missing_topics = BTreeSet::from_iter(missing.cloned()).into_iter().collect();
+        let unanswered = ends.unanswered(&topics);
         let State { protocol, group, streams, share_offsets, .. } = state;
         let has_hidden_topics = group.is_none() || !hidden_topics.is_empty();
         DetailedReport {
@@ -179,6 +212,7 @@ async fn with_lags(
             streams: streams.map(|streams| StreamsDetails { missing_topics, ..streams }),
             share_offsets,
             hidden_topics,
+            unanswered,
         }
     };
     Ok(states.into_iter().map(move |(name, state)| (name, state.map(&report))))
@@ -196,8 +230,14 @@ async fn states(cluster: &mut ClusterClient, names: &[String]) -> Result<States,
         }
     }
     for ((node, endpoint), names) in coordinators {
-        let coordinator = Coordinator { node, client: cluster.pool.connect(&endpoint).await? };
-        states.extend(states_at(cluster, &coordinator, &names).await?);
+        let described = match cluster.connect(node, &endpoint).await {
+            Ok(client) => states_at(cluster, &Coordinator { node, client }, &names).await,
+            Err(error) => Err(error),
+        };
+        match cluster.unless_unresponsive(node, described)? {
+            Some(described) => states.extend(described),
+            None => states.extend(names.into_iter().map(|name| (name, Err(ErrorCode::REQUEST_TIMED_OUT)))),
+        }
     }
     Ok(states)
 }
@@ -208,14 +248,16 @@ async fn states_at(
     names: &[String],
 ) -> Result<States, AttemptError> {
     const MISSING: ErrorCode = ErrorCode::UNKNOWN_SERVER_ERROR;
-    let described = describe_at(cluster, coordinator, names).await?;
+    let (node, client) = (coordinator.node, &coordinator.client);
+    let described = cluster.watchdog(node).run(describe_at(cluster, coordinator, names)).await?;
     let is_share = |name: &String| described.get(name).is_some_and(|found| found.protocol == SHARE);
     let (share_groups, others): (Vec<String>, Vec<String>) = names.iter().cloned().partition(is_share);
-    let mut starts = share_offsets_at(cluster, &coordinator.client, &share_groups).await?;
     let mut committed = BTreeMap::new();
     if !others.is_empty() {
-        committed = fetch_at(cluster, &coordinator.client, &others, Isolation::ReadUncommitted).await?;
+        let isolation = Isolation::ReadUncommitted;
+        committed = cluster.watchdog(node).run(fetch_at(cluster, client, &others, isolation)).await?;
     }
+    let mut starts = start_offsets(cluster, coordinator, &share_groups).await?;
     let states = described.into_iter().map(|(name, description)| {
         let state = match starts.remove(&name) {
             Some(starts) => starts.and_then(|starts| State::of_share_group(description, starts)),
@@ -226,6 +268,24 @@ async fn states_at(
         (name, state)
     });
     Ok(states.collect())
+}
+
+/// The coordinator of a share group waits for share coordinators and leaders, so any unresponsive broker fails these groups.
+async fn start_offsets(
+    cluster: &mut ClusterClient,
+    coordinator: &Coordinator,
+    groups: &[String],
+) -> Result<BTreeMap<String, Result<ShareOffsets, ErrorCode>>, AttemptError> {
+    if groups.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    match cluster.watchdog_of_all().run(share_offsets_at(cluster, &coordinator.client, groups)).await {
+        Err(AttemptError::Retriable(_)) if !cluster.unresponsive_brokers().is_empty() => {
+            cluster.discard(&coordinator.client);
+            Ok(groups.iter().map(|group| (group.clone(), Err(ErrorCode::REQUEST_TIMED_OUT))).collect())
+        }
+        described => described,
+    }
 }
 
 #[cfg(test)]

@@ -73,8 +73,8 @@ pub(super) async fn describe(
         }
     }
     let (clock, mut calls) = (cluster.runtime.clock.clone(), Vec::new());
-    for (_, client) in &clients {
-        calls.push(describe_at(client, &request, options.index_min, &clock));
+    for (node, client) in &clients {
+        calls.push(cluster.watchdog(*node).run(describe_at(client, &request, options.index_min, &clock)));
     }
     for ((node, _), result) in clients.iter().zip(join_all(calls).await) {
         match result {

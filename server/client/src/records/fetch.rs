@@ -239,8 +239,7 @@ pub(crate) async fn fetch(
             partition.topic = client.topic_ref(ApiKey::FETCH, topic, id);
         }
     }
-    let response = client.fetch(&request, REQUEST_TIMEOUT).await;
-    let response = cluster.check_result(&client, response)?;
+    let response = cluster.call(leader, &client, client.fetch(&request, REQUEST_TIMEOUT)).await?;
     AttemptError::check(response.error, &format!("topic '{topic}'"), None)?;
     Ok(response.partitions)
 }

@@ -44,7 +44,8 @@ pub async fn list(
         coordinators => coordinators?.iter().all(|(_, leader)| leader.is_some()),
     };
     for node in cluster.brokers().await? {
-        let response = cluster.send_to(node, request).await?;
+        let response = cluster.send_to(node, request).await;
+        let Some(response) = cluster.unless_unresponsive(node, response)? else { continue };
         AttemptError::check(
             ErrorCode(response.error_code),
             &format!("the transactions of broker {node}"),
@@ -77,7 +78,8 @@ pub async fn describe_listed(
         let ids = listed.iter().filter(|(_, listed)| listed.coordinator == node);
         let ids = ids.map(|(id, _)| TransactionalId(text(id))).collect();
         let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
-        described.extend(cluster.send_to(node, &request).await?.transaction_states);
+        let response = cluster.send_to(node, &request).await;
+        described.extend(cluster.unless_unresponsive(node, response)?.unwrap_or_default().transaction_states);
     }
     described.retain(|state| ErrorCode(state.error_code).is_none());
     Ok(described)

@@ -50,7 +50,8 @@ pub enum Owner {
     Unknown,
 }
 
-/// The open transactions of a topic, or of one of its partitions, by partition and offset.
+/// The open transactions of a topic, or of one of its partitions, by partition and offset. A client with a probe
+/// timeout omits the partitions of a topic that have no leader, or an unresponsive one.
 pub async fn open_in(
     cluster: &mut ClusterClient,
     topic: &str,
@@ -135,7 +136,8 @@ async fn add_hidden_owners(
     for &(index, leader) in &coordinators {
         let Some(leader) = leader else { continue };
         let request = UnfinishedQuery { index, producers: producers.clone() }.request();
-        let response = cluster.send_to(leader, &request).await?;
+        let response = cluster.send_to(leader, &request).await;
+        let Some(response) = cluster.unless_unresponsive(leader, response)? else { continue };
         let unfinished = UnfinishedQuery::partitions(&response).map_err(|error| {
             let subject = "the search for hanging transactions";
             if error.is_retriable() {
@@ -148,7 +150,7 @@ async fn add_hidden_owners(
             owners.entry((producer.0, partition)).or_insert(Owner::Hidden);
         }
     }
-    Ok(coordinators.iter().all(|(_, leader)| leader.is_some()))
+    Ok(coordinators.iter().all(|(_, leader)| leader.is_some_and(|node| !cluster.is_unresponsive(node))))
 }
 
 async fn describe_producers(
@@ -158,6 +160,9 @@ async fn describe_producers(
 ) -> Result<Vec<OpenTransaction>, AttemptError> {
     let mut led: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
     for partition in cluster.topic(topic, false).await?.select(only).map_err(AttemptError::Fatal)? {
+        if only.is_none() && cluster.is_partial() && partition.leader < 0 {
+            continue;
+        }
         let leader = partition
             .reachable_leader()
             .map_err(|error| AttemptError::new(error, &subject(topic, partition.index), None))?;
@@ -175,9 +180,9 @@ pub(crate) async fn open_at(
     let mut open = Vec::new();
     for (leader, indexes) in led {
         let requested = TopicRequest::default().with_name(topic_name(topic)).with_partition_indexes(indexes);
-        let response = cluster
-            .send_to(leader, &DescribeProducersRequest::default().with_topics(vec![requested]))
-            .await?;
+        let request = DescribeProducersRequest::default().with_topics(vec![requested]);
+        let response = cluster.send_to(leader, &request).await;
+        let Some(response) = cluster.unless_unresponsive(leader, response)? else { continue };
         for described in response.topics.iter().flat_map(|topic| &topic.partitions) {
             let partition = described.partition_index;
             AttemptError::check(ErrorCode(described.error_code), &subject(topic, partition), None)?;
