@@ -26,11 +26,12 @@ export function updateCommandOnInput(form, url) {
       const response = await fetch(url, { method: "POST", body, signal, redirect: "manual" });
       // The preceding command must not stay: it does something else than the form.
       if (response.ok) patch(output, await response.text());
+      else if (response.status === 503) throw new Error("the node is busy");
       else output.textContent = "Not available: the input is too large, or the session has ended.";
       output.ariaBusy = null;
     } catch {
       if (signal.aborted) return;
-      output.textContent = "Not available: the node is unreachable.";
+      output.textContent = "Not available: the node is unreachable or busy.";
       update(RETRY_MS);
     }
   };

@@ -11,7 +11,7 @@ const NAVIGATION_PAUSE_MS = 4_000;
 /** @typedef {(event: string, data: string) => void} Listener */
 
 /**
- * Passes events to `listener`, and reconnects until the returned function is called.
+ * Passes events to `listener`, and reconnects until the returned function is called or a permission is denied.
  * A page that is hidden or being left has no stream, because all tabs share six connections to a host.
  * @param {() => string} url Called for each connection.
  * @param {Listener} listener
@@ -50,6 +50,11 @@ async function follow(url, listener, signal, delayMs) {
     for await (const { event, data } of connect(url(), signal)) {
       if (signal.aborted) return;
       if (event === "reload") return location.reload();
+      if (event === "denied") {
+        // The listener may end the subscription, which clears the banner.
+        listener(event, data);
+        return showState("Not allowed", `${data} Then reload this page.`);
+      }
       if (event === "problem") {
         showState("Stale", `${data.replace(/\.?\s*$/, ".")} This page may be out of date. Retrying…`);
       } else if (event !== "ping") {
@@ -128,7 +133,7 @@ function parse(block) {
 }
 
 /**
- * @param {"Live" | "Stale" | ""} state
+ * @param {"Live" | "Stale" | "Not allowed" | ""} state
  * @param {string} problem
  */
 function showState(state, problem = "") {

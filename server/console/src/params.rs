@@ -1,6 +1,6 @@
 //! The parameters of a URL and the fields of a form.
 
-use std::str::FromStr;
+use std::{collections::BTreeSet, str::FromStr};
 
 use crate::{error::Error, ui};
 
@@ -26,7 +26,6 @@ impl Params {
         Ok(Self(pairs))
     }
 
-    #[cfg(test)]
     pub(crate) fn of(pairs: &[(&str, &str)]) -> Self {
         Self(pairs.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
@@ -58,6 +57,10 @@ impl Params {
         self.get(name).map(|value| value.trim().parse().map_err(invalid)).transpose()
     }
 
+    pub(crate) fn required_number<T: FromStr>(&self, name: &str) -> Result<T, Error> {
+        self.number(name)?.ok_or_else(|| Error::invalid(format!("'{name}' is required")))
+    }
+
     /// True also for an empty value.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.pairs().any(|pair| pair.0 == name)
@@ -69,7 +72,8 @@ impl Params {
 
     /// Adds `fields`, which replace the values of the same names.
     pub(crate) fn merge(&mut self, fields: Self) {
-        self.0.retain(|(name, _)| !fields.has(name));
+        let replaced = BTreeSet::from_iter(fields.pairs().map(|(name, _)| name));
+        self.0.retain(|(name, _)| !replaced.contains(name.as_str()));
         self.0.extend(fields.0);
     }
 }

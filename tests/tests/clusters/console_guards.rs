@@ -14,56 +14,63 @@ use quorate_tests::{
     token_server::TokenServer,
 };
 
-const ENABLED: &str = "quorate.console.enable=true\n";
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const ENABLED: &str = "quorate.console.enable=true\n";
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends the same header lines with each request.
-struct Visitor {
+pub(crate) struct Visitor {
     port: u16,
     headers: String,
 }
 
 /// The connection stays open until this is dropped.
-struct Response {
-    status: u16,
+pub(crate) struct Response {
+    pub(crate) status: u16,
     head: String,
     body: BufReader<TcpStream>,
 }
 
 impl Visitor {
     fn of(cluster: &mut Cluster) -> Self {
-        Self { port: cluster.node(1).http_port(), headers: "Host: localhost:1\r\n".to_owned() }
+        Self::at(cluster, 1)
+    }
+
+    pub(crate) fn at(cluster: &mut Cluster, node: u32) -> Self {
+        Self { port: cluster.node(node).http_port(), headers: "Host: localhost:1\r\n".to_owned() }
     }
 
     fn with(&self, header: &str) -> Self {
         Self { port: self.port, headers: format!("{}{header}\r\n", self.headers) }
     }
 
-    fn get(&self, url: &str) -> Response {
+    pub(crate) fn get(&self, url: &str) -> Response {
         self.send("GET", url, "")
     }
 
-    fn send(&self, method: &str, url: &str, body: &str) -> Response {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let request = format!(
-            "{method} {url} HTTP/1.0\r\n{}Content-Length: {}\r\n\r\n{body}",
-            self.headers,
-            body.len()
-        );
-        stream.write_all(request.as_bytes()).unwrap();
+    pub(crate) fn send(&self, method: &str, url: &str, body: &str) -> Response {
+        let stream = self.begin(method, url, body, body.len());
         let (mut head, mut body) = (String::new(), BufReader::new(stream));
         while body.read_line(&mut head).unwrap() > 2 {}
         Response { status: head.split(' ').nth(1).unwrap().parse().unwrap(), head, body }
     }
 
-    fn log_in(&self, mechanism: &str, user: &str, password: &str) -> Self {
+    /// Sends the beginning of a body of `length` bytes.
+    fn begin(&self, method: &str, url: &str, body: &str, length: usize) -> TcpStream {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let request =
+            format!("{method} {url} HTTP/1.0\r\n{}Content-Length: {length}\r\n\r\n{body}", self.headers);
+        stream.write_all(request.as_bytes()).unwrap();
+        stream
+    }
+
+    pub(crate) fn log_in(&self, mechanism: &str, user: &str, password: &str) -> Self {
         let response =
             self.send("POST", "/login", &format!("mechanism={mechanism}&user={user}&password={password}"));
         self.with(&format!("Cookie: {}", response.header("set-cookie").split(';').next().unwrap()))
     }
 
-    fn create_topic(&self, name: &str) -> Response {
+    pub(crate) fn create_topic(&self, name: &str) -> Response {
         self.send("POST", "/topic/create", &format!("name={name}"))
     }
 }
@@ -74,20 +81,24 @@ impl Response {
         value.unwrap_or_else(|| panic!("no {name} in {}", self.head))
     }
 
+    pub(crate) fn text(self) -> String {
+        std::io::read_to_string(self.body).unwrap()
+    }
+
     /// Reads up to a line with `text`. A stream sends a line at least every 2 s.
-    fn contains(&mut self, text: &str) -> bool {
+    pub(crate) fn contains(&mut self, text: &str) -> bool {
         (&mut self.body).lines().take(300).any(|line| line.unwrap().contains(text))
     }
 }
 
-fn started(mut cluster: Cluster) -> (Cluster, Visitor) {
+pub(crate) fn started(mut cluster: Cluster) -> (Cluster, Visitor) {
     cluster.node(1).start();
     cluster.wait_ready();
     let visitor = Visitor::of(&mut cluster);
     (cluster, visitor)
 }
 
-fn prepared(extra: &str) -> Cluster {
+pub(crate) fn prepared(extra: &str) -> Cluster {
     Cluster::prepare_with(1, &Backend::Raftrs, &format!("{ENABLED}{extra}"))
 }
 
@@ -220,4 +231,36 @@ fn a_logout_a_new_password_and_a_deleted_user_end_the_session_and_its_streams() 
     assert_eq!(views.map(|mut view| view.contains("event: reload")), [true; 3]);
     assert_eq!(users.map(|user| user.get("/live/topics").status), [401; 3]);
     assert_eq!(other.get("/topics").status, 200);
+}
+
+#[test]
+fn a_denial_is_403_and_large_or_slow_forms_leave_room_for_others() {
+    let (cluster, visitor) = started(prepared("").secured());
+    cluster.create_topic("t", 1, 1);
+    let [admin, dave] = [ADMIN, "dave"].map(|user| visitor.log_in("", user, &password(user)));
+    let pages = "/topic?name=t /topic/configs?name=t /topic/transactions?name=t /records?topic=t /group?id=g \
+                 /record?topic=t&partition=0&offset=0 /transaction?id=x /users /acls /quotas /reassignments /mirrors \
+                 /consensus";
+    for url in pages.split(' ') {
+        let page = dave.get(url);
+        assert_eq!(page.status, 403, "{url}");
+        assert!(!page.text().contains("/retry"), "{url}");
+    }
+    for url in ["/live/transaction?id=x", "/records/search?topic=t", "/records/follow?topic=t&from=live"] {
+        assert!(dave.get(url).text().contains("event: denied\ndata: Not allowed: "), "{url}");
+    }
+    assert_eq!([dave.create_topic("u"), admin.create_topic("t")].map(|form| form.status), [403, 424]);
+
+    let value = "%22".repeat(200_000);
+    let _stalled = [0, 20_000]
+        .map(|sent| [(); 16].map(|()| admin.begin("POST", "/topic/create", &value[..sent], 1 << 20)));
+    let produce =
+        |user: &Visitor, path| user.send("POST", &format!("{path}?topic=t"), &format!("value={value}"));
+    assert_eq!(
+        [admin.get("/topics"), produce(&admin, "/records/produce")].map(|page| page.status),
+        [200, 303]
+    );
+    assert!(produce(&admin, "/command/records/produce").contains("quorate produce t"));
+    let rejected = produce(&dave, "/records/produce");
+    assert!(rejected.status == 403 && rejected.text().contains(&"&quot;".repeat(200_000)));
 }

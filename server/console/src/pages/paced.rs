@@ -1,6 +1,6 @@
 //! Repeats a request of a live page less often if Kafka's API has no paging, and the response is large.
 
-use std::rc::Rc;
+use std::{collections::BTreeSet, rc::Rc};
 
 use maud::{Markup, html};
 use quorate_client::{AttemptError, ClusterClient};
@@ -17,6 +17,8 @@ pub(super) struct Paced<T> {
     pub(super) value: T,
     pub(super) entries: usize,
     received_ms: i64,
+    /// The brokers whose data the value may lack.
+    unresponsive: BTreeSet<i32>,
 }
 
 impl<T: 'static> Paced<T> {
@@ -30,8 +32,11 @@ impl<T: 'static> Paced<T> {
             && let Some((value, entries)) =
                 context.cluster.retry(async |cluster| permitted(attempt(cluster).await)).await?
         {
-            *repeats = Self::for_ticks(entries, value, context.clock.wall_ms());
+            let (received_ms, unresponsive) =
+                (context.clock.wall_ms(), context.cluster.unresponsive_brokers());
+            *repeats = Self { value, entries, received_ms, unresponsive }.for_ticks();
         }
+        context.missing_brokers.extend(repeats.last().into_iter().flat_map(|paced| &paced.unresponsive));
         Ok(repeats.pop())
     }
 
@@ -44,9 +49,10 @@ impl<T: 'static> Paced<T> {
     }
 
     /// One reference for each tick that shows the value.
-    fn for_ticks(entries: usize, value: T, received_ms: i64) -> Vec<Rc<Self>> {
-        let paced = Rc::new(Self { value, entries, received_ms });
-        vec![paced; 1 + entries / ENTRIES_PER_TICK]
+    fn for_ticks(self) -> Vec<Rc<Self>> {
+        let ticks = 1 + self.entries / ENTRIES_PER_TICK;
+        let paced = Rc::new(self);
+        vec![paced; ticks]
     }
 }
 
@@ -57,7 +63,8 @@ mod tests {
     #[test]
     fn a_result_is_repeated_in_proportion_to_its_entries() {
         for (entries, ticks) in [(0, 1), (1999, 1), (2000, 2), (100_000, 51)] {
-            let repeats = Paced::for_ticks(entries, (), 0);
+            let repeats =
+                Paced { value: (), entries, received_ms: 0, unresponsive: BTreeSet::new() }.for_ticks();
             assert_eq!(repeats.len(), ticks);
             assert_eq!(repeats[0].notice().0.contains("As of"), ticks > 1);
         }

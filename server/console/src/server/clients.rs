@@ -3,7 +3,7 @@
 use std::{cell::RefCell, rc::Rc, time::Duration};
 
 use quorate_client::{ClusterClient, config::ClientConfig};
-use quorate_consensus::runtime::{Moment, Runtime};
+use quorate_consensus::runtime::{Moment, Runtime, TaskScope};
 use tokio::task::spawn_local;
 
 /// Longer than the pause of a live view. Then the last connection and the last timer of a closed page end.
@@ -39,6 +39,18 @@ impl Clients {
                 let client = ClusterClient::new(&self.endpoint, timeout, self.runtime.clone());
                 (client.with_config(self.config.clone()), self.runtime.clock.now())
             }
+        }
+    }
+
+    /// Returns a function that creates a client on the event loop of another thread.
+    pub(super) fn for_other_thread(
+        &self,
+        timeout: Duration,
+    ) -> impl FnOnce() -> ClusterClient + Send + use<> {
+        let (config, endpoint, runtime) = (self.config.clone(), self.endpoint.clone(), self.runtime.clone());
+        move || {
+            let runtime = Runtime { tasks: TaskScope::threaded(), ..runtime };
+            ClusterClient::new(&endpoint, timeout, runtime).with_config(config)
         }
     }
 

@@ -79,7 +79,7 @@ impl Logins {
     }
 
     pub(super) async fn log_in(&self, mut request: Request, peer: IpAddr) -> Result<Response, Error> {
-        let fields = request.fields(FORM_BYTES_MAX, &self.runtime.clock).await?;
+        let fields = Params::parse(&request.body(FORM_BYTES_MAX, &self.runtime.clock, |_| Ok(())).await?)?;
         Ok(match self.attempt(&fields, peer).await {
             Ok(session) => {
                 self.sessions.remove(&token(&request));

@@ -3,6 +3,8 @@
 mod clients;
 mod cookies;
 mod documents;
+mod downloads;
+mod forms;
 mod guard;
 mod login;
 mod request;
@@ -15,5 +17,5 @@ mod submissions;
 mod thread;
 mod visit;
 
-pub use settings::Settings;
+pub use settings::{Options, Settings};
 pub use thread::Console;

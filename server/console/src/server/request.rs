@@ -8,7 +8,7 @@ use quorate_consensus::runtime::Clock;
 
 use crate::{error::Error, params::Params, ui};
 
-/// A slow sender holds a permit for at most this time.
+/// A slow sender holds its memory for at most this time.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Request(axum::extract::Request);
@@ -48,24 +48,38 @@ impl Request {
         Params::parse(self.0.uri().query().unwrap_or_default().as_bytes())
     }
 
-    /// Receives the fields of a form.
-    pub(super) async fn fields(&mut self, bytes_max: usize, clock: &Clock) -> Result<Params, Error> {
+    /// Receives the body of a form. `admit` gets its length after each chunk, and may refuse it.
+    pub(super) async fn body(
+        &mut self,
+        bytes_max: usize,
+        clock: &Clock,
+        mut admit: impl FnMut(usize) -> Result<(), Error>,
+    ) -> Result<Vec<u8>, Error> {
         let mut chunks = std::mem::take(self.0.body_mut()).into_data_stream();
+        let too_large = || {
+            Error::new(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                format!("the form is larger than {}", ui::size(bytes_max)),
+            )
+        };
         let read = async {
-            let (mut body, mut length) = (Vec::new(), 0);
+            let (mut body, mut length) = (Ok(Vec::new()), 0);
             // The excess is read too. Otherwise a browser shows a reset connection instead of the response.
             while let Some(chunk) = chunks.next().await {
                 let chunk = chunk.map_err(|_| Error::invalid("the form is incomplete"))?;
                 length += chunk.len();
-                if length <= bytes_max {
+                body = body.and_then(|mut body: Vec<u8>| {
+                    if length > bytes_max {
+                        return Err(too_large());
+                    }
+                    admit(length)?;
                     body.extend_from_slice(&chunk);
-                }
+                    Ok(body)
+                });
+                // A fast sender always has a next chunk.
+                tokio::task::yield_now().await;
             }
-            if length > bytes_max {
-                let message = format!("the form is larger than {}", ui::size(bytes_max));
-                return Err(Error::new(StatusCode::PAYLOAD_TOO_LARGE, message));
-            }
-            Params::parse(&body)
+            body
         };
         let late = |_| Error::new(StatusCode::REQUEST_TIMEOUT, "the form has not arrived in time");
         clock.timeout(BODY_TIMEOUT, read).await.map_err(late)?

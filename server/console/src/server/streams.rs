@@ -5,19 +5,20 @@
 //! | `region` | new content for a part of the page |
 //! | `tick` | the page is up to date |
 //! | `problem` | the reason why it is not |
+//! | `denied` | the user lacks a permission; the stream ends, as each attempt would be a line of the audit log |
 //! | `ping` | the node is alive |
 //! | `reload` | the session has ended, or a failed page is available |
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use axum::response::Response;
+use axum::{http::StatusCode, response::Response};
 use quorate_consensus::runtime::Clock;
 use tokio::{sync::Semaphore, task::spawn_local};
 
 use super::{
     response,
     session::Session,
-    visit::{READ_TIMEOUT, Visit},
+    visit::{Mode, Visit},
 };
 use crate::{
     context::{Context, Memory},
@@ -86,17 +87,12 @@ impl Source {
     async fn send(self, mut visit: Visit, events: &Events) {
         match self {
             Self::Live(view) => send_changes(visit, view, events).await,
-            Self::Retry(view) => loop {
-                events.signal("tick").await;
-                visit.clock.sleep(INTERVAL).await;
-                if visit.run(READ_TIMEOUT, view).await.is_ok() {
-                    return events.signal("reload").await;
-                }
-            },
+            Self::Retry(view) => reload_on_change(visit, view, events).await,
             // Its client is not reused, as it may have a long poll in flight.
             Self::Custom(stream) => {
-                if let Err(error) = stream(&mut visit.context(READ_TIMEOUT).0, events).await {
-                    events.send("problem", &error.line()).await;
+                let mut context = visit.context(Mode::Stream).0;
+                if let Err(error) = stream(&mut context, events).await {
+                    send_error(&context.classify(error), events).await;
                 }
             }
         }
@@ -110,29 +106,51 @@ async fn ping_during(session: &Session, clock: &Clock, events: &Events) {
     }
 }
 
+/// An outage may also end with another error, whose words and remedy differ.
+async fn reload_on_change(mut visit: Visit, view: View, events: &Events) {
+    let mut first = None;
+    loop {
+        events.signal("tick").await;
+        visit.clock.sleep(INTERVAL).await;
+        match visit.run(Mode::Stream, view).await.map_err(|error| error.status) {
+            Err(status) if status != StatusCode::FORBIDDEN && status == *first.get_or_insert(status) => {}
+            _ => return events.signal("reload").await,
+        }
+    }
+}
+
+async fn send_error(error: &Error, events: &Events) {
+    let name = if error.status == StatusCode::FORBIDDEN { "denied" } else { "problem" };
+    events.send(name, &error.explanation()).await;
+}
+
 async fn send_changes(mut visit: Visit, view: View, events: &Events) {
     let (session, clock, mut sent) = (visit.session.clone(), visit.clock.clone(), Vec::new());
     visit.memory = Some(Memory::default());
     loop {
-        let mut run = pin!(visit.run(READ_TIMEOUT, move |context| Box::pin(live_page(context, view))));
-        let result = match clock.timeout(SLOW_RUN, &mut run).await {
-            Ok(result) => result,
-            Err(_) => {
-                events.send("problem", "waiting for a response from the cluster").await;
-                run.await
+        let result = {
+            let mut run =
+                pin!(visit.run_view(Mode::Stream, move |context| Box::pin(live_page(context, view))));
+            match clock.timeout(SLOW_RUN, &mut run).await {
+                Ok(result) => result,
+                Err(_) => {
+                    events.send("problem", "waiting for a response from the cluster").await;
+                    run.await
+                }
             }
         };
         match result {
             _ if !session.renew() => return,
             Ok(page) => {
-                let regions = page.regions();
+                let regions = visit.restricted(page).regions();
                 for (id, html) in regions.iter().filter(|region| !sent.contains(*region)) {
                     events.region(id, html).await;
                 }
                 sent = regions;
                 events.signal("tick").await;
             }
-            Err(error) => events.send("problem", &error.line()).await,
+            Err(error) if error.status == StatusCode::FORBIDDEN => return send_error(&error, events).await,
+            Err(error) => send_error(&error, events).await,
         }
         clock.sleep(INTERVAL).await;
     }

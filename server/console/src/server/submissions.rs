@@ -9,7 +9,7 @@ use std::{
 
 use tokio::sync::OnceCell;
 
-use super::visit::{CHANGE_TIMEOUT, Visit};
+use super::visit::{Mode, Visit};
 use crate::{
     action::{Action, Done},
     error::Error,
@@ -33,24 +33,26 @@ impl Submissions {
     /// Runs the action, or returns the result of the same form with the same input. That includes a failure, whose outcome may
     /// be unknown. The form that shows the failure has a new id.
     pub(super) async fn run_once(&self, visit: &mut Visit, action: &Action) -> Result<Done, Error> {
-        let shared = if visit.params.has(Form::ID_FIELD) { self.result_of(visit) } else { Rc::default() };
+        let shared =
+            if visit.params.has(Form::ID_FIELD) { self.result_of(visit).await? } else { Rc::default() };
         let mut own = None;
-        let run = async { short_copy(own.insert(visit.run(CHANGE_TIMEOUT, action.run).await)) };
+        let run = async { short_copy(own.insert(visit.run(Mode::Complete, action.run).await)) };
         let first = shared.get_or_init(|| run).await;
         own.unwrap_or_else(|| short_copy(first))
     }
 
-    fn result_of(&self, visit: &Visit) -> SharedResult {
-        let input: Vec<_> = visit.params.pairs().collect();
+    async fn result_of(&self, visit: &Visit) -> Result<SharedResult, Error> {
+        let (hasher, params) = (self.hasher.clone(), visit.params.clone());
+        let input = visit.compute(move || hasher.hash_one(Vec::from_iter(params.pairs()))).await?;
         let hash = self.hasher.hash_one((&visit.session.user, visit.request.path(), input));
         let mut results = self.results.borrow_mut();
         if let Some((_, result)) = results.iter().find(|(other, _)| *other == hash) {
-            return result.clone();
+            return Ok(result.clone());
         }
         let result = SharedResult::default();
         results.push_front((hash, result.clone()));
         results.truncate(RESULTS_MAX);
-        result
+        Ok(result)
     }
 }
 
@@ -58,6 +60,6 @@ impl Submissions {
 fn short_copy(result: &Result<Done, Error>) -> Result<Done, Error> {
     match result {
         Ok(done) => Ok(Done { location: done.location.clone(), notice: done.notice.clone() }),
-        Err(error) => Err(Error::new(error.status, error.line())),
+        Err(error) => Err(Error { message: error.line(), ..*error }),
     }
 }

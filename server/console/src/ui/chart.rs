@@ -10,6 +10,8 @@ use super::user_text::{plain, text};
 
 /// The time axis grows from this length with the samples.
 const WINDOW_MIN_MS: u64 = 20_000;
+/// A longer axis has whole minutes, so that its labels are short and rarely change.
+const MINUTE_MS: u64 = 60_000;
 /// The width and height of the coordinates of the lines.
 const GRID: f64 = 1000.0;
 
@@ -120,7 +122,11 @@ impl Axes {
         let start_ms = series.iter().filter_map(|series| Some(series.points.first()?.0)).min().unwrap_or(0);
         let end_ms = series.iter().filter_map(|series| Some(series.points.last()?.0)).max().unwrap_or(0);
         let peak = series.iter().filter_map(Series::peak).fold(0.0, f64::max);
-        Self { end_ms, window_ms: end_ms.abs_diff(start_ms).max(WINDOW_MIN_MS), top: unit.ceiling(peak) }
+        let window_ms = match end_ms.abs_diff(start_ms) {
+            short @ ..MINUTE_MS => short.max(WINDOW_MIN_MS),
+            long => long.checked_next_multiple_of(MINUTE_MS).unwrap_or(long),
+        };
+        Self { end_ms, window_ms, top: unit.ceiling(peak) }
     }
 
     /// The SVG paths of a line and of the area below it.
@@ -130,8 +136,12 @@ impl Axes {
         let (mut line, mut area) = (String::new(), String::new());
         for run in series.points.split(|point| finite(point).is_none()) {
             let Some(&(start_ms, _)) = run.first() else { continue };
-            let points: String =
-                run.iter().filter_map(|point| Some(format!("{},{} ", x(point.0), y(point.1?)))).collect();
+            let points = Vec::from_iter(run.iter().filter_map(|point| Some((x(point.0), y(point.1?)))));
+            // The ends of a level stretch are enough, which keeps the page of an idle cluster small.
+            let ends = points
+                .chunk_by(|one, next| one.1 == next.1)
+                .flat_map(|level| level.first().into_iter().chain(level.last().filter(|_| level.len() > 1)));
+            let points: String = ends.map(|(x, y)| format!("{x},{y} ")).collect();
             // A segment without length draws a single sample as a dot.
             line += &format!("M{points}h0");
             area += &format!("M{points}V{GRID}H{}z", x(start_ms));
@@ -156,12 +166,19 @@ mod tests {
     }
 
     #[test]
+    fn a_level_stretch_has_only_its_ends() {
+        let html = render(&[0, 5_000, 10_000, 20_000].map(|time_ms| (time_ms, Some(0.0))));
+        assert!(html.contains(r#"d="M0,1000 1000,1000 h0""#), "{html}");
+    }
+
+    #[test]
     fn the_axis_ends_at_a_round_value() {
         assert_eq!(
             [0.0, 7.0, 81.0, 2_001.0].map(|peak| Unit::Rate.ceiling(peak)),
             [2.0, 8.0, 100.0, 4_000.0]
         );
         assert_eq!(Unit::ByteRate.ceiling(1_000.0), 1_024.0);
+        assert!(render(&[(0, None), (290_000, None)]).contains("−5 min<"));
     }
 
     #[test]

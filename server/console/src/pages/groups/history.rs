@@ -1,15 +1,20 @@
-//! The lag of a group since its page was opened.
+//! The lag of a group in the last minutes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{collections::BTreeMap, time::Duration};
 
 use maud::{Markup, html};
-use quorate_client::groups::{DetailedReport, PartitionLag, TotalLag};
+use quorate_client::{
+    ClusterClient,
+    groups::{DetailedReport, PartitionLag, TotalLag},
+    status::{self, PastLag},
+};
 
 use super::partitions::sort_by_lag;
-use crate::ui::{self, Series, Unit};
+use crate::{
+    pages::recent::Recent,
+    ui::{self, Series, Unit},
+};
 
-/// Five minutes of a live page.
-const SAMPLES_MAX: usize = 150;
 /// More lines are hard to distinguish.
 const LINES_MAX: usize = 6;
 /// More than the lines, so that a partition has a past when it enters the chart.
@@ -17,33 +22,50 @@ const PARTITIONS_MAX: usize = 24;
 
 #[derive(Default)]
 pub(super) struct History {
-    samples: VecDeque<Sample>,
+    samples: Recent<Sample>,
     /// The partitions with the largest lag in the last sample, ordered by name so that they keep their colours.
     lines: Vec<String>,
 }
 
 struct Sample {
-    time_ms: i64,
     total: Option<i64>,
     partitions: BTreeMap<String, i64>,
 }
 
 impl History {
+    /// Loads the history of the brokers in the first run of the view.
+    pub(super) async fn load(
+        &mut self,
+        cluster: &mut ClusterClient,
+        group: &str,
+        report: &DetailedReport,
+        now_ms: i64,
+        wait: Duration,
+    ) {
+        if self.samples.is_loaded() {
+            return;
+        }
+        let history = status::lag_history(cluster, group, report.is_share(), wait).await.unwrap_or_default();
+        let sample = |PastLag { total, partitions, .. }| {
+            let partitions =
+                partitions.into_iter().map(|((topic, index), lag)| (line_name(&topic, index), lag));
+            Sample { total, partitions: partitions.collect() }
+        };
+        self.samples.load(now_ms, history.into_iter().map(|(age, lag)| (age, sample(lag))));
+    }
+
     /// Adds the total of `report` and the largest lags among `charted`.
     pub(super) fn record(&mut self, time_ms: i64, report: &DetailedReport, mut charted: Vec<&PartitionLag>) {
-        if self.samples.len() == SAMPLES_MAX {
-            self.samples.pop_front();
-        }
         sort_by_lag(report, &mut charted);
         let largest = charted.iter().take(PARTITIONS_MAX).filter_map(|partition| {
-            Some((format!("{}-{}", partition.topic, partition.index), report.lag(partition)?))
+            Some((line_name(&partition.topic, partition.index), report.lag(partition)?))
         });
         self.lines = largest.clone().take(LINES_MAX).map(|(name, _)| name).collect();
         self.lines.sort();
         // The loss of a leader must not look like progress.
         let TotalLag { known, leaderless, .. } = report.total_lag();
         let total = known.filter(|_| leaderless == 0);
-        self.samples.push_back(Sample { time_ms, total, partitions: largest.collect() });
+        self.samples.push(time_ms, Sample { total, partitions: largest.collect() });
     }
 
     pub(super) fn charts(&self) -> Markup {
@@ -57,9 +79,12 @@ impl History {
     }
 
     fn series<'a>(&self, name: &'a str, lag: &dyn Fn(&Sample) -> Option<i64>) -> Series<'a> {
-        let points = self.samples.iter().map(|sample| (sample.time_ms, lag(sample).map(|lag| lag as f64)));
-        Series { name, points: points.collect() }
+        self.samples.series(name, |sample| lag(sample).map(|lag| lag as f64))
     }
+}
+
+fn line_name(topic: &str, index: i32) -> String {
+    format!("{topic}-{index}")
 }
 
 #[cfg(test)]
@@ -99,8 +124,9 @@ mod tests {
     fn the_latest_samples_of_the_largest_lags_are_kept() {
         let mut history = History::default();
         let offsets: Vec<_> = (0..40).map(|end| (Some(0), LogEnd::Offset(end))).collect();
-        (0..200).for_each(|tick| record(&mut history, tick, &offsets));
-        assert_eq!((history.samples[0].time_ms, history.samples[0].partitions.len()), (50, PARTITIONS_MAX));
+        (0..200).for_each(|tick| record(&mut history, tick * 2000, &offsets));
+        let kept = history.samples.series("", |sample| Some(sample.partitions.len() as f64)).points;
+        assert_eq!(kept[0], (98_000, Some(PARTITIONS_MAX as f64)));
         assert_eq!(history.lines, ["t-34", "t-35", "t-36", "t-37", "t-38", "t-39"]);
     }
 }

@@ -1,18 +1,20 @@
-//! The charts of throughput and latency, from the statuses that an open page has received.
+//! The charts of throughput and latency in the last minutes.
 
-use std::{collections::VecDeque, time::Duration};
+use std::time::Duration;
 
 use maud::{Markup, html};
-use quorate_client::status::{Activity, ClusterStatus, NodeStatus};
+use quorate_client::status::{self, Activity, ClusterStatus, NodeStatus};
 
-use crate::ui::{self, Series, Unit};
-
-/// About two minutes.
-const SAMPLES_MAX: usize = 58;
+use crate::{
+    context::Context,
+    pages::recent::Recent,
+    ui::{self, Unit},
+};
 
 /// The name of a line, and its value in an interval.
 type Line = (&'static str, fn(&Activity) -> Option<f64>);
-type Points = VecDeque<(i64, Option<f64>)>;
+/// The value of each line of [`CHARTS`] in an interval.
+type Values = [[Option<f64>; 2]; CHARTS.len()];
 
 /// Fetch requests have no latency chart, because they wait for records.
 const CHARTS: [(&str, Unit, &[Line]); 4] = [
@@ -44,41 +46,37 @@ const CHARTS: [(&str, Unit, &[Line]); 4] = [
 ];
 
 #[derive(Default)]
-pub(super) struct History {
+struct History {
     previous: Vec<(i32, NodeStatus)>,
-    /// The points of each line of [`CHARTS`].
-    points: [[Points; 2]; CHARTS.len()],
+    recent: Recent<Values>,
 }
 
-impl History {
-    /// Adds the activity of the brokers that have reported both now and the last time.
-    pub(super) fn sample(&mut self, now_ms: i64, cluster: &ClusterStatus) {
-        let earlier = |node| self.previous.iter().find(|(known, _)| *known == node).map(|(_, status)| status);
+/// Adds the activity of the brokers that have reported both now and the last time. The first run loads their history instead.
+pub(super) async fn charts(context: &mut Context, cluster: &ClusterStatus) -> Markup {
+    let (now_ms, wait) = (context.clock.wall_ms(), context.broker_wait());
+    let History { previous, recent } = context.memory.get();
+    if recent.is_loaded() {
+        let earlier = |node| previous.iter().find(|(known, _)| *known == node).map(|(_, status)| status);
         let pairs: Vec<_> =
             cluster.reported().filter_map(|(node, later)| Some((earlier(node)?, later))).collect();
-        let activity = Activity::between(&pairs);
-        self.previous = cluster.reported().map(|(node, status)| (node, status.clone())).collect();
-        for ((_, _, lines), points) in CHARTS.iter().zip(&mut self.points) {
-            for ((_, value), points) in lines.iter().zip(points) {
-                if points.len() == SAMPLES_MAX {
-                    points.pop_front();
-                }
-                points.push_back((now_ms, activity.as_ref().and_then(value)));
-            }
-        }
+        recent.push(now_ms, values(Activity::between(&pairs).as_ref()));
+    } else {
+        let history = status::traffic_history(&mut context.cluster, None, wait).await.unwrap_or_default();
+        recent.load(now_ms, history.iter().map(|(age, activity)| (*age, values(activity.as_ref()))));
     }
+    *previous = cluster.reported().map(|(node, status)| (node, status.clone())).collect();
+    let charts = CHARTS.iter().enumerate().map(|(chart, (title, unit, lines))| {
+        let series = lines.iter().enumerate();
+        let series =
+            series.map(|(line, (name, _))| recent.series(name, |values| *values.get(chart)?.get(line)?));
+        ui::chart(title, *unit, &series.collect::<Vec<_>>())
+    });
+    let charts: Vec<Markup> = charts.collect();
+    html! { @for pair in charts.chunks(2) { (ui::columns(html! { @for chart in pair { (chart) } })) } }
+}
 
-    pub(super) fn charts(&self) -> Markup {
-        let charts = CHARTS.iter().zip(&self.points).map(|((title, unit, lines), points)| {
-            let series = lines
-                .iter()
-                .zip(points)
-                .map(|((name, _), points)| Series { name, points: points.clone().into() });
-            ui::chart(title, *unit, &series.collect::<Vec<_>>())
-        });
-        let charts: Vec<Markup> = charts.collect();
-        html! { @for pair in charts.chunks(2) { (ui::columns(html! { @for chart in pair { (chart) } })) } }
-    }
+fn values(activity: Option<&Activity>) -> Values {
+    CHARTS.map(|(_, _, lines)| std::array::from_fn(|line| lines.get(line)?.1(activity?)))
 }
 
 fn millis(duration: Duration) -> f64 {
