@@ -6,8 +6,9 @@ use quorate_tests::{
     cluster::{Backend, Cluster, Output, quorate, wait_for},
     etcd::EtcdServer,
 };
+use serde_json::json;
 
-use crate::procedures::wait_for_readiness;
+use crate::{json_output::assert_local_fields, procedures::wait_for_readiness};
 
 const KEYS: &str = "controller.quorum.auto.join.enable=true\nquorate.log.loss.action=wait\n";
 
@@ -101,6 +102,9 @@ fn an_emptied_voter_with_a_last_replica_votes_and_waits_for_the_command() {
     assert!(accept("2", "yes\n").stderr.contains("does not wait"));
     let declined = accept("3", "no\n");
     assert!(!declined.ok && declined.stdout.contains("  sole-"), "{declined:?}");
+    let lost =
+        json!({ "lost_partitions": [{ "topic": "sole" }], "accepted": false, "error": "not confirmed" });
+    assert_local_fields(&format!("broker accept-loss 3 -b {address}"), lost);
     assert!(accept("3", "yes\n").ok);
     cluster.wait_ready();
 }

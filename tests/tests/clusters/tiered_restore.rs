@@ -11,10 +11,14 @@ use quorate_core::{
     },
 };
 use quorate_tests::cluster::{Backend, Cluster, wait_for};
+use serde_json::json;
 
-use crate::recovery::{
-    runbook::{assert_prints, assert_refused, consensus, follow},
-    steps::{CONFIGS, TIMEOUT, assert_records, client, produce, start_all, wipe},
+use crate::{
+    json_output::assert_stopped_fields,
+    recovery::{
+        runbook::{assert_prints, assert_refused, consensus, follow},
+        steps::{CONFIGS, TIMEOUT, assert_records, client, produce, start_all, wipe},
+    },
 };
 
 const DRY_RUN: &str = "restore --from-bucket server.properties --dry-run";
@@ -96,6 +100,10 @@ fn a_cluster_returns_from_its_bucket_with_records_and_offsets() {
     fs::write(&path, intact).unwrap();
     assert_refused(&cluster, 1, "restore --from-bucket server.properties", "not confirmed");
     assert_prints(&cluster, 1, DRY_RUN, "Warning: the cluster was still running at");
+    let uploaded = |topic| json!({ "topic": topic, "partitions": [{ "end_offset": 3 }] });
+    let losses =
+        json!({ "tiered_topics": [uploaded("orders"), uploaded("single")], "empty_topics": ["local"] });
+    assert_stopped_fields(&cluster, 1, DRY_RUN, losses);
     follow(&mut cluster, "Restoring from the bucket");
 
     for topic in ["orders", "single"] {

@@ -13,6 +13,9 @@ use quorate_tests::{
     cluster::{Backend, Cluster, Output, binary, http_get, quorate, run, wait_for},
     etcd::EtcdServer,
 };
+use serde_json::json;
+
+use crate::json_output::assert_stopped_fields;
 
 /// The timeout of each wait.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -204,8 +207,9 @@ fn after_a_restore_all_brokers_stop_and_accept_restore_recovers_every_acknowledg
     // A node without the new generation stops.
     site.cluster.node(2).start();
     wait_for_fatal_error(&mut site.cluster, 2, "generation 2");
-    for id in [2, 3] {
-        assert!(accept_restore(&mut site.cluster, id).ok);
+    for (id, remaining) in [(2, json!([3])), (3, json!([]))] {
+        let prepared = json!({ "action": "prepared", "generation": 2, "remaining_nodes": remaining });
+        assert_stopped_fields(&site.cluster, id, "accept-restore server.properties", prepared);
     }
     site.start_all();
     let mut later = values("after the backup", 50);

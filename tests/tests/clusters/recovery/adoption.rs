@@ -6,8 +6,10 @@ use quorate_tests::{
     clients::{kafka_tool, transact},
     cluster::{Backend, Cluster, wait_for},
 };
+use serde_json::json;
 
 use super::{runbook::*, steps::*};
+use crate::json_output::assert_fields;
 
 fn restore(cluster: &mut Cluster) {
     cluster.ids().into_iter().for_each(|id| cluster.node(id).kill());
@@ -46,6 +48,15 @@ fn a_topic_returns_with_its_records_offsets_and_transactions() {
     wait_for("the adoption of the transactions", TIMEOUT, || transactions().find("job"));
     assert_fails(&cluster, "produce payments --timeout 1", "payments");
     assert!(client(&cluster, "consensus resume-cleanup --dry-run").contains("can adopt payments"));
+    assert_fields(&cluster, "consensus resume-cleanup --dry-run", json!({ "dry_run": true, "paused": true }));
+    let lost = assert_fields(&cluster, "topic adopt --dry-run", json!({ "dry_run": true }));
+    assert!(
+        lost["topics"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|one| one["topic"] == "payments" && one["adopted"] == false)
+    );
     assert!(!client(&cluster, "topic list").contains("payments"), "it is not created automatically");
     thread::scope(|scope| {
         scope.spawn(|| transact(&cluster, "job", "orders", &["k=b", "commit"]));

@@ -6,9 +6,10 @@ use quorate_tests::{
     clients::transact,
     cluster::{Backend, Cluster},
 };
+use serde_json::json;
 
 use super::{runbook::*, steps::*};
-use crate::procedures::wait_for_readiness;
+use crate::{json_output::assert_stopped_fields, procedures::wait_for_readiness};
 
 fn two_disks_are_replaced(mut cluster: Cluster) {
     wipe(&mut cluster, &[2, 3]);
@@ -50,6 +51,12 @@ fn old_voters_are_rejected_and_keep_the_records_that_the_cluster_lacks() {
     cluster.node(1).terminate();
     assert_refused(&cluster, 1, "recover server.properties --yes", "the metadata log is not lost");
     assert_prints(&cluster, 1, "rejoin server.properties", "Nothing to do");
+    assert_stopped_fields(
+        &cluster,
+        1,
+        "rejoin server.properties",
+        json!({ "action": "none", "lost_changes": [] }),
+    );
     cluster.create_topic("later", 1, 2);
     produce(&cluster, "later", "of a lost topic");
     produce(&cluster, "orders", "only on 2 and 3");
@@ -59,6 +66,9 @@ fn old_voters_are_rejected_and_keep_the_records_that_the_cluster_lacks() {
     assert_refused(&cluster, 3, "rejoin server.properties", "start the recovered cluster first");
     assert_refused(&cluster, 1, "recover server.properties", "not confirmed");
     assert_prints(&cluster, 1, "recover server.properties --dry-run", "may be lost: orders-0");
+    let incomplete = json!([{ "topic": "orders", "partition": 0 }]);
+    let plan = json!({ "prepared": false, "generation": 2, "survivors": [{ "node": 1 }], "incomplete_partitions": incomplete });
+    assert_stopped_fields(&cluster, 1, "recover server.properties --dry-run", plan);
     assert_prints(&cluster, 1, "recover server.properties --yes", "Generation 2 is prepared.");
     cluster.node(1).start();
     cluster.wait_ready();
@@ -71,7 +81,10 @@ fn old_voters_are_rejected_and_keep_the_records_that_the_cluster_lacks() {
     wait_for_stray(&mut cluster, 3, "later", "of a lost topic");
     client(&cluster, "consensus resume-cleanup --yes");
     wait_for_readiness(&mut cluster, 3, "below min.insync.replicas");
-    assert_prints(&cluster, 2, "rejoin server.properties", "generation 2");
+    let lost =
+        json!([{ "kind": "partition_count", "resource_name": "later", "value": 1, "cluster_value": 0 }]);
+    let joined = json!({ "action": "joined", "generation": 2, "lost_changes": lost });
+    assert_stopped_fields(&cluster, 2, "rejoin server.properties", joined);
     cluster.node(2).start();
     wait_for_readiness(&mut cluster, 3, "\"warnings\":[]");
     assert_continues(&cluster, "az");

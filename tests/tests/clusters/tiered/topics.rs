@@ -5,8 +5,10 @@ use quorate_tests::{
     migration::{self, Side, define_source, prepare_target},
     s3::S3Server,
 };
+use serde_json::json;
 
 use super::steps::*;
+use crate::json_output::assert_fields;
 
 fn topic_objects(server: &S3Server) -> usize {
     server.objects().keys().filter(|key| key.starts_with("topics/")).count()
@@ -19,11 +21,17 @@ fn a_deleted_topic_is_restored_until_its_objects_are_removed() {
     client(&cluster, &format!("topic create orders {TIERED} --config max.message.bytes=999999"));
     fill(&cluster, "orders", 0..280);
     let end = wait_until_remote(&mut cluster, "orders");
+    let tiers =
+        json!({ "tiers": { "restoring": false }, "partitions": [{ "tiers": { "start_offset": 0 } }] });
+    assert_fields(&cluster, "topic describe orders", json!({ "topics": [tiers] }));
     client(&cluster, "topic delete orders");
     let side = Side::of(&cluster);
     side.await_output("topic restore", "orders");
     side.assert_refused("topic restore unknown --yes", "no such deleted topic");
     client(&cluster, "topic restore orders --dry-run");
+    assert_fields(&cluster, "topic restore", json!({ "topics": [{ "topic": "orders" }] }));
+    let planned = json!({ "restored": false, "partitions": [{ "end_offset": end }] });
+    assert_fields(&cluster, "topic restore orders --dry-run", planned);
     assert!(!client(&cluster, "topic list").contains("orders"));
 
     client(&cluster, "topic restore orders --yes");

@@ -7,6 +7,9 @@ use quorate_tests::{
     cluster::{Backend, Cluster, wait_within},
     security::{ADMIN, Login},
 };
+use serde_json::json;
+
+use crate::json_output::assert_fields;
 
 const CONFIGS: &str = "transaction.state.log.num.partitions=2\ntransaction.state.log.replication.factor=1\n\
                        transaction.state.log.min.isr=1\noffsets.topic.num.partitions=1\n\
@@ -66,6 +69,14 @@ fn an_operator_finds_and_aborts_the_transaction_that_blocks_a_partition() {
     assert!(open.contains(r"$(id)\u{1b} Ongoing") && !open.contains("other"), "{open}");
     assert_prints(&cluster, "transaction describe $(id)\u{1b}", "TOPIC PARTITIONS orders 0");
     assert_prints(&cluster, "transaction describe --topic orders", r"0 Ongoing $(id)\u{1b}");
+    let open = json!({ "transactions": [{ "transactional_id": "$(id)\u{1b}", "state": "Ongoing" }] });
+    assert_fields(&cluster, "transaction list --open", open.clone());
+    assert_fields(&cluster, "transaction describe --topic orders", open);
+    assert_fields(
+        &cluster,
+        "transaction describe $(id)\u{1b}",
+        json!({ "partitions": [{ "topic": "orders", "partition": 0 }] }),
+    );
     for (command, error) in [
         ("abort --topic orders --partition 0", r"quorate transaction abort '$(id)\u{1b}'"),
         ("abort --topic orders --partition 2", "has no partition 2"),
