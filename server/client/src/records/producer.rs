@@ -36,6 +36,8 @@ enum Appended {
     At(i64),
     /// With the message for the user.
     TooLarge(String),
+    /// A record of the batch is invalid, for example without a key in a compacted topic.
+    Invalid(String),
 }
 
 /// Parses `name=value`.
@@ -51,7 +53,7 @@ pub struct Written {
     pub count: u64,
 }
 
-/// Records with the same key, and their batch, which has no producer id yet.
+/// Records for one partition, and their batch, which has no producer id yet.
 pub(crate) struct EncodedRecords {
     records: Vec<NewRecord>,
     batch: Vec<u8>,
@@ -84,6 +86,10 @@ pub struct Producer<'a> {
     pub(crate) auto_create: bool,
     /// The last write has failed because its first unwritten record is too large.
     pub(crate) was_too_large: bool,
+    /// Splits a batch with an invalid record, so that the records before that one are written.
+    pub(crate) isolates_invalid: bool,
+    /// The last write has failed because its first unwritten record is invalid.
+    pub(crate) was_invalid: bool,
     /// Producer id and epoch, so that a batch that is sent again is not appended twice.
     producer: Option<(ProducerId, i16)>,
     sequences: BTreeMap<i32, i32>,
@@ -105,6 +111,8 @@ impl<'a> Producer<'a> {
             compression: Compression::default(),
             auto_create: false,
             was_too_large: false,
+            isolates_invalid: false,
+            was_invalid: false,
             producer: None,
             sequences: BTreeMap::new(),
             writes: 0,
@@ -149,15 +157,8 @@ impl<'a> Producer<'a> {
 
     /// As [`Producer::write`].
     pub(crate) async fn write_encoded(&mut self, encoded: EncodedRecords) -> Result<WriteReport, String> {
-        self.was_too_large = false;
-        let name = self.topic.clone();
-        let topic = self.cluster.retry(async |cluster| cluster.topic(&name, self.auto_create).await).await?;
-        // After Metadata, so that a retry can ask brokers that are no bootstrap servers.
-        if self.producer.is_none() && self.acks == -1 {
-            self.producer = Some(self.allocate_producer_id().await?);
-        }
+        let topic = self.describe().await?;
         let count = topic.partitions.len();
-        topic.select(self.partition)?;
         let key = encoded.records.first().and_then(|record| record.key.as_ref());
         let partition = match (self.partition, key) {
             (Some(partition), _) => partition,
@@ -166,6 +167,29 @@ impl<'a> Producer<'a> {
         };
         let partitions = if self.partition.is_none() && key.is_none() { count } else { 1 };
         self.writes = self.writes.wrapping_add(1);
+        Ok(WriteReport { was_split: self.write_to(&topic, partition, encoded).await?, partitions })
+    }
+
+    /// Prepares a write: describes the topic, and allocates a producer id if it needs one.
+    pub(crate) async fn describe(&mut self) -> Result<TopicDescription, String> {
+        (self.was_too_large, self.was_invalid) = (false, false);
+        let name = self.topic.clone();
+        let topic = self.cluster.retry(async |cluster| cluster.topic(&name, self.auto_create).await).await?;
+        // After Metadata, so that a retry can ask brokers that are no bootstrap servers.
+        if self.producer.is_none() && self.acks == -1 {
+            self.producer = Some(self.allocate_producer_id().await?);
+        }
+        topic.select(self.partition)?;
+        Ok(topic)
+    }
+
+    /// Writes records to a partition of the result of [`Producer::describe`]. Returns whether they were split.
+    pub(crate) async fn write_to(
+        &mut self,
+        topic: &TopicDescription,
+        partition: i32,
+        encoded: EncodedRecords,
+    ) -> Result<bool, String> {
         // Before the first batch, the description may be older than the producer id, or lack the leaders of a new topic.
         let mut described = Some(topic).filter(|_| !self.written.is_empty());
         // The next batch is the last element.
@@ -181,14 +205,18 @@ impl<'a> Producer<'a> {
                         values.map(Vec::len).sum::<usize>()
                     ));
                 }
-                Appended::TooLarge(_) => {
+                Appended::Invalid(problem) if records.len() == 1 || !self.isolates_invalid => {
+                    self.was_invalid = records.len() == 1;
+                    return Err(problem);
+                }
+                Appended::TooLarge(_) | Appended::Invalid(_) => {
                     let second = records.split_off(records.len() / 2);
                     batches.push(EncodedRecords::new(second, self.compression)?);
                     batches.push(EncodedRecords::new(records, self.compression)?);
                 }
             }
         }
-        Ok(WriteReport { was_split: written > 1, partitions })
+        Ok(written > 1)
     }
 
     async fn allocate_producer_id(&mut self) -> Result<(ProducerId, i16), String> {
@@ -216,7 +244,7 @@ impl<'a> Producer<'a> {
         partition: i32,
         mut batch: Vec<u8>,
         count: usize,
-        mut described: Option<TopicDescription>,
+        mut described: Option<&TopicDescription>,
     ) -> Result<Appended, String> {
         let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
         if let Some((id, epoch)) = self.producer {
@@ -229,9 +257,9 @@ impl<'a> Producer<'a> {
         let appended = self.cluster.retry(async |cluster| {
             let topic = match described.take() {
                 Some(topic) => topic,
-                None => cluster.topic(&name, false).await?,
+                None => &cluster.topic(&name, false).await?,
             };
-            append(cluster, limits, (&topic, partition), acks, &batch, &mut is_in_doubt).await
+            append(cluster, limits, (topic, partition), acks, &batch, &mut is_in_doubt).await
         });
         let appended = match appended.await {
             Err(problem) if is_in_doubt => {
@@ -322,6 +350,9 @@ async fn append(
         ErrorCode::NONE => Ok(Appended::At(produced.base_offset.0)),
         error @ (ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE) => {
             Ok(Appended::TooLarge(error_text(error, &subject, message)))
+        }
+        error @ (ErrorCode::INVALID_RECORD | ErrorCode::INVALID_TIMESTAMP) if !*is_in_doubt => {
+            Ok(Appended::Invalid(error_text(error, &subject, message)))
         }
         error => {
             let failed = AttemptError::new(error, &subject, message);

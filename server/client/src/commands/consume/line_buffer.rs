@@ -2,8 +2,7 @@
 
 use std::io::{self, ErrorKind, Write};
 
-/// The capacity of a pipe on Linux.
-const FULL_BYTES: usize = 64 << 10;
+use super::output::FULL_BYTES;
 
 /// `PIPE_BUF`: a pipe takes so many bytes at once or not at all.
 const ATOMIC_BYTES: usize = 4 << 10;

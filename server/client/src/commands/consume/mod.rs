@@ -1,18 +1,21 @@
-//! `quorate consume`: reads records and prints their values.
+//! `quorate consume`: reads records and prints them.
 
+pub(super) mod formatter;
 mod group;
+mod last;
 mod line_buffer;
-mod output;
+pub(super) mod output;
 mod reader;
 mod share;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::reader::Reader;
-use super::args::ConsumeArgs;
+use self::{formatter::Formatter, last::Search, reader::Reader};
+use super::args::{ConsumeArgs, Layout};
 use crate::{
-    cluster::{AttemptError, ClusterClient, TopicDescription},
+    cluster::{AttemptError, ClusterClient},
     offsets::{EARLIEST, Isolation, LATEST, TopicPartition, list_visible_offsets},
+    records::TopicReader,
 };
 
 /// Reads and prints records until the end of each partition, or without end with `--follow`.
@@ -29,11 +32,21 @@ pub(crate) async fn run(args: &ConsumeArgs, mut cluster: ClusterClient) -> Resul
             .filter(|offset| *offset >= 0)
             .ok_or_else(|| format!("--offset {number}: use a number from 0, 'beginning' or 'end'"))?,
     };
+    if args.share.is_some() && args.print.has_filter() && !args.discard_unmatched {
+        // A released record would return at once, until the delivery count limit discards it too.
+        return Err("a share group cannot leave the records that do not match to other members: pass --discard-unmatched \
+                    to accept them without printing them, or search the topic without --share".to_owned());
+    }
+    let formatter = formatter(args)?;
     let topic = cluster.retry(async |cluster| cluster.topic(&args.topic, false).await).await?;
     let outcome = match (&args.group, &args.share) {
-        (Some(group), _) => group::consume(cluster, Reader::new(topic, args)?, group, start).await,
-        (_, Some(group)) => Box::pin(share::consume(cluster, topic, args, group)).await,
-        (None, None) => read_selected(cluster, topic, args, start).await,
+        (Some(group), _) => {
+            group::consume(cluster, Reader::new(topic, args, formatter.for_member())?, group, start).await
+        }
+        (_, Some(group)) => {
+            Box::pin(share::consume(cluster, topic, args, group, formatter.for_member())).await
+        }
+        (None, None) => read_selected(cluster, Reader::new(topic, args, formatter)?, args, start).await,
     };
     match outcome {
         // The reader of the standard output has closed it.
@@ -42,26 +55,34 @@ pub(crate) async fn run(args: &ConsumeArgs, mut cluster: ClusterClient) -> Resul
     }
 }
 
+/// Decodes only if a flag needs it, so that a registry in the client file does not change the output of scripts.
+fn formatter(args: &ConsumeArgs) -> Result<Formatter, String> {
+    let (print, layout) = (&args.print, args.print.layout(args.cluster.json).unwrap_or(Layout::Value));
+    let decodes = layout == Layout::Jsonl || print.has_filter() || print.formats.is_given();
+    let schemas = decodes.then(|| print.formats.schemas_of(&args.cluster)).transpose()?;
+    Formatter::new(print, layout, &args.topic, schemas.as_ref())
+}
+
 /// Reads all partitions, or the one of `--partition`.
 async fn read_selected(
     mut cluster: ClusterClient,
-    topic: TopicDescription,
+    mut reader: Reader,
     args: &ConsumeArgs,
     start: i64,
 ) -> Result<(), String> {
     let selected: BTreeSet<i32> =
-        topic.select(args.partition)?.iter().map(|partition| partition.index).collect();
-    let name = &topic.name;
+        reader.topic.select(args.partition)?.iter().map(|partition| partition.index).collect();
+    let name = &args.topic;
     let mut find = async |timestamp, isolation| {
         cluster.retry(async |cluster| offsets(cluster, name, &selected, timestamp, isolation).await).await
     };
-    let positions = if start >= 0 {
+    let mut positions = if start >= 0 {
         selected.iter().map(|index| (*index, start)).collect()
     } else {
         find(start, args.isolation).await?
     };
     let mut ends = BTreeMap::new();
-    if !args.follow {
+    if !args.follow || args.last.is_some() || args.print.since.is_some() {
         ends = find(LATEST, Isolation::ReadUncommitted).await?;
         let beyond = ends.iter().find(|(index, end)| positions.get(index).is_some_and(|at| at > end));
         if let Some((partition, end)) = beyond {
@@ -73,7 +94,21 @@ async fn read_selected(
             ends = find(LATEST, args.isolation).await?;
         }
     }
-    let mut reader = Reader::new(topic, args)?;
+    if let Some(since) = args.print.since {
+        // After the ends, so that a record that is appended meanwhile is not missed. Older records may follow the first match.
+        let firsts = find(since, args.isolation).await?.into_iter().filter(|(_, first)| *first >= 0);
+        positions = ends.clone();
+        positions.extend(firsts);
+    }
+    if let Some(count) = args.last {
+        let ranges = ends.iter().map(|(index, end)| (*index, *positions.get(index).unwrap_or(end)..*end));
+        let topic = TopicReader { topic: reader.topic.clone() };
+        let mut search = Search { cluster: &mut cluster, topic, isolation: args.isolation };
+        let mut places = search.find(ranges.collect(), count as usize, &mut reader.formatter).await?;
+        places.truncate(usize::try_from(reader.remaining).unwrap_or(usize::MAX));
+        reader.remaining -= search.print(&places, &mut reader.formatter).await?;
+        positions = ends.clone();
+    }
     reader.assign(positions, ends);
     while !reader.is_complete() {
         reader.read(&mut cluster).await?;

@@ -1,10 +1,18 @@
 //! The format of printed records.
 
-use std::{fs::File, io::stdout, os::fd::AsFd as _};
+use std::{
+    fs::File,
+    io::{Write as _, stdout},
+    os::fd::AsFd as _,
+};
 
-use quorate_protocol::records::Record;
+use crate::{
+    records::StoredRecord,
+    terminal::{escape::escaped_bytes, output::record_error},
+};
 
-use crate::terminal::escape::escaped_bytes;
+/// The size from which collected lines are printed: the capacity of a pipe on Linux.
+pub(in crate::commands) const FULL_BYTES: usize = 64 << 10;
 
 /// Returns standard output without the buffer of `std`, which would report lines as written before they are.
 pub(super) fn unbuffered_stdout() -> Result<File, String> {
@@ -12,10 +20,17 @@ pub(super) fn unbuffered_stdout() -> Result<File, String> {
     output.map(File::from).map_err(|error| format!("cannot write to standard output: {error}"))
 }
 
-/// Appends the value of a record as a line. A file or a pipe gets its exact bytes.
-pub(super) fn append_plain_line(lines: &mut Vec<u8>, record: &Record<'_>, is_for_terminal: bool) {
-    let value = record.value.unwrap_or_default();
-    if is_for_terminal {
+/// Empties whole lines into standard output. The error is empty, as the command reports it at its end.
+pub(in crate::commands) fn print_lines(lines: &mut Vec<u8>) -> Result<(), String> {
+    let written = stdout().write_all(lines);
+    lines.clear();
+    written.map_err(record_error).map_err(|()| String::new())
+}
+
+/// Appends a value as a line. Unless it `escapes`, as for a terminal, these are its exact bytes.
+pub(super) fn append_plain_line(lines: &mut Vec<u8>, value: Option<&[u8]>, escapes: bool) {
+    let value = value.unwrap_or_default();
+    if escapes {
         lines.extend_from_slice(escaped_bytes(value).as_bytes());
     } else {
         lines.extend_from_slice(value);
@@ -23,16 +38,22 @@ pub(super) fn append_plain_line(lines: &mut Vec<u8>, record: &Record<'_>, is_for
     lines.push(b'\n');
 }
 
-/// Formats partition, offset, timestamp, headers, key and value, separated by tabs; `-` stands for null or none.
-pub(super) fn line(partition: i32, offset: i64, timestamp: i64, record: &Record<'_>) -> Vec<u8> {
+/// Appends partition, offset, timestamp, headers, key and value, separated by tabs; `-` stands for null or none.
+pub(super) fn append_details(
+    lines: &mut Vec<u8>,
+    partition: i32,
+    StoredRecord { offset, timestamp, record }: &StoredRecord<'_>,
+    (key, value): (Option<&[u8]>, Option<&[u8]>),
+) {
     let field = |bytes: Option<&[u8]>| escaped_bytes(bytes.unwrap_or(b"-"));
     let headers =
         record.headers.map(|header| format!("{}={}", escaped_bytes(header.name), field(header.value)));
     let headers: Vec<String> = headers.collect();
     let headers = if headers.is_empty() { field(None) } else { headers.join(",") };
-    let (key, value) = (field(record.key), field(record.value));
-    format!("partition {partition}\toffset {offset}\ttimestamp {timestamp}\t{headers}\t{key}\t{value}\n")
-        .into_bytes()
+    let (key, value) = (field(key), field(value));
+    let line =
+        format!("partition {partition}\toffset {offset}\ttimestamp {timestamp}\t{headers}\t{key}\t{value}\n");
+    lines.extend_from_slice(line.as_bytes());
 }
 
 #[cfg(test)]
@@ -42,12 +63,12 @@ mod tests {
         batch::Batch,
         builder::{BatchBuilder, NewRecord},
         compression::Codec,
-        records::Records,
+        records::{Record, Records},
     };
 
     fn plain_line(record: &Record<'_>, is_for_terminal: bool) -> Vec<u8> {
         let mut line = Vec::new();
-        append_plain_line(&mut line, record, is_for_terminal);
+        append_plain_line(&mut line, record.value, is_for_terminal);
         line
     }
 
@@ -64,7 +85,14 @@ mod tests {
         let record = Records::of(batch.payload(), 1).next().unwrap().unwrap();
         assert_eq!(plain_line(&record, false), b"v\n\xff\n");
         assert_eq!(plain_line(&record, true), b"v\\n\\xff\n");
-        let text = String::from_utf8(line(2, 40, 7, &record)).unwrap();
+        let mut line = Vec::new();
+        append_details(
+            &mut line,
+            2,
+            &StoredRecord { offset: 40, timestamp: 7, record },
+            (record.key, record.value),
+        );
+        let text = String::from_utf8(line).unwrap();
         assert_eq!(text, "partition 2\toffset 40\ttimestamp 7\th=1\\t,h=-\t-\tv\\n\\xff\n");
     }
 }

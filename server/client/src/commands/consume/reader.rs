@@ -1,10 +1,6 @@
 //! Fetches records from the leaders of a topic's partitions, and prints them.
 
-use std::{
-    collections::BTreeMap,
-    fs::File,
-    io::{IsTerminal as _, stdout},
-};
+use std::{collections::BTreeMap, fs::File};
 
 use bytes::Bytes;
 use quorate_consensus::ids::Offset;
@@ -17,17 +13,14 @@ use quorate_protocol::{
     topics::TopicRef,
 };
 
-use super::{
-    line_buffer::LineBuffer,
-    output::{append_plain_line, line, unbuffered_stdout},
-};
+use super::{formatter::Formatter, line_buffer::LineBuffer, output::unbuffered_stdout};
 use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription},
     commands::args::ConsumeArgs,
     offsets::Isolation,
     records::{
-        AbortedTransactions, Outcome, StoredRecord, decompress, describe_again, fetch, read_error,
-        records_of, whole_batches,
+        AbortedTransactions, Outcome, decompress, describe_again, fetch, read_error, records_of,
+        whole_batches,
     },
     terminal::output::record_error,
 };
@@ -49,16 +42,20 @@ pub(super) struct Reader {
     ends: BTreeMap<i32, i64>,
     pub(super) isolation: Isolation,
     follow: bool,
-    remaining: u64,
-    details: bool,
+    /// The number of records that `--max` still permits.
+    pub(super) remaining: u64,
+    pub(super) formatter: Formatter,
     output: File,
-    is_terminal: bool,
     /// The number of fetches, which selects the next leader and partition.
     fetches: usize,
 }
 
 impl Reader {
-    pub(super) fn new(topic: TopicDescription, args: &ConsumeArgs) -> Result<Self, String> {
+    pub(super) fn new(
+        topic: TopicDescription,
+        args: &ConsumeArgs,
+        formatter: Formatter,
+    ) -> Result<Self, String> {
         Ok(Self {
             partition_count: topic.partitions.len(),
             topic,
@@ -66,10 +63,9 @@ impl Reader {
             ends: BTreeMap::new(),
             isolation: args.isolation,
             follow: args.follow,
-            remaining: args.max.unwrap_or(u64::MAX),
-            details: args.details,
+            remaining: args.print.max.unwrap_or(u64::MAX),
+            formatter,
             output: unbuffered_stdout()?,
-            is_terminal: stdout().is_terminal(),
             fetches: 0,
         })
     }
@@ -80,7 +76,7 @@ impl Reader {
         self.ends = if self.follow { BTreeMap::new() } else { ends };
     }
 
-    /// The offset of the next record of each partition. The records before are printed.
+    /// The offset of the next record of each partition. The records before are printed, or do not match.
     pub(super) fn positions(&self) -> &BTreeMap<i32, i64> {
         &self.positions
     }
@@ -214,16 +210,19 @@ impl Reader {
         let at = self.positions.get(&partition).copied().unwrap_or_default();
         let end = self.ends.get(&partition).copied().unwrap_or(i64::MAX);
         for stored in records_of(batch.header(), &payload) {
-            let StoredRecord { offset, timestamp, record } = stored.map_err(PrintError::records)?;
+            let stored = stored.map_err(PrintError::records)?;
+            let offset = stored.offset;
             if offset < at || offset >= end || self.remaining == 0 {
                 continue;
             }
-            self.remaining -= 1;
-            if self.details {
-                lines.bytes.extend(line(partition, offset, timestamp, &record));
-            } else {
-                append_plain_line(&mut lines.bytes, &record, self.is_terminal);
+            let is_printed = match self.formatter.append_undecoded(&mut lines.bytes, partition, &stored) {
+                Some(is_printed) => is_printed,
+                None => self.formatter.append(&mut lines.bytes, partition, &stored).await,
+            };
+            if !is_printed {
+                continue;
             }
+            self.remaining -= 1;
             lines.advance_to(offset.saturating_add(1));
             if lines.is_full() {
                 self.flush(partition, lines)?;

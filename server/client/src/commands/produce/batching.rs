@@ -5,7 +5,10 @@ use std::time::Duration;
 use quorate_consensus::runtime::Clock;
 use quorate_protocol::{builder::NewRecord, compression::Compression};
 
-use super::input_lines::Lines;
+use super::{
+    input_lines::Lines,
+    parser::{LineParser, ParsedLine},
+};
 use crate::records::producer::{EncodedRecords, WriteReport};
 
 /// Keeps the first batches small, so that round robin spreads a short input over the partitions.
@@ -20,6 +23,9 @@ const GROWTH_DIVISOR: usize = 8;
 const SLOW_WRITE_TIME: Duration = Duration::from_secs(1);
 /// An upper estimate of the lengths and deltas in a record, or in one of its headers.
 const FRAMING_BYTES: usize = 16;
+
+/// The write of the previous batch runs on the same thread, and needs a turn for each response.
+const LINES_PER_YIELD: usize = 64;
 
 /// The limit of a batch. It grows during a long input, because each batch costs a round trip and usually an fsync.
 #[derive(Clone, Copy)]
@@ -54,12 +60,6 @@ impl BatchLimit {
     }
 }
 
-pub(super) struct LineBatch {
-    pub(super) records: EncodedRecords,
-    /// The estimated size before compression.
-    pub(super) bytes: usize,
-}
-
 pub(super) struct Batcher {
     pub(super) lines: Lines,
     /// The key and the headers of every record.
@@ -69,9 +69,12 @@ pub(super) struct Batcher {
 }
 
 impl Batcher {
-    /// Waits for a line, and adds those that have been read already. Returns `None` at the end of the input. The error of
-    /// a line follows the batch with the lines before it.
-    pub(super) async fn next(&mut self, limit: BatchLimit) -> Result<Option<LineBatch>, String> {
+    /// Waits for a line, and adds those that have been read already. Returns them with their estimated size before
+    /// compression, or `None` at the end of the input. The error of a line follows the batch with the lines before it.
+    pub(super) async fn next(
+        &mut self,
+        limit: BatchLimit,
+    ) -> Result<Option<(EncodedRecords, usize)>, String> {
         let Some(first) = self.lines.next().await.transpose()? else { return Ok(None) };
         let overhead = overhead_bytes(&self.template);
         let (mut bytes, mut values) = (overhead + first.len(), vec![first]);
@@ -89,8 +92,53 @@ impl Batcher {
                 values.into_iter().map(|value| NewRecord { value: Some(value), ..template.clone() });
             EncodedRecords::new(records.collect(), compression)
         });
-        Ok(Some(LineBatch { records: encoded.await.map_err(|error| error.to_string())??, bytes }))
+        Ok(Some((encoded.await.map_err(|error| error.to_string())??, bytes)))
     }
+}
+
+/// Collects the records of lines that need a parser.
+pub(super) struct ParsingBatcher {
+    pub(super) lines: Lines,
+    pub(super) parser: LineParser,
+    pub(super) clock: Clock,
+    /// The error of the line that has ended the last batch.
+    pub(super) problem: Option<String>,
+}
+
+impl ParsingBatcher {
+    /// As [`Batcher::next`], with the estimated size of the records. There are none if all lines are blank.
+    pub(super) async fn next(
+        &mut self,
+        limit: BatchLimit,
+    ) -> Result<Option<(Vec<ParsedLine>, usize)>, String> {
+        self.problem.take().map_or(Ok(()), Err)?;
+        let Some(first) = self.lines.next().await.transpose()? else { return Ok(None) };
+        let (mut next, now_ms) = (Some(first), self.clock.wall_ms());
+        let (mut parsed, mut count, mut bytes) = (Vec::new(), 0, 0);
+        while let Some(line) = next {
+            match self.parser.parse(&line, now_ms).await {
+                Ok(line) => {
+                    bytes += line.as_ref().map_or(FRAMING_BYTES, |line| record_bytes(&line.record));
+                    parsed.extend(line);
+                }
+                Err(problem) => {
+                    self.problem = Some(problem);
+                    break;
+                }
+            }
+            count += 1;
+            if count % LINES_PER_YIELD == 0 {
+                tokio::task::yield_now().await;
+            }
+            next = self.lines.next_if(|line| limit.admits(count, bytes, FRAMING_BYTES + line.len()));
+        }
+        Ok(Some((parsed, bytes)))
+    }
+}
+
+/// An estimate of the size of a record in a batch.
+pub(super) fn record_bytes(record: &NewRecord) -> usize {
+    overhead_bytes(record) + record.value.as_ref().map_or(0, Vec::len)
 }
 
 /// The size of a record without its value.

@@ -2,21 +2,29 @@
 
 mod batching;
 pub(super) mod input_lines;
+mod parser;
+mod routing;
+
+use std::time::Duration;
 
 use quorate_protocol::{builder::NewRecord, compression::Codec};
+use quorate_schemas::{Part, Schemas};
+use serde_json::json;
 
 use self::{
-    batching::{BatchLimit, Batcher, LineBatch},
+    batching::{BatchLimit, Batcher, ParsingBatcher},
     input_lines::{Lines, SizeLimit},
+    parser::{LineParser, encode_argument},
+    routing::{Progress, Router},
 };
-use super::args::ProduceArgs;
+use super::args::{Input, ProduceArgs};
 use crate::{
     cluster::ClusterClient,
     records::{
         Header, Producer, Written, parse_header,
-        producer::{REQUEST_LIMIT, default_request_limit},
+        producer::{REQUEST_LIMIT, WriteReport, default_request_limit},
     },
-    terminal::plural::plural,
+    terminal::{json, plural::plural},
 };
 
 /// Writes the records and prints their offsets.
@@ -24,6 +32,19 @@ use crate::{
 /// # Errors
 /// The message for the user. Earlier records may have been written.
 pub(crate) async fn run(args: &ProduceArgs, mut cluster: ClusterClient) -> Result<(), String> {
+    let is_jsonl = args.input == Input::Jsonl;
+    let has_separator = args.key_separator.is_some() || args.headers_separator.is_some();
+    if is_jsonl && has_separator {
+        return Err(
+            "--key-separator and --headers-separator are for plain lines, not for --input jsonl".to_owned()
+        );
+    }
+    if !is_jsonl && (args.repartition || args.new_timestamps) {
+        return Err("--repartition and --new-timestamps need --input jsonl".to_owned());
+    }
+    let encodes = is_jsonl || args.formats.is_given();
+    let schemas = encodes.then(|| args.formats.schemas_of(&args.cluster)).transpose()?;
+    let mut router = (encodes || has_separator).then(Router::default);
     let parse =
         |text: &String| parse_header(text).ok_or_else(|| format!("--header '{text}' is not name=value"));
     let headers: Result<Vec<_>, String> = args.headers.iter().map(parse).collect();
@@ -31,53 +52,79 @@ pub(crate) async fn run(args: &ProduceArgs, mut cluster: ClusterClient) -> Resul
     producer.acks = if args.acks == "all" { -1 } else { 1 };
     producer.compression = Codec::from_name(&args.compression).unwrap_or(Codec::None).into();
     producer.auto_create = true;
-    let outcome = write_input(&mut producer, args, &headers?).await;
-    report(&producer, &args.topic);
+    producer.isolates_invalid = router.is_some();
+    let outcome =
+        write_input(&mut producer, args, &headers?, &schemas.unwrap_or_default(), router.as_mut()).await;
     let written: u64 = producer.written().values().map(|written| written.count).sum();
+    let is_single = args.value.is_some() || args.tombstone;
+    let routed = router.map(|router| router.progress).filter(|_| !is_single);
+    let is_routed = routed.is_some();
+    let progress = routed.unwrap_or(Progress { line: written, later_lines: Vec::new() });
+    report(&producer, &args.topic);
+    json::print(json!({
+        "topic": args.topic,
+        "record_count": written,
+        "acknowledged_line": (!is_single).then_some(progress.line),
+        "acknowledged_later_lines": progress.later_lines,
+    }));
     match outcome {
-        Ok(()) if written == 0 => outputln!("no records written: standard input is empty"),
+        Ok(()) if written == 0 => textln!("no records written: standard input is empty"),
         Ok(()) => {}
+        Err(problem) if written == 0 && is_routed => {
+            return Err(format!("{problem}; no record is acknowledged"));
+        }
         Err(problem) if written == 0 => return Err(problem),
-        Err(problem) => return Err(format!("{problem}; the input is acknowledged up to line {written}")),
+        Err(problem) => return Err(format!("{problem}; {}", progress.describe())),
     }
     Ok(())
 }
 
-/// Writes `--value`, a tombstone, or the lines of standard input in their order.
+/// Writes `--value`, a tombstone, or the lines of standard input in their order. They are parsed only with a `router`.
 async fn write_input(
     producer: &mut Producer<'_>,
     args: &ProduceArgs,
     headers: &[Header],
+    schemas: &Schemas,
+    router: Option<&mut Router>,
 ) -> Result<(), String> {
-    let template = NewRecord {
-        key: args.key.clone().map(String::into_bytes),
-        headers: headers.to_vec(),
-        ..NewRecord::default()
-    };
+    let key = encode_argument(args, schemas, Part::Key, args.key.as_deref()).await?;
+    let template = NewRecord { key, headers: headers.to_vec(), ..NewRecord::default() };
     let clock = producer.cluster.runtime.clock.clone();
     if args.value.is_some() || args.tombstone {
-        let value = args.value.clone().map(String::into_bytes);
+        let value = encode_argument(args, schemas, Part::Value, args.value.as_deref()).await?;
         return producer.write(vec![NewRecord { timestamp: clock.wall_ms(), value, ..template }]).await;
     }
+    let start = |limit| Lines::start(limit).map_err(|error| format!("cannot read standard input: {error}"));
     let limit = line_limit(producer).await?;
-    let lines = Lines::start(limit).map_err(|error| format!("cannot read standard input: {error}"))?;
-    let batcher = Batcher { lines, template, compression: producer.compression, clock };
-    write_batches(producer, batcher).await
+    if let Some(router) = router {
+        let parser = LineParser::new(args, schemas, template).await?;
+        // A line may be several times as long as its record.
+        let limit = SizeLimit { bytes: limit.bytes.max(default_request_limit()), key: "the limit of a line" };
+        let mut batcher = ParsingBatcher { lines: start(limit)?, parser, clock, problem: None };
+        let write = async |lines| router.write(producer, lines).await;
+        return write_batches(async |limit| batcher.next(limit).await, write).await;
+    }
+    let mut batcher =
+        Batcher { lines: start(limit)?, template, compression: producer.compression, clock: clock.clone() };
+    let write = async |records| {
+        let begun = clock.now();
+        let report = producer.write_encoded(records).await?;
+        Ok((clock.now().since(begun), report))
+    };
+    write_batches(async |limit| batcher.next(limit).await, write).await
 }
 
 /// Prepares each batch during the write of the one before. Only one is in flight, so that no line follows a rejected one.
-async fn write_batches(producer: &mut Producer<'_>, mut batcher: Batcher) -> Result<(), String> {
-    let (clock, mut limit) = (batcher.clock.clone(), BatchLimit::default());
-    let mut next = batcher.next(limit).await;
-    while let Some(LineBatch { records, bytes }) = next? {
-        let write = async {
-            let begun = clock.now();
-            let report = producer.write_encoded(records).await?;
-            Ok::<_, String>((clock.now().since(begun), report))
-        };
+async fn write_batches<T>(
+    mut read: impl AsyncFnMut(BatchLimit) -> Result<Option<(T, usize)>, String>,
+    mut write: impl AsyncFnMut(T) -> Result<(Duration, WriteReport), String>,
+) -> Result<(), String> {
+    let mut limit = BatchLimit::default();
+    let mut next = read(limit).await;
+    while let Some((records, bytes)) = next? {
         // An error of the input must not cancel the write.
-        let read = async { Ok(batcher.next(limit).await) };
-        let ((write_time, report), following) = tokio::try_join!(write, read)?;
+        let following = async { Ok(read(limit).await) };
+        let ((write_time, report), following) = tokio::try_join!(write(records), following)?;
         limit.adapt(bytes, write_time, report);
         next = following;
     }
@@ -94,10 +141,13 @@ async fn line_limit(producer: &mut Producer<'_>) -> Result<SizeLimit, String> {
 }
 
 fn report(producer: &Producer<'_>, topic: &str) {
+    json::print(json!({ "partitions": [] }));
     for (partition, Written { first_offset: first, last_offset: last, count }) in producer.written() {
         let records = plural(*count, "record");
         let place =
             if *count == 1 { format!(" at offset {first}") } else { format!(", offsets {first} to {last}") };
-        outputln!("written to {topic}, partition {partition}: {records}{place}");
+        textln!("written to {topic}, partition {partition}: {records}{place}");
+        let item = json!({ "partition": partition, "record_count": count, "first_offset": first, "last_offset": last });
+        json::push("partitions", item);
     }
 }

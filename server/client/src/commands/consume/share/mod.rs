@@ -20,6 +20,7 @@ use self::{
     fetcher::{Fetched, Fetcher},
     printer::Printer,
 };
+use super::formatter::Formatter;
 use crate::{
     cluster::{ClusterClient, TopicDescription},
     commands::args::ConsumeArgs,
@@ -42,6 +43,7 @@ pub(super) async fn consume(
     topic: TopicDescription,
     args: &ConsumeArgs,
     group: &str,
+    formatter: Formatter,
 ) -> Result<(), String> {
     let mut is_new = false;
     if args.from_beginning {
@@ -53,7 +55,7 @@ pub(super) async fn consume(
     }
     let mut consumer = ShareConsumer {
         signals: Signals::new().map_err(|error| format!("cannot install signal handlers: {error}"))?,
-        printer: Printer::new(args, cluster.runtime.tasks.clone())?,
+        printer: Printer::new(args, formatter, cluster.runtime.tasks.clone())?,
         fetcher: Fetcher::new(ShareMember::new(&cluster, group), topic, args.follow),
         cluster,
     };

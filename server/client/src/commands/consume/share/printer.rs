@@ -2,7 +2,6 @@
 
 use std::{
     fs::File,
-    io::{IsTerminal as _, stdout},
     sync::{
         Arc,
         atomic::{AtomicI64, Ordering::Relaxed},
@@ -17,12 +16,9 @@ use quorate_protocol::{
 use crate::{
     commands::{
         args::ConsumeArgs,
-        consume::{
-            line_buffer::LineBuffer,
-            output::{append_plain_line, line, unbuffered_stdout},
-        },
+        consume::{formatter::Formatter, line_buffer::LineBuffer, output::unbuffered_stdout},
     },
-    records::{StoredRecord, decompress, records_of, whole_batches},
+    records::{decompress, records_of, whole_batches},
     terminal::output::record_error,
 };
 
@@ -30,19 +26,17 @@ pub(super) struct Printer {
     /// The number of records that `--max` still permits.
     pub(super) remaining: u64,
     topic: String,
-    details: bool,
-    is_terminal: bool,
+    formatter: Formatter,
     output: Arc<File>,
     tasks: TaskScope,
 }
 
 impl Printer {
-    pub(super) fn new(args: &ConsumeArgs, tasks: TaskScope) -> Result<Self, String> {
+    pub(super) fn new(args: &ConsumeArgs, formatter: Formatter, tasks: TaskScope) -> Result<Self, String> {
         Ok(Self {
-            remaining: args.max.unwrap_or(u64::MAX),
+            remaining: args.print.max.unwrap_or(u64::MAX),
             topic: args.topic.clone(),
-            details: args.details,
-            is_terminal: stdout().is_terminal(),
+            formatter,
             output: Arc::new(unbuffered_stdout()?),
             tasks,
         })
@@ -71,7 +65,7 @@ impl Printer {
             })?;
         }
         if self.remaining > 0 {
-            // The other acquired offsets have markers, or the cleaner has removed their records.
+            // The other acquired offsets have markers or records that do not match, or the cleaner has removed their records.
             position.store(i64::MAX, Relaxed);
         }
         Ok(())
@@ -89,20 +83,17 @@ impl Printer {
         }
         let payload = decompress(batch, STORED_BYTES_MAX).await?;
         for stored in records_of(batch.header(), &payload) {
-            let StoredRecord { offset, timestamp, record } = stored.map_err(|error| error.to_string())?;
+            let stored = stored.map_err(|error| error.to_string())?;
+            let offset = stored.offset;
             // A batch also has the records of other members.
             let mut acquired = data.acquired_records.iter();
             if self.remaining == 0
                 || !acquired.any(|own| (own.first_offset..=own.last_offset).contains(&offset))
+                || !self.formatter.append(&mut lines.bytes, data.partition_index, &stored).await
             {
                 continue;
             }
             self.remaining -= 1;
-            if self.details {
-                lines.bytes.extend(line(data.partition_index, offset, timestamp, &record));
-            } else {
-                append_plain_line(&mut lines.bytes, &record, self.is_terminal);
-            }
             lines.advance_to(offset.saturating_add(1));
         }
         Ok(())

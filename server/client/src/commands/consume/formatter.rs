@@ -1,0 +1,234 @@
+//! Decodes and filters records, and formats those that match as lines.
+
+use std::{
+    borrow::Cow,
+    collections::BTreeSet,
+    io::{IsTerminal as _, stdout},
+    ops::RangeInclusive,
+};
+
+use quorate_schemas::{
+    DecodedRecord, Field, Filter, Format, RecordDecoder, RecordInput, Schemas, TextSearch,
+};
+
+use super::output::{append_details, append_plain_line};
+use crate::{
+    commands::args::{Layout, PrintArgs},
+    records::StoredRecord,
+    terminal::escape::escaped_bytes,
+};
+
+/// The number of different reasons that are reported for records on which the filter fails.
+const REASONS_MAX: usize = 10;
+/// The bytes of such a record in the report.
+const EXCERPT_BYTES: usize = 80;
+
+pub(in crate::commands) struct Formatter {
+    layout: Layout,
+    is_terminal: bool,
+    timestamps: RangeInclusive<i64>,
+    /// `None` prints the bytes as they are.
+    decoder: Option<RecordDecoder>,
+    key_format: Format,
+    value_format: Format,
+    selection: Selection,
+}
+
+impl Formatter {
+    /// Records are decoded only with `schemas`.
+    pub(in crate::commands) fn new(
+        args: &PrintArgs,
+        layout: Layout,
+        topic: &str,
+        schemas: Option<&Schemas>,
+    ) -> Result<Self, String> {
+        if args.since.zip(args.until).is_some_and(|(since, until)| since >= until) {
+            return Err("--since must be earlier than --until".to_owned());
+        }
+        let (key_format, value_format) = (args.formats.key(), args.formats.value());
+        let filter = args.filter.as_deref().map(Filter::parse).transpose();
+        Ok(Self {
+            layout,
+            is_terminal: stdout().is_terminal(),
+            timestamps: args.since.unwrap_or(i64::MIN)..=args.until.map_or(i64::MAX, |until| until - 1),
+            decoder: schemas.map(|schemas| schemas.decoder(topic, &key_format, &value_format)).transpose()?,
+            key_format,
+            value_format,
+            selection: Selection {
+                filter: filter.map_err(|problem| format!("--filter: {problem}"))?,
+                search: args.contains.as_deref().map(TextSearch::new),
+                keeps_undecided: false,
+                reported: BTreeSet::new(),
+            },
+        })
+    }
+
+    /// A group does not read a skipped record again. So its member prints those on which the filter fails, and neither an
+    /// outage of the registry nor a wrong type in the expression loses any.
+    pub(super) fn for_member(mut self) -> Self {
+        self.selection.keeps_undecided = true;
+        self
+    }
+
+    /// Returns whether [`Formatter::append`] would append the record.
+    pub(super) async fn matches(&mut self, partition: i32, stored: &StoredRecord<'_>) -> bool {
+        if !self.timestamps.contains(&stored.timestamp) {
+            return false;
+        }
+        match &mut self.decoder {
+            Some(decoder) if self.selection.filter.is_some() || self.selection.search.is_some() => {
+                self.selection.matches(&decoder.decode(input(partition, stored)).await)
+            }
+            _ => true,
+        }
+    }
+
+    /// Appends the line of a record. Returns false if the record does not match.
+    pub(in crate::commands) async fn append(
+        &mut self,
+        lines: &mut Vec<u8>,
+        partition: i32,
+        stored: &StoredRecord<'_>,
+    ) -> bool {
+        if let Some(matches) = self.append_undecoded(lines, partition, stored) {
+            return matches;
+        }
+        let Some(decoder) = &mut self.decoder else { return false };
+        let decoded = decoder.decode(input(partition, stored)).await;
+        let matches = self.selection.matches(&decoded);
+        if matches {
+            self.append_decoded(lines, stored, &decoded);
+        }
+        matches
+    }
+
+    /// As [`Formatter::append`], without the cost of a future. Returns `None` if the record must be decoded.
+    #[inline]
+    pub(super) fn append_undecoded(
+        &self,
+        lines: &mut Vec<u8>,
+        partition: i32,
+        stored: &StoredRecord<'_>,
+    ) -> Option<bool> {
+        if !self.timestamps.contains(&stored.timestamp) {
+            return Some(false);
+        }
+        match self.layout {
+            _ if self.decoder.is_some() => return None,
+            Layout::Details => {
+                append_details(lines, partition, stored, (stored.record.key, stored.record.value))
+            }
+            _ => append_plain_line(lines, stored.record.value, self.is_terminal),
+        }
+        Some(true)
+    }
+
+    /// Adds the outcome of its transaction to the last line, unless that has only a value.
+    pub(in crate::commands) fn mark(&self, lines: &mut Vec<u8>, outcome: &str) {
+        match self.layout {
+            Layout::Value => {}
+            Layout::Details => append_column(lines, &format!("transaction {outcome}")),
+            Layout::Jsonl => {
+                lines.truncate(lines.len().saturating_sub("}\n".len()));
+                lines.extend_from_slice(format!(",\"transaction\":\"{outcome}\"}}\n").as_bytes());
+            }
+        }
+    }
+
+    fn append_decoded(&self, lines: &mut Vec<u8>, stored: &StoredRecord<'_>, decoded: &DecodedRecord<'_>) {
+        let DecodedRecord { partition, offset, key, value, .. } = decoded;
+        match self.layout {
+            Layout::Value => {
+                if let Some(problem) = problem("value", value) {
+                    errorln!("quorate: partition {partition}, offset {offset}: {problem}");
+                }
+                // Bytes that should have been JSON must not break the lines of a pipe.
+                let escapes = self.is_terminal || value.problem().is_some();
+                append_plain_line(lines, shown(value, &self.value_format).as_deref(), escapes);
+            }
+            Layout::Details => {
+                let texts = (shown(key, &self.key_format), shown(value, &self.value_format));
+                append_details(lines, *partition, stored, (texts.0.as_deref(), texts.1.as_deref()));
+                for (name, field) in [("key", key), ("value", value)] {
+                    if let Some(problem) = problem(name, field) {
+                        append_column(lines, &problem);
+                    }
+                }
+            }
+            Layout::Jsonl => append_plain_line(lines, Some(decoded.json_line().as_bytes()), false),
+        }
+    }
+}
+
+/// `--filter` and `--contains`.
+struct Selection {
+    filter: Option<Filter>,
+    search: Option<TextSearch>,
+    keeps_undecided: bool,
+    reported: BTreeSet<String>,
+}
+
+impl Selection {
+    fn matches(&mut self, record: &DecodedRecord<'_>) -> bool {
+        if self.search.as_ref().is_some_and(|search| !search.matches(record)) {
+            return false;
+        }
+        let filtered = self.filter.as_ref().map_or(Ok(true), |filter| filter.matches(record));
+        filtered.unwrap_or_else(|failure| self.handle_failure(record, &failure))
+    }
+
+    /// Returns whether a record on which the filter has failed is printed.
+    fn handle_failure(&mut self, record: &DecodedRecord<'_>, failure: &str) -> bool {
+        let mut fields = [("value", &record.value), ("key", &record.key)].into_iter();
+        let undecoded = fields.find_map(|(name, field)| Some((problem(name, field)?, field.bytes()?)));
+        let (reason, bytes) = match undecoded {
+            Some((problem, bytes)) => {
+                let excerpt = escaped_bytes(bytes.get(..EXCERPT_BYTES).unwrap_or(bytes));
+                (problem, format!("; it begins with {excerpt}"))
+            }
+            None => (failure.to_owned(), String::new()),
+        };
+        // The rest of a reason often quotes the record.
+        let kind = reason.split(": ").take(2).collect();
+        if self.reported.len() < REASONS_MAX && self.reported.insert(kind) {
+            let DecodedRecord { partition, offset, .. } = record;
+            let action = if self.keeps_undecided { "printed" } else { "skipped" };
+            errorln!(
+                "quorate: records on which --filter fails are {action}, as offset {offset} of partition {partition}: {reason}{bytes}"
+            );
+            if self.reported.len() == REASONS_MAX {
+                errorln!("quorate: further failures of --filter are not reported");
+            }
+        }
+        self.keeps_undecided
+    }
+}
+
+fn input<'a>(partition: i32, stored: &StoredRecord<'a>) -> RecordInput<'a> {
+    RecordInput::new(partition, stored.offset, stored.timestamp, stored.record)
+}
+
+/// The reason why a key or a value is not decoded, with the id of its schema.
+fn problem(name: &str, field: &Field<'_>) -> Option<String> {
+    let problem = field.problem()?;
+    let id = field.schema_id().map(|id| format!(" with schema id {id}")).unwrap_or_default();
+    Some(format!("{name}{id} not decoded: {problem}"))
+}
+
+/// The decoded text of a field. Text and JSON that were only detected keep their bytes, as without decoding.
+fn shown<'a>(field: &'a Field<'_>, format: &Format) -> Option<Cow<'a, [u8]>> {
+    let is_detected = *format == Format::Auto && matches!(field.format(), "text" | "json");
+    let text = if is_detected || field.problem().is_some() { None } else { field.text() };
+    match text {
+        Some(Cow::Borrowed(text)) => Some(text.as_bytes().into()),
+        Some(Cow::Owned(text)) => Some(text.into_bytes().into()),
+        None => field.bytes().map(Cow::Borrowed),
+    }
+}
+
+/// Adds a column to the last line.
+fn append_column(lines: &mut Vec<u8>, text: &str) {
+    lines.pop();
+    lines.push(b'\t');
+    append_plain_line(lines, Some(text.as_bytes()), true);
+}

@@ -1,0 +1,230 @@
+//! `--last`: finds the newest matching records from the ends of the partitions backwards, and then prints them in order.
+//!
+//! Within a partition, a higher offset is newer. Of the newest remaining records of the partitions, the latest timestamp is.
+//! The search keeps only the places of records, so the memory does not depend on their sizes.
+
+use std::{
+    collections::{BTreeMap, BinaryHeap, VecDeque},
+    ops::Range,
+};
+
+use quorate_consensus::ids::{LeaderEpoch, Offset};
+use quorate_protocol::{
+    batch::Batch,
+    builder::{BatchBuilder, NewRecord},
+    compression::{Codec, STORED_BYTES_MAX},
+};
+
+use super::{
+    formatter::Formatter,
+    output::{FULL_BYTES, print_lines},
+};
+use crate::{
+    cluster::ClusterClient,
+    offsets::{EARLIEST, Isolation},
+    records::{Outcome, StoredRecord, TopicReader, decompress, records_of},
+};
+
+const FETCH_BYTES: i32 = 1 << 20;
+/// The matches that all partitions together keep for the merge, in 24 bytes each.
+const MATCHES_MAX: usize = 1 << 19;
+/// The least number of offsets in a step backwards, and of matches that a partition may keep.
+const STEP_MIN: usize = 64;
+/// The records that are read again together, to print those of several partitions in order. A larger one is read alone.
+const CHUNK_BYTES: u64 = 16 << 20;
+/// An estimate of the memory of a kept record without its fields, and of a header without its name and value.
+const OVERHEAD_BYTES: usize = 192;
+
+#[derive(Clone, Copy)]
+pub(super) struct Place {
+    partition: i32,
+    offset: i64,
+    bytes: u32,
+}
+
+pub(super) struct Search<'a> {
+    pub(super) cluster: &'a mut ClusterClient,
+    pub(super) topic: TopicReader,
+    pub(super) isolation: Isolation,
+}
+
+/// The search in one partition.
+struct Cursor {
+    partition: i32,
+    /// The offsets that are not searched yet.
+    unread: Range<i64>,
+    /// The number of offsets in the next step. It grows, because compaction and filters leave gaps of any length.
+    step: i64,
+    /// The timestamps and places of the matches above `unread` that the merge has not taken, the newest last.
+    matches: VecDeque<(i64, Place)>,
+}
+
+impl Search<'_> {
+    /// Returns the places of the newest `count` matches in the ranges of the partitions, the oldest first.
+    pub(super) async fn find(
+        &mut self,
+        ranges: BTreeMap<i32, Range<i64>>,
+        count: usize,
+        formatter: &mut Formatter,
+    ) -> Result<Vec<Place>, String> {
+        let share = |total: usize| (total / ranges.len().max(1)).max(STEP_MIN);
+        let (step, matches_max) = (i64::try_from(share(count)).unwrap_or(i64::MAX), share(MATCHES_MAX));
+        let cursor = |(partition, unread)| Cursor { partition, unread, step, matches: VecDeque::new() };
+        let mut cursors = Vec::from_iter(ranges.into_iter().map(cursor));
+        // Each cursor with a match is in `heads` by its timestamp, or in `advanced`.
+        let (mut heads, mut advanced) = (BinaryHeap::new(), Vec::from_iter(0..cursors.len()));
+        let mut places = Vec::new();
+        while places.len() < count {
+            while let Some(index) = advanced.pop() {
+                let Some(cursor) = cursors.get_mut(index) else { continue };
+                self.refill(cursor, matches_max.min(count - places.len()), formatter).await?;
+                heads.extend(cursor.matches.back().map(|(timestamp, _)| (*timestamp, index)));
+            }
+            let Some((_, index)) = heads.pop() else { break };
+            let newest = cursors.get_mut(index).and_then(|cursor| cursor.matches.pop_back());
+            places.extend(newest.map(|(_, place)| place));
+            advanced.push(index);
+        }
+        places.reverse();
+        Ok(places)
+    }
+
+    /// Prints the records at `places` in that order, and returns their number. Retention or compaction may have removed some.
+    pub(super) async fn print(
+        &mut self,
+        mut places: &[Place],
+        formatter: &mut Formatter,
+    ) -> Result<u64, String> {
+        let (mut lines, mut printed) = (Vec::new(), 0);
+        while !places.is_empty() {
+            let mut bytes = 0;
+            let fitting = places.iter().take_while(|place| {
+                bytes += u64::from(place.bytes);
+                bytes <= CHUNK_BYTES
+            });
+            let chunk;
+            (chunk, places) = places.split_at(fitting.count().max(1));
+            let copies = self.read_again(chunk).await?;
+            for place in chunk {
+                let copy = copies.get(&(place.partition, place.offset));
+                let Some((batch, _)) = copy.and_then(|copy| Batch::split_first(copy).ok()) else { continue };
+                for stored in records_of(batch.header(), batch.payload()).flatten() {
+                    printed += u64::from(formatter.append(&mut lines, place.partition, &stored).await);
+                }
+                if lines.len() >= FULL_BYTES {
+                    print_lines(&mut lines)?;
+                }
+            }
+            print_lines(&mut lines)?;
+        }
+        Ok(printed)
+    }
+
+    /// Steps backwards until the cursor has a match, or has reached the start of its range.
+    async fn refill(
+        &mut self,
+        cursor: &mut Cursor,
+        matches_max: usize,
+        formatter: &mut Formatter,
+    ) -> Result<(), String> {
+        let Cursor { partition, unread, step, matches } = cursor;
+        while matches.is_empty() && !unread.is_empty() {
+            let from = unread.end.saturating_sub(*step).max(unread.start);
+            let (mut at, mut searched_from) = (from, from);
+            while at < unread.end {
+                let visit = async |stored: &StoredRecord<'_>| {
+                    if formatter.matches(*partition, stored).await {
+                        let place =
+                            Place { partition: *partition, offset: stored.offset, bytes: weight(stored) };
+                        matches.push_back((stored.timestamp, place));
+                    }
+                    if matches.len() > matches_max {
+                        searched_from = matches.pop_front().map_or(from, |(_, dropped)| dropped.offset + 1);
+                    }
+                };
+                at = self.read(*partition, at..unread.end, visit).await?;
+            }
+            *step = if searched_from == from { step.saturating_mul(4) } else { unread.end - searched_from };
+            unread.end = searched_from;
+        }
+        Ok(())
+    }
+
+    /// Returns a batch with only its record for each place.
+    async fn read_again(&mut self, places: &[Place]) -> Result<BTreeMap<(i32, i64), Vec<u8>>, String> {
+        let mut offsets = BTreeMap::<i32, Vec<i64>>::new();
+        for place in places {
+            offsets.entry(place.partition).or_default().push(place.offset);
+        }
+        let mut copies = BTreeMap::new();
+        for (partition, offsets) in offsets {
+            let mut wanted = offsets.as_slice();
+            while let (Some(first), Some(last)) = (wanted.first(), wanted.last()) {
+                let visit = async |stored: &StoredRecord<'_>| {
+                    if wanted.binary_search(&stored.offset).is_ok() {
+                        copies.insert((partition, stored.offset), copy(stored));
+                    }
+                };
+                let reached = self.read(partition, *first..last + 1, visit).await?;
+                wanted = wanted.split_at(wanted.partition_point(|offset| *offset < reached)).1;
+            }
+        }
+        Ok(copies)
+    }
+
+    /// Visits the records of one fetch that are in `range`, and returns the offset of the next fetch.
+    async fn read(
+        &mut self,
+        partition: i32,
+        range: Range<i64>,
+        mut visit: impl AsyncFnMut(&StoredRecord<'_>),
+    ) -> Result<i64, String> {
+        let Some(fetched) = self.topic.read(self.cluster, partition, range.start, FETCH_BYTES).await? else {
+            // Retention has moved the start of the log, or a truncation its end.
+            let starts = self.topic.offsets(self.cluster, &[partition], EARLIEST).await?;
+            return Ok(starts.into_values().find(|start| *start > range.start).unwrap_or(range.end));
+        };
+        let name = &self.topic.topic.name;
+        let invalid =
+            |error: String| format!("partition {partition} of topic '{name}': invalid records: {error}");
+        let mut next = range.start + 1;
+        for (batch, outcome) in fetched.to_vec() {
+            let header = batch.header();
+            if header.base_offset.0 >= range.end {
+                return Ok(range.end);
+            }
+            next = next.max(header.next_offset().0);
+            batch.check_crc().map_err(|error| invalid(error.to_string()))?;
+            let is_hidden = self.isolation == Isolation::ReadCommitted && outcome != Outcome::Committed;
+            if is_hidden || header.attributes.is_control() {
+                continue;
+            }
+            let payload = decompress(&batch, STORED_BYTES_MAX).await.map_err(invalid)?;
+            for stored in records_of(header, &payload) {
+                let stored = stored.map_err(|error| invalid(error.to_string()))?;
+                if range.contains(&stored.offset) {
+                    visit(&stored).await;
+                }
+            }
+        }
+        Ok(next)
+    }
+}
+
+fn weight(stored: &StoredRecord<'_>) -> u32 {
+    let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    let record = &stored.record;
+    let headers = record.headers.map(|header| OVERHEAD_BYTES + header.name.len() + length(header.value));
+    let bytes = OVERHEAD_BYTES + length(record.key) + length(record.value) + headers.sum::<usize>();
+    u32::try_from(bytes).unwrap_or(u32::MAX)
+}
+
+fn copy(stored: &StoredRecord<'_>) -> Vec<u8> {
+    let StoredRecord { offset, timestamp, record } = *stored;
+    let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
+    let headers = record.headers.map(|header| (header.name.to_vec(), owned(header.value))).collect();
+    BatchBuilder::new(Codec::None.into())
+        .position(Offset(offset), LeaderEpoch::NONE)
+        .record(&NewRecord { timestamp, key: owned(record.key), value: owned(record.value), headers })
+        .build_uncompressed()
+}
