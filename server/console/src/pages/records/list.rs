@@ -77,8 +77,7 @@ fn form(context: &Context, last_partition: i32, filter_error: Option<&str>) -> M
 }
 
 fn filter_field(expression: &str, error: Option<&str>) -> Markup {
-    const EXAMPLES: [&str; 3] =
-        ["value.total > 100", r#"key.startsWith("eu-")"#, r#"headers.source == "web""#];
+    const EXAMPLES: [&str; 3] = ["value.total > 100", r#"key == "eu-7""#, r#"headers.via == "web""#];
     html! {
         div.field {
             label for="field-filter" { "Filter" }
