@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use quorate_client::resource_configs::{self, Resource};
-use quorate_metadata::configs::ConfigScope;
+use quorate_metadata::configs::{ConfigScope, keys::LOG_RETENTION_MS};
 
 use super::{
     fields::{Edit, is_secret},
@@ -48,7 +48,7 @@ async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
 fn key_selection(target: &Resource) -> Markup {
     let fields = html! {
         @if let Some((name, value)) = owner::parameter(target) { (ui::hidden(name, &value)) }
-        (Field::text("key", "Key", "").placeholder("log.retention.ms").required())
+        (Field::text("key", "Key", "").placeholder(LOG_RETENTION_MS.name).required())
     };
     ui::filters(ALTER_PATH, "Continue", fields)
 }

@@ -2,7 +2,7 @@
 
 use maud::{Markup, Render, html};
 use quorate_client::resource_configs::{self, Config, Resource};
-use quorate_metadata::configs::{Kind, broker_keys};
+use quorate_metadata::configs::{Kind, broker_keys, keys::topic::CLEANUP_POLICY};
 
 use super::table;
 use crate::{
@@ -54,7 +54,7 @@ impl Edit {
     pub(in crate::pages) fn fields(&self, inherit: &str, advice: impl Render) -> Markup {
         let Self { key, current, value, inherits, failure } = self;
         let deletes_records = ["retention.", "log.retention."].iter().any(|prefix| key.starts_with(prefix))
-            || key.ends_with("cleanup.policy");
+            || key.ends_with(CLEANUP_POLICY.name);
         html! {
             (failure)
             @if let Some(current) = current {

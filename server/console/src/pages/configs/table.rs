@@ -55,10 +55,13 @@ fn table(configs: &[Config], owner: &Resource, params: &Params) -> Markup {
         .unsorted("");
     let mut table = list.table("Configs");
     for (_, config) in list.all() {
-        let edit = if config.is_read_only {
-            ui::muted("needs a restart")
-        } else {
-            ui::button(&owner::alter_url(owner, &config.key), "Edit", Tone::Neutral)
+        let edit = html! {
+            @if ignored_reason(&config.key).is_some() {
+                (ui::muted("no effect"))
+            } @else if config.is_read_only {
+                (ui::muted("only in the file"))
+            }
+            @if !config.is_read_only { (ui::button(&owner::alter_url(owner, &config.key), "Edit", Tone::Neutral)) }
         };
         table.row(&[&ui::text(&config.key), &value(config), &source(config), &edit]);
     }
@@ -89,7 +92,6 @@ pub(super) fn source(config: &Config) -> Markup {
         span {
             (ui::badge(if config.is_override { Tone::Info } else { Tone::Neutral }, config.source()))
             @if let Some(key) = &config.broker_key { " " (ui::muted(ui::text(key))) }
-            @if ignored_reason(&config.key).is_some() { " " (ui::muted("has no effect")) }
         }
     }
 }

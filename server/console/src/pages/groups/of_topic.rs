@@ -26,7 +26,6 @@ struct Consumer {
     id: String,
     state: String,
     protocol: &'static str,
-    partitions: usize,
     summary: Summary,
 }
 
@@ -73,12 +72,6 @@ async fn read(
                         .unwrap_or_default(),
                     id,
                     protocol: detailed.report.protocol,
-                    partitions: detailed
-                        .report
-                        .partitions
-                        .iter()
-                        .filter(|one| one.committed.is_some())
-                        .count(),
                     summary: Summary::new(&report),
                 }),
                 Err(ErrorCode::GROUP_ID_NOT_FOUND) => {}
@@ -107,16 +100,14 @@ fn table(consumers: &[Consumer], params: &Params, empty: Markup) -> Markup {
         .column("State", |one| &one.state)
         .column("Protocol", |one| one.protocol)
         .optional("#Members", |one| one.summary.members)
-        .column("#Offsets", |one| one.partitions)
         .optional("#Lag", |one| one.summary.lag);
     let mut table = list.table("Consumers");
-    for Consumer { id, state, protocol, partitions, summary } in list.page() {
+    for Consumer { id, state, protocol, summary } in list.page() {
         table.row(&[
             &ui::link(&ui::url("/group", &[("id", id), ("q", params.text("name"))]), id),
             &cells::state(state),
             protocol,
             &summary.members_cell(),
-            &ui::number(*partitions),
             &summary.lag_cell,
         ]);
     }
@@ -124,7 +115,7 @@ fn table(consumers: &[Consumer], params: &Params, empty: Markup) -> Markup {
         (table.or(empty))
         (list.links())
         @if !consumers.is_empty() {
-            p.hint { "Members, offsets and lag are those in this topic. Consumers without a group are not listed." }
+            p.hint { "Members and lag are those in this topic. Consumers without a group are not listed." }
         }
     }
 }
