@@ -63,8 +63,8 @@ test("light and dark follow the system, with the contrast of WCAG AA", async ({ 
 async function pagesWithTopic(cluster, topic) {
   await cluster.createTopic(topic);
   await cluster.produce(topic, [{ key: HOSTILE, value: "x".repeat(5000), headers: [[topic, topic]] }]);
-  const paths = ["/topic?name=", "/topic/delete?name=", "/records?topic=", "/records/produce?topic="];
-  return [...SECTIONS, ...paths.map((path) => path + topic)];
+  const paths = ["/topic?name=", "/topic/delete?name=", "/topic/consumers?name=", "/records?topic=", "/records/produce?topic="];
+  return [...SECTIONS, "/broker?id=1&q=listener", ...paths.map((path) => path + topic)];
 }
 
 async function open(page, path) {

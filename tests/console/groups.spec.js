@@ -146,14 +146,14 @@ test("any group id stays text in pages, URLs and commands", async ({ page, clust
   for (const id of [HOSTILE, "--g/../$(false)&id=#\r\n x\n\r", "..", "g-long".repeat(1000)]) {
     await commit(cluster, "g-names", id, 0);
     await page.goto(`/groups?${new URLSearchParams({ q: id.slice(0, 6) })}`);
-    await page.getByRole("table").getByRole("link").first().click();
+    await page.locator("tbody").getByRole("link").first().click();
     await page.getByRole("link", { name: "Reset offsets" }).click();
     await page.getByLabel("Target").selectOption("Log end");
     await press(page, "Preview");
     await cluster.shell(await shownCommand(page));
     await page.getByRole("link", { name: "Cancel" }).click();
     await expect(tile(page, "Lag")).toHaveText("0");
-    await page.getByRole("link", { name: "Delete" }).click();
+    await page.getByRole("link", { name: "Delete", exact: true }).click();
     await confirm(page, await page.locator("label code").innerText());
     await expect(page.getByRole("status")).toContainText("Deleted group");
     await expect(cluster.quorate(["group", "describe", "--", id])).rejects.toThrow();

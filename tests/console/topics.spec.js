@@ -61,12 +61,12 @@ test("partitions are paged, with their offsets and sizes", async ({ page, cluste
   await cluster.createTopic("sixty", { partitions: 60 });
   await cluster.produce("sixty", ["a", "b", "c".repeat(1950)], { partition: 50 });
   await page.goto("/topics?q=SIXT");
-  await expect(tableRows(page, "Topics").getByRole("cell")).toContainText(["sixty", "in sync", "60", "3", /^2(\.\d)? KiB/]);
+  await expect(tableRows(page, "Topics").getByRole("cell")).toContainText(["sixty", "in sync", "60", "3", "3", /^2(\.\d)? KiB/]);
   await follow(page, "sixty");
   await expect(tableRows(page, "Partitions")).toHaveCount(50);
   await follow(page, "Next");
   const three = /^\d, \d, \d$/;
-  const cells = ["50", "in sync", /^\d \(epoch/, three, three, "0", "3", /^2(\.\d)? KiB/];
+  const cells = ["50", "in sync", /^\d \(epoch/, three, three, "0", "3", "3", /^2(\.\d)? KiB/];
   await expect(tableRows(page, "Partitions").first().getByRole("cell")).toHaveText(cells);
 });
 
@@ -94,7 +94,7 @@ test("the rates follow a producer", async ({ page, cluster }) => {
   await page.goto("/topic?name=rated");
   await expect(page.getByRole("region", { name: "Records" })).toContainText(/Produced [1-9]/);
   await page.goto("/topics?q=rated");
-  const rate = tableRows(page, "Topics").locator("[data-label=Records]");
+  const rate = tableRows(page, "Topics").locator('[data-label="Record rate"]');
   await expect(rate).toHaveText(/^[1-9]/);
   await producer.stop();
   await expect(rate).toHaveText("0/s");
@@ -132,6 +132,7 @@ test("bad input stays text, and stays in the form", async ({ page }) => {
   }
   const query = new URLSearchParams({ name: HOSTILE, key: HOSTILE, q: HOSTILE, page: HOSTILE });
   const subpages = ["configs", "transactions", "alter-config", "add-partitions", "delete", "abort-hanging"];
+  subpages.push("consumers", "delete-records", "replication");
   for (const path of ["/topics", "/topic", ...subpages.map((name) => `/topic/${name}`)]) {
     await page.goto(`${path}?${query}`);
     await expect(page.getByRole("main")).toContainText("<script>");

@@ -61,8 +61,19 @@ async function reloadUntil(element) {
  * @param {string} name
  */
 async function follow(page, name) {
-  await page.getByRole("main").getByRole("link", { name, exact: true }).click();
+  const links = page.getByRole("main").getByRole("link", { name, exact: true });
+  await links.and(page.locator(":not(th *)")).click();
   await page.waitForLoadState();
+}
+
+/**
+ * Clicks the title of a column.
+ * @param {Page} page
+ * @param {string} name
+ */
+async function sortBy(page, name) {
+  await page.waitForLoadState();
+  await Promise.all([page.waitForEvent("load"), page.locator("thead").getByRole("link", { name, exact: true }).click()]);
 }
 
 /**
@@ -83,4 +94,4 @@ function tile(page, label) {
   return page.locator(".stat", { has: page.getByText(label, { exact: true }) }).locator(".value");
 }
 
-module.exports = { confirm, follow, press, reloadUntil, rows, shownCommand, tableRows, tile };
+module.exports = { confirm, follow, press, reloadUntil, rows, shownCommand, sortBy, tableRows, tile };

@@ -32,6 +32,7 @@ const COMMANDS = `
   quorate acl add checkout --producer --topic orders
   quorate acl add billing --consumer --topic orders --group billing
   quorate acl add billing --operation read --topic orders --deny --host 10.9.0.0/16
+  quorate config set log.retention.ms=259200000
   quorate quota set --user checkout producer_byte_rate=10485760
   quorate quota set --user billing --client-id export consumer_byte_rate=1048576
   quorate group reset-offsets nightly-export --topic orders:0,1,2,3 --to-earliest --execute
