@@ -5,7 +5,7 @@ mod regexes;
 mod rewrite;
 mod variables;
 
-use std::{fmt, sync::Arc, thread, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use cel::{
     Context, Deadline, Env, ExecutionError, IdedExpr, ParseErrors, RuntimeOptions, Value,
@@ -16,14 +16,12 @@ use self::{
     functions::COPIED_BYTES_MAX,
     variables::{Path, Variables},
 };
-use crate::{DecodedRecord, escape::escape_controls};
+use crate::{DecodedRecord, escape::escape_controls, schema::on_compiler_thread};
 
 /// The console's thread waits for the parser.
 const LENGTH_MAX: usize = 2048;
 /// The parser and the interpreter recurse with large frames.
 const NESTING_MAX: u16 = 24;
-/// Without optimization, the parser needs up to 8 MiB for that depth.
-const PARSER_STACK_BYTES: usize = 32 << 20;
 const ITERATIONS_MAX: u64 = 100_000;
 const EVALUATION_TIMEOUT: Duration = Duration::from_millis(50);
 const MESSAGE_CHARS_MAX: usize = 200;
@@ -46,13 +44,7 @@ impl Filter {
         if text.len() > LENGTH_MAX {
             return Err(format!("the filter is longer than {LENGTH_MAX} bytes"));
         }
-        thread::scope(|scope| {
-            let parser = thread::Builder::new()
-                .stack_size(PARSER_STACK_BYTES)
-                .spawn_scoped(scope, || Self::compile(text));
-            let parser = parser.map_err(|error| format!("cannot start a thread for the filter: {error}"))?;
-            parser.join().unwrap_or_else(|_| Err("invalid filter".to_owned()))
-        })
+        on_compiler_thread(|| Self::compile(text))
     }
 
     /// A record that lacks a field, or has null in it, does not match.

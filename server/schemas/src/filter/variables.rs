@@ -132,8 +132,7 @@ impl VariableResolver for Resolver<'_, '_> {
     fn resolve<'b>(&'b self, name: &str) -> Option<CowVal<'b, 'b>> {
         let index: usize = name.strip_prefix(PATH_PREFIX)?.parse().ok()?;
         let (path, value) = (self.variables.paths.get(index)?, self.variables.values.get(index)?);
-        // The first use of each path is proportional to the record, and only repeated uses can multiply that.
-        if value.get().is_some() && self.deadline.is_interrupted() {
+        if self.deadline.is_interrupted() {
             self.has_timed_out.store(true, Ordering::Relaxed);
             return None;
         }
