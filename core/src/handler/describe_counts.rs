@@ -4,20 +4,19 @@ use std::sync::Arc;
 
 use quorate_protocol::{
     apis::{ApiKey, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
-    counts::{DescribeCountsRequest, DescribeCountsResponse, PartitionCount, TopicCount},
+    counts::{DescribeCountsRequest, DescribeCountsResponse, TopicCount},
     errors::ErrorCode,
     status::TOPICS_MAX,
 };
 
 use super::{
     handlers::{Handler, Handlers},
-    partitions::find_named_topic,
+    partitions::{find_named_topic, leader_count},
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
 };
 use crate::{
     broker::Broker,
     controller::distinct,
-    ids::PartitionId,
     metadata::image::Topic,
     security::authorizer::{Allowed, Caller, Operation},
 };
@@ -68,7 +67,8 @@ fn describe(
         response.topics.extend(find(&name)?.map(|topic| sum(broker, topic)));
     }
     for partition in requested.partitions {
-        if let Some(mut one) = find(&partition.topic)?.and_then(|topic| count(broker, topic, partition.index))
+        if let Some(mut one) =
+            find(&partition.topic)?.and_then(|topic| leader_count(broker, topic, partition.index))
         {
             one.partition = partition;
             response.partitions.push(one);
@@ -80,25 +80,10 @@ fn describe(
 fn sum(broker: &Broker, topic: Allowed<&Topic>) -> TopicCount {
     let mut sum = TopicCount::default();
     (sum.name, sum.partitions) = (topic.name.to_string(), topic.partitions.len() as u64);
-    for one in (0..).take(topic.partitions.len()).filter_map(|index| count(broker, topic, index)) {
+    for one in (0..).take(topic.partitions.len()).filter_map(|index| leader_count(broker, topic, index)) {
         sum.counted += 1;
         sum.offsets = sum.offsets.saturating_add(one.offsets());
         sum.has_gaps |= one.has_gaps;
     }
     sum
-}
-
-/// Returns the count without the name; `None` unless this broker serves as the leader.
-fn count(broker: &Broker, topic: Allowed<&Topic>, index: i32) -> Option<PartitionCount> {
-    topic.partition(index).filter(|state| state.leader == broker.node())?;
-    let (id, mut count) = (PartitionId { topic: topic.id, index }, PartitionCount::default());
-    let Some(replica) = broker.partitions.get(id) else {
-        return broker.partitions.is_dormant(id).then_some(count);
-    };
-    let progress = replica.progress();
-    (count.log_start, count.high_watermark) = (progress.log_start.0, progress.high_watermark.0);
-    let log = replica.inspect_log(|log, _| (log.size_bytes(), log.is_compacted() || log.has_markers()));
-    (count.bytes, count.has_gaps) = log.ok()?;
-    count.has_gaps |= progress.open_transactions > 0;
-    progress.leads.then_some(count)
 }

@@ -5,6 +5,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use quorate_protocol::{
+    counts::PartitionCount,
     current_leader::{CurrentLeader, NodeEndpoint},
     errors::ErrorCode,
     topics::TopicRef,
@@ -92,6 +93,21 @@ pub(super) fn replica_size(broker: &Broker, topic: Allowed<&Topic>, index: i32) 
         Some(replica) => replica.inspect_log(|log, _| log.size_bytes()).ok(),
         None => broker.partitions.is_dormant(id).then_some(0),
     }
+}
+
+/// Counts the offsets of a replica without activating it; `None` unless it serves as the leader. The count has no name.
+pub(super) fn leader_count(broker: &Broker, topic: Allowed<&Topic>, index: i32) -> Option<PartitionCount> {
+    topic.partition(index).filter(|state| state.leader == broker.node())?;
+    let (id, mut count) = (PartitionId { topic: topic.id, index }, PartitionCount::default());
+    let Some(replica) = broker.partitions.get(id) else {
+        return broker.partitions.is_dormant(id).then_some(count);
+    };
+    let progress = replica.progress();
+    (count.log_start, count.high_watermark) = (progress.log_start.0, progress.high_watermark.0);
+    let log = replica.inspect_log(|log, _| (log.size_bytes(), log.is_compacted() || log.has_markers()));
+    (count.bytes, count.has_gaps) = log.ok()?;
+    count.has_gaps |= progress.open_transactions > 0;
+    progress.leads.then_some(count)
 }
 
 /// The current leaders and their endpoints for one response (KIP-951).

@@ -112,7 +112,7 @@ impl Log {
             {
                 tracing::warn!(
                     "{} has records that the log lacks: they were not committed, or an unclean election has lost them. The file \
-                     is deleted {UNREPLACED_DAYS} days after the repair; kafka-dump-log.sh --print-data-log reads it",
+                     is deleted {UNREPLACED_DAYS} days after the repair; 'quorate dump-log' reads it",
                     name.path(&self.files.dir).display()
                 );
                 self.kept.segments.insert(name, Some(LastBatches { is_reported: true, ..last }));
