@@ -135,6 +135,31 @@ fn a_union_takes_the_branch_that_loses_least_or_the_named_one() {
 }
 
 #[test]
+fn a_decoded_union_is_encoded_as_the_same_branch() {
+    let union = first(
+        Avro,
+        r#"[{"type":"record","name":"a.Paid","fields":[{"name":"n","type":"int"}]},
+        {"type":"record","name":"a.Refunded","fields":[{"name":"n","type":"int"}]},
+        {"type":"record","name":"a.Other","fields":[{"name":"m","type":"int"}]},
+        {"type":"enum","name":"E","symbols":["A"]},"bytes","string",{"type":"int","logicalType":"date"}]"#,
+    );
+    let cases: [(&[u8], &str); 7] = [
+        (&[0, 2], r#"{"@type":"a.Paid","n":1}"#),
+        (&[2, 2], r#"{"@type":"a.Refunded","n":1}"#),
+        (&[4, 2], r#"{"m":1}"#),
+        (&[6, 0], r#""A""#),
+        (&[8, 2, 0xff], r#"{"bytes":"/w=="}"#),
+        (&[10, 2, b'B'], r#""B""#),
+        (&[12, 0], r#"{"int":"1970-01-01"}"#),
+    ];
+    for (payload, json) in cases {
+        assert_eq!(decode(&union, payload).as_deref(), Ok(json));
+        assert_eq!(encode(&union, json).as_deref(), Ok(payload), "{json}");
+    }
+    assert_eq!(echo(&union, r#"{"@type":"a.Refunded","n":"x"}"#), r#"field n: expected an int, found "x""#);
+}
+
+#[test]
 fn the_standard_json_is_accepted() {
     let same =
         |standard, natural| assert_eq!(encode(&ORDERS, standard).unwrap(), encode(&ORDERS, natural).unwrap());

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use super::{
     binary::Input,
-    types::{Record, Type, TypeId, Types},
+    encode::rank,
+    types::{Node, Record, TYPE_MEMBER, Type, TypeId, Types},
 };
 use crate::datum::{Budget, Datum, Mismatch, Temporal};
 
@@ -22,13 +23,9 @@ struct Decoder<'a> {
 
 impl Decoder<'_> {
     fn value(&mut self, kind: &Type) -> Result<Datum, Mismatch> {
-        let types = self.types;
         match kind {
             Type::Record(record) => self.record(record),
-            Type::Union(branches) => {
-                let branch = self.select(branches, "union")?;
-                self.value(&types.get(*branch).kind)
-            }
+            Type::Union(branches) => self.union(branches),
             Type::Array(items) => self.array(*items),
             Type::Map(values) => self.map(*values),
             _ => {
@@ -36,6 +33,40 @@ impl Decoder<'_> {
                 self.budget.spend(datum.text_bytes()).map(|()| datum)
             }
         }
+    }
+
+    /// Names the branch if the value alone would be encoded as another one.
+    fn union(&mut self, branches: &[TypeId]) -> Result<Datum, Mismatch> {
+        let types = self.types;
+        let own = types.get(*self.select(branches, "union")?);
+        let mut datum = self.value(&own.kind)?;
+        if matches!(branches, [one, other] if [one, other].iter().any(|id| matches!(types.get(**id).kind, Type::Null)))
+        {
+            return Ok(datum);
+        }
+        self.budget.spend(branches.len() + own.name.len())?;
+        let mut nodes = branches.iter().map(|id| types.get(*id));
+        let is_own = |node: &Node| std::ptr::eq(node, own);
+        match (&own.kind, &mut datum) {
+            (Type::Record(record), Datum::Object(fields)) => {
+                let is_alike =
+                    |node: &Node| matches!(&node.kind, Type::Record(other) if other.shape == record.shape);
+                if nodes.any(|node| !is_own(node) && is_alike(node)) {
+                    fields.insert(0, (TYPE_MEMBER.into(), Datum::Text(own.name.clone())));
+                }
+            }
+            (_, Datum::Text(_)) => {
+                let fits = |node: &&Node| match (&node.kind, datum.as_str()) {
+                    (Type::Enum(symbols), Some(text)) => symbols.positions.contains_key(text),
+                    (kind, _) => is_own(node) || matches!(kind, Type::String),
+                };
+                if !nodes.filter(fits).min_by_key(|node| rank(&node.kind, &datum)).is_some_and(is_own) {
+                    return Ok(Datum::Object(vec![(own.name.as_str().into(), datum)]));
+                }
+            }
+            _ => {}
+        }
+        Ok(datum)
     }
 
     fn scalar(&mut self, kind: &Type) -> Result<Datum, Mismatch> {

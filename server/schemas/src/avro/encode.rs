@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::{
     binary::Output,
     logical::Meaning,
-    types::{Field, Node, Record, Type, TypeId, Types},
+    types::{Field, Node, Record, TYPE_MEMBER, Type, TypeId, Types},
 };
 use crate::datum::{Budget, Datum, Exact, Mismatch, Temporal};
 
@@ -44,7 +44,7 @@ struct Encoder<'a> {
     notation: Notation,
     output: Output,
     budget: Budget,
-    /// The value has a wrapped union, or bytes that are not printable ASCII.
+    /// The value has a wrapper where there is no choice, or bytes that are not printable ASCII.
     is_surely_standard: bool,
     /// A string such as "12,50" is more likely a mistyped number than the bytes of a decimal.
     has_printable_decimal: bool,
@@ -102,6 +102,9 @@ impl<'a> Encoder<'a> {
         self.budget.spend(record.fields.len() + given.len())?;
         let mut values = vec![None; record.fields.len()];
         for (key, value) in given {
+            if **key == *TYPE_MEMBER && value.as_str() == Some(name) {
+                continue;
+            }
             let Some(slot) = record.positions.get(&**key).and_then(|position| values.get_mut(*position))
             else {
                 return Err(Mismatch::unknown_field(
@@ -145,7 +148,9 @@ impl<'a> Encoder<'a> {
             self.output.size(index);
             match self.value(node, value) {
                 Ok(()) => {
-                    self.is_surely_standard |= !std::ptr::eq(value, datum);
+                    let choices =
+                        branches.iter().filter(|id| !matches!(self.types.get(**id).kind, Type::Null));
+                    self.is_surely_standard |= !std::ptr::eq(value, datum) && choices.count() == 1;
                     return Ok(());
                 }
                 Err(error) => errors.push(error),
@@ -173,6 +178,10 @@ impl<'a> Encoder<'a> {
         if self.notation != Notation::Standard || *datum == Datum::Null {
             let ranked = nodes().filter_map(|(index, node)| Some((rank(&node.kind, datum)?, index, node)));
             let mut ranked: Vec<_> = ranked.collect();
+            let named = datum.get(TYPE_MEMBER).and_then(Datum::as_str);
+            if let Some(only) = ranked.iter().find(|(.., node)| Some(node.name.as_str()) == named) {
+                ranked = vec![*only];
+            }
             // A default belongs to the first branch that it fits.
             if self.notation != Notation::Default {
                 ranked.sort_by_key(|(rank, ..)| *rank);
@@ -279,7 +288,7 @@ impl<'a> Encoder<'a> {
 }
 
 /// Orders the branches that may fit a value without a wrapper. The lowest loses least; equal ones keep their order.
-fn rank(kind: &Type, datum: &Datum) -> Option<u8> {
+pub(super) fn rank(kind: &Type, datum: &Datum) -> Option<u8> {
     let is_number = matches!(datum, Datum::Int(_) | Datum::Uint(_) | Datum::Float(_) | Datum::Decimal(_));
     Some(match (kind, datum) {
         (Type::Null, Datum::Null) | (Type::Boolean, Datum::Bool(_)) | (Type::Array(_), Datum::List(_)) => 0,

@@ -1,11 +1,17 @@
 //! The types of a schema in a table, with all names resolved.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
 
 use apache_avro::schema::{FixedSchema, InnerDecimalSchema, RecordSchema, Schema, UuidSchema};
 
 use super::{logical::Meaning, normalize::DEFAULT_POSITION};
 use crate::datum::{Datum, Temporal, TimeUnit};
+
+/// The member that names a record, if its union has another one with the same fields.
+pub(super) const TYPE_MEMBER: &str = "@type";
 
 #[derive(Clone, Copy)]
 pub(super) struct TypeId(usize);
@@ -50,6 +56,8 @@ pub(super) struct Record {
     pub(super) fields: Vec<Field>,
     /// By name and by alias.
     pub(super) positions: HashMap<String, usize>,
+    /// Equal for records whose fields have the same names.
+    pub(super) shape: usize,
 }
 
 pub(super) struct Field {
@@ -60,7 +68,8 @@ pub(super) struct Field {
 
 impl Types {
     pub(super) fn new(schema: &Schema, defaults: &[Datum]) -> Result<Self, String> {
-        let mut builder = Builder { nodes: Vec::new(), ids: HashMap::new(), defaults };
+        let mut builder =
+            Builder { nodes: Vec::new(), ids: HashMap::new(), shapes: HashMap::new(), defaults };
         builder.add(schema)?;
         Ok(Self { nodes: builder.nodes, null: Node { name: "null".to_owned(), kind: Type::Null } })
     }
@@ -78,6 +87,7 @@ impl Types {
 struct Builder<'a> {
     nodes: Vec<Node>,
     ids: HashMap<&'a str, TypeId>,
+    shapes: HashMap<BTreeSet<&'a str>, usize>,
     defaults: &'a [Datum],
 }
 
@@ -159,7 +169,9 @@ impl<'a> Builder<'a> {
                 positions.entry(alias.clone()).or_insert(position);
             }
         }
-        Ok(Record { fields, positions })
+        let (names, next) =
+            (record.fields.iter().map(|field| field.name.as_str()).collect(), self.shapes.len());
+        Ok(Record { fields, positions, shape: *self.shapes.entry(names).or_insert(next) })
     }
 }
 
