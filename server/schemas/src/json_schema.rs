@@ -10,7 +10,7 @@ use std::error::Error;
 use boon::{
     CompileError, Compiler, Draft, ErrorKind, InstanceToken, SchemaIndex, Schemas, UrlLoader, ValidationError,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use self::prepare::Preparer;
 use crate::datum::{Datum, Mismatch, excerpt};
@@ -18,10 +18,13 @@ use crate::datum::{Datum, Mismatch, excerpt};
 /// The base of relative references in a schema without an `$id`.
 const BASE_URL: &str = "schema:///";
 const MAIN_URL: &str = "schema:///(schema)";
+const CONDITION_URL: &str = "schema:///(condition)";
 
 pub(crate) struct JsonSchema {
     schemas: Schemas,
     main: SchemaIndex,
+    /// Has `main` as a condition, for which the crate keeps no details of errors.
+    condition: SchemaIndex,
     title: String,
 }
 
@@ -44,7 +47,11 @@ impl JsonSchema {
         let explain = |error| describe(&error).replace(MAIN_URL, "the schema").replace(BASE_URL, "");
         compiler.add_resource(MAIN_URL, main).map_err(explain)?;
         let main = compiler.compile(MAIN_URL, &mut schemas).map_err(explain)?;
-        Ok(Self { schemas, main, title })
+        compiler
+            .add_resource(CONDITION_URL, json!({"if": {"$ref": MAIN_URL}, "else": false}))
+            .map_err(explain)?;
+        let condition = compiler.compile(CONDITION_URL, &mut schemas).map_err(explain)?;
+        Ok(Self { schemas, main, condition, title })
     }
 
     pub(crate) fn title(&self) -> &str {
@@ -64,9 +71,14 @@ impl JsonSchema {
 
     fn validate(&self, datum: &Datum, payload_bytes: usize) -> Result<(), String> {
         let json = serde_json::to_value(datum).map_err(|error| error.to_string())?;
-        meter::run(payload_bytes, || {
-            self.schemas.validate(&json, self.main).map_err(|error| mismatch(&error).into())
-        })
+        if meter::run(meter::steps_for(payload_bytes), || {
+            self.schemas.validate(&json, self.condition).is_ok()
+        })? {
+            return Ok(());
+        }
+        let explain = || self.schemas.validate(&json, self.main).err().map(|error| mismatch(&error).into());
+        let reason = meter::run(meter::EXPLANATION_STEPS, explain).ok().flatten();
+        Err(reason.unwrap_or_else(|| "the value is invalid, and too large to find the field".to_owned()))
     }
 }
 

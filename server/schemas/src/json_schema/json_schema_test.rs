@@ -106,7 +106,33 @@ fn references_cannot_take_exponential_time_or_overflow_the_stack() {
     });
     let wide = format!(r#"{{"anyOf":[{}true]}}"#, "true,".repeat(20_000));
     assert!(parse(Json, &wide, &[]).unwrap_err().contains("more than 20000 subschemas"));
-    assert!(parse(Json, r##"{"$ref":"#/x/const","x":{"const":{"$ref":"#"}}}"##, &[]).is_err());
+}
+
+#[test]
+fn no_reference_or_value_avoids_the_limits() {
+    for target in ["x/const", "x/%63onst/allOf/0", "x/properties"] {
+        let schema =
+            format!(r##"{{"$ref":"#/{target}","x":{{"const":{{"allOf":[true]}},"properties":{{}}}}}}"##);
+        assert!(parse(Json, &schema, &[]).unwrap_err().ends_with("does not point to a schema"), "{target}");
+    }
+    let links: String =
+        (0..51).map(|n| format!(r##""d{n}":{{"$ref":"#/$defs/d{}/allOf/0"}},"##, n + 1)).collect();
+    let chain = format!(r##"{{"$ref":"#/$defs/d0","$defs":{{{links}"d51":{{"allOf":[true]}}}}}}"##);
+    assert!(parse(Json, &chain, &[]).unwrap_err().contains("more than 50 $refs"));
+
+    let codes = first(Json, &format!(r#"{{"items":{{"enum":{:?}}}}}"#, Vec::from_iter(1..5000)));
+    assert_eq!(echo(&codes, "[4999]"), "[4999]");
+    assert!(echo(&codes, &format!("{:?}", [0; 2000])).contains("exceeds the limit"));
+    let many_errors = echo(&first(Json, r#"{"items":false}"#), &format!("{:?}", vec![0; 60_000]));
+    assert!(many_errors.ends_with("too large to find the field"), "{many_errors}");
+}
+
+#[test]
+fn an_unsupported_pattern_of_properties_allows_any_name() {
+    let schema = r#"{"patternProperties":{"^(?!x-)":{},"^n":{"type":"null"}},"additionalProperties":false}"#;
+    let message = first(Json, schema);
+    assert_eq!(echo(&message, r#"{"a":1}"#), r#"{"a":1}"#);
+    assert_eq!(echo(&message, r#"{"n":1}"#), "field n: expected null, found number");
 }
 
 proptest! {

@@ -1,22 +1,28 @@
-//! Limits the steps and the stack of a validation.
+//! Limits the steps, the time and the stack of a validation.
 //!
 //! References let a small schema take exponential time, or recurse through thousands of subschemas, and `boon` has no
-//! limit for either. Its only callback is the check of a `format`. So every subschema gets one of the formats here,
+//! limits. Its only callback is the check of a `format`. So every subschema gets one of the formats here,
 //! which count the work and unwind when it exceeds the limit.
 
 use std::{
     cell::Cell,
     error::Error,
     panic::{self, AssertUnwindSafe},
+    time::Duration,
 };
 
 use boon::{Compiler, Format};
+use quorate_consensus::runtime::{Clock, Moment};
 use serde_json::Value;
 
 const STEPS_MIN: usize = 20_000;
 const STEPS_PER_PAYLOAD_BYTE: usize = 50;
 /// A step can also leave an error of a few hundred bytes.
 const STEPS_MAX: usize = 1_000_000;
+/// An error with its place in the value takes up to 3 KiB.
+pub(super) const EXPLANATION_STEPS: usize = 50_000;
+/// Steps differ in their time, above all those with patterns.
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Half of the stack of a thread.
 const STACK_BYTES_MAX: usize = 1 << 20;
 const STRING_BYTES_PER_STEP: usize = 256;
@@ -33,6 +39,7 @@ const FORMATS: [(usize, Format); 6] = [
 
 thread_local! {
     static STEPS_LEFT: Cell<usize> = const { Cell::new(0) };
+    static DEADLINE: Cell<Moment> = const { Cell::new(Moment(0)) };
     static STACK_START: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -51,17 +58,19 @@ pub(super) fn format_for(entries: usize) -> &'static str {
     fitting.map_or("steps-1", |(_, format)| format.name)
 }
 
-pub(super) fn run(payload_bytes: usize, validate: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
-    STEPS_LEFT
-        .set(payload_bytes.saturating_mul(STEPS_PER_PAYLOAD_BYTE).saturating_add(STEPS_MIN).min(STEPS_MAX));
+pub(super) fn steps_for(payload_bytes: usize) -> usize {
+    payload_bytes.saturating_mul(STEPS_PER_PAYLOAD_BYTE).saturating_add(STEPS_MIN).min(STEPS_MAX)
+}
+
+pub(super) fn run<T>(steps: usize, validate: impl FnOnce() -> T) -> Result<T, String> {
+    STEPS_LEFT.set(steps);
+    DEADLINE.set(Clock::system().now().plus(TIMEOUT));
     STACK_START.set(stack_position());
-    panic::catch_unwind(AssertUnwindSafe(validate)).unwrap_or_else(|panic| {
-        match panic.downcast::<Exceeded>() {
-            Ok(exceeded) => {
-                Err(format!("the validation against the JSON Schema exceeds the limit of its {}", exceeded.0))
-            }
-            Err(other) => panic::resume_unwind(other),
+    panic::catch_unwind(AssertUnwindSafe(validate)).or_else(|panic| match panic.downcast::<Exceeded>() {
+        Ok(exceeded) => {
+            Err(format!("the validation against the JSON Schema exceeds the limit of its {}", exceeded.0))
         }
+        Err(other) => panic::resume_unwind(other),
     })
 }
 
@@ -75,6 +84,9 @@ fn count<const STEPS: usize>(value: &Value) -> Result<(), Box<dyn Error>> {
     // Unlike a panic, `resume_unwind` prints nothing.
     if STACK_START.get().abs_diff(stack_position()) > STACK_BYTES_MAX {
         panic::resume_unwind(Box::new(Exceeded("depth")));
+    }
+    if Clock::system().now() > DEADLINE.get() {
+        panic::resume_unwind(Box::new(Exceeded("time")));
     }
     match STEPS_LEFT.get().checked_sub(STEPS + size) {
         Some(left) => STEPS_LEFT.set(left),

@@ -4,8 +4,8 @@ use boon::Draft;
 use regex::RegexBuilder;
 use serde_json::{Map, Value, json};
 
-use super::meter;
-use crate::datum::Datum;
+use super::{meter, percent_decoded};
+use crate::datum::{Datum, excerpt};
 
 /// The keywords whose members are names, and not keywords.
 const BY_NAME: [&str; 7] = [
@@ -20,6 +20,7 @@ const BY_NAME: [&str; 7] = [
 /// The keywords that take time for each entry, whatever the value is.
 const WITH_ENTRIES: [&str; 6] =
     ["allOf", "anyOf", "oneOf", "patternProperties", "dependencies", "dependentSchemas"];
+const LITERALS: [&str; 2] = ["enum", "const"];
 const REFERENCES: [&str; 3] = ["$ref", "$dynamicRef", "$recursiveRef"];
 /// The keywords of drafts 4 to 7 that have no effect beside a `$ref`.
 const IGNORED_BESIDE_REFERENCE: &str = "additionalItems additionalProperties allOf anyOf const contains dependencies else \
@@ -29,6 +30,10 @@ const IGNORED_BESIDE_REFERENCE: &str = "additionalItems additionalProperties all
 
 /// The time of the compilation grows with the square of their number.
 const SUBSCHEMAS_MAX: usize = 20_000;
+/// The `$ref` that moves into an `allOf` has no meter, so references to that place can form a chain without one.
+const REFERENCES_INTO_ALL_OF_MAX: usize = 50;
+/// The comparisons with an `enum`, or the lookups of `required`, that count as one step.
+const ENTRIES_PER_STEP: usize = 32;
 const PATTERNS_MAX: usize = 500;
 /// A longer pattern counts as several.
 const PATTERN_TEXT_BYTES: usize = 256;
@@ -39,6 +44,7 @@ const PATTERN_BYTES_MAX: usize = 128 << 10;
 pub(super) struct Preparer {
     subschemas: usize,
     patterns: usize,
+    references_into_all_of: usize,
     is_before_2019: bool,
 }
 
@@ -66,6 +72,9 @@ impl Preparer {
     }
 
     fn subschema(&mut self, schema: &mut Map<String, Value>) -> Result<(), String> {
+        for url in REFERENCES.iter().filter_map(|key| schema.get(*key)?.as_str()) {
+            self.check_target(url)?;
+        }
         // The meter is a keyword beside the `$ref`, which older drafts would ignore.
         let reference = schema.get("$ref").filter(|url| self.is_before_2019 && url.is_string()).cloned();
         if reference.is_some() {
@@ -74,6 +83,14 @@ impl Preparer {
             });
         }
         schema.retain(|key, value| self.is_checkable(key, value));
+        if let Some(Value::Object(patterns)) = schema.get_mut("patternProperties") {
+            let count = patterns.len();
+            patterns.retain(|pattern, _| self.is_supported(pattern));
+            // Any other property may be one that the pattern allows.
+            if patterns.len() < count {
+                schema.insert("additionalProperties".to_owned(), true.into());
+            }
+        }
         for (key, value) in schema.iter_mut() {
             self.keyword(key, value)?;
         }
@@ -85,25 +102,45 @@ impl Preparer {
         let cheap: usize = ["enum", "required"].iter().filter_map(|key| size(schema.get(*key)?)).sum();
         // The schema's own format becomes an annotation, as it is in the current drafts.
         if schema.get("format").is_none_or(Value::is_string) {
-            schema.insert("format".to_owned(), meter::format_for(entries + cheap / 32).into());
+            schema.insert("format".to_owned(), meter::format_for(entries + cheap / ENTRIES_PER_STEP).into());
+        }
+        // The crate compares with an `enum` before the meter, which a mismatch then skips.
+        if cheap > ENTRIES_PER_STEP
+            && schema.get("allOf").is_none_or(Value::is_array)
+            && let Some(values) = schema.remove("enum")
+            && let Value::Array(all) = schema.entry("allOf").or_insert(json!([]))
+        {
+            all.push(json!({"enum": values}));
         }
         Ok(())
     }
 
     fn keyword(&mut self, key: &str, value: &mut Value) -> Result<(), String> {
-        let misplaced = || Err(format!("a $ref in \"{key}\" is not in a schema"));
         match value {
-            _ if matches!(key, "enum" | "const") && has_reference(value) => misplaced(),
-            _ if matches!(key, "enum" | "const") => Ok(()),
-            Value::Object(members) if BY_NAME.contains(&key) && is_reference(members) => misplaced(),
+            _ if LITERALS.contains(&key) => Ok(()),
             Value::Object(members) if BY_NAME.contains(&key) => {
-                if key == "patternProperties" && !members.keys().all(|pattern| self.is_supported(pattern)) {
-                    return Err("a pattern of patternProperties is not supported".to_owned());
-                }
                 members.values_mut().try_for_each(|member| self.walk(member))
             }
             _ => self.walk(value),
         }
+    }
+
+    /// Refuses a pointer to a place that `walk` does not treat as a schema, because that has no meter.
+    fn check_target(&mut self, url: &str) -> Result<(), String> {
+        let pointer = percent_decoded(url.split_once('#').unwrap_or_default().1);
+        let mut tokens = pointer.split('/').skip(1);
+        while let Some(keyword) = tokens.next() {
+            if LITERALS.contains(&keyword) || (BY_NAME.contains(&keyword) && tokens.next().is_none()) {
+                return Err(format!("the $ref {} does not point to a schema", excerpt(url)));
+            }
+        }
+        self.references_into_all_of += usize::from(pointer.rsplit('/').nth(1) == Some("allOf"));
+        if self.references_into_all_of > REFERENCES_INTO_ALL_OF_MAX {
+            return Err(format!(
+                "more than {REFERENCES_INTO_ALL_OF_MAX} $refs point to an entry of an allOf"
+            ));
+        }
+        Ok(())
     }
 
     fn is_checkable(&mut self, key: &str, value: &Value) -> bool {
@@ -128,17 +165,5 @@ impl Preparer {
             .fold(pattern.to_owned(), |pattern, class| pattern.replace(class, "\\x61"));
         self.patterns <= PATTERNS_MAX
             && RegexBuilder::new(&ascii).size_limit(PATTERN_BYTES_MAX).build().is_ok()
-    }
-}
-
-fn is_reference(members: &Map<String, Value>) -> bool {
-    REFERENCES.iter().any(|key| members.get(*key).is_some_and(Value::is_string))
-}
-
-fn has_reference(value: &Value) -> bool {
-    match value {
-        Value::Array(items) => items.iter().any(has_reference),
-        Value::Object(members) => is_reference(members) || members.values().any(has_reference),
-        _ => false,
     }
 }
