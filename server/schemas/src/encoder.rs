@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::{
-    Datum, Format, Message, Part, SchemaId, Schemas,
+    Datum, Format, Message, Part, SchemaId, SchemaKind, Schemas,
     decoder::select,
     plain::{self, BYTE_ORDER_MARK},
     registry::Query,
@@ -57,6 +57,10 @@ impl Encoder {
     /// The id before each payload.
     pub fn schema_id(&self) -> Option<SchemaId> {
         if let Target::Schema(_, id) = self.0 { id.map(SchemaId::Number) } else { None }
+    }
+
+    pub(crate) fn is_protobuf(&self) -> bool {
+        matches!(&self.0, Target::Schema(message, _) if message.kind() == SchemaKind::Protobuf)
     }
 
     pub(crate) fn encode_datum(&self, datum: &Datum) -> Result<Vec<u8>, String> {

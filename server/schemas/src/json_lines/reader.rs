@@ -122,8 +122,11 @@ impl LineReader {
             None | Some(NULL) => Format::Auto,
             Some(stated) => self.format_of_line(members, name, stated)?,
         };
-        let encoder = self.encoder(part, &format).await.map_err(|problem| format!("{name}: {problem}"))?;
-        let encoded = encoder.encode_datum(&datum).map_err(|problem| format!("{name}: {problem}"))?;
+        let message = members.text(&format!("{name}_message"))?;
+        let encoded = self
+            .encode(part, &format, message, &datum)
+            .await
+            .map_err(|problem| format!("{name}: {problem}"))?;
         // Deserializers would prefer the header to the new schema.
         if !keeps_format || matches!(format, Format::Schema { .. }) {
             headers.retain(|(name, _)| name != wire_format::header_name(part));
@@ -139,10 +142,9 @@ impl LineReader {
         match (Format::plain(stated), id) {
             _ if stated == BYTES => Ok(Format::Base64),
             (Some(format), id) if format != Format::Json || id.is_none() => Ok(format),
-            (_, Some(id)) if self.schemas.has_registry() => Ok(Format::Schema {
-                source: SchemaSource::Id(id),
-                message: members.text(&format!("{name}_message"))?,
-            }),
+            (_, Some(id)) if self.schemas.has_registry() => {
+                Ok(Format::Schema { source: SchemaSource::Id(id), message: None })
+            }
             (_, Some(id)) => Err(format!(
                 "the {name} was edited or has no {name}_base64, so it needs its schema {id}: use --schema-registry"
             )),
@@ -151,6 +153,24 @@ impl LineReader {
                 excerpt(stated).escape_debug()
             )),
         }
+    }
+
+    /// The Protobuf message of the line applies, unless the format names one.
+    async fn encode(
+        &mut self,
+        part: Part,
+        format: &Format,
+        message: Option<String>,
+        datum: &Datum,
+    ) -> Result<Vec<u8>, String> {
+        let mut encoder = self.encoder(part, format).await?;
+        if let Format::Schema { source, message: None } = format
+            && message.is_some()
+            && encoder.is_protobuf()
+        {
+            encoder = self.encoder(part, &Format::Schema { source: source.clone(), message }).await?;
+        }
+        encoder.encode_datum(datum)
     }
 
     async fn encoder(&mut self, part: Part, format: &Format) -> Result<Encoder, String> {

@@ -82,6 +82,15 @@ fn an_edited_value_is_encoded_again_or_refused() {
 }
 
 #[test]
+fn a_line_keeps_its_protobuf_message_in_another_format() {
+    let value = |name, line: &str| read_as(name, line).map(|line| line.unwrap().record.value.unwrap());
+    let line = r#"{"value":{"city":"Bern"},"value_format":"protobuf","value_message":"shop.Order"}"#;
+    assert_eq!(value("shop.proto", line), Ok(b"\x0a\x04Bern".into()));
+    assert!(value("shop.proto#Cart", line).unwrap_err().contains("shop.Cart has no such field"));
+    assert_eq!(value("order.avsc", &line.replace(r#"{"city""#, r#"{"id":7,"city""#)), Ok(ORDER_BYTES.into()));
+}
+
+#[test]
 fn a_handwritten_line_needs_only_a_value() {
     let line =
         read("\u{feff}{\"value\": {\"a\": 1}, \"headers\": {\"h\": \"v\", \"n\": 1}, \"other\": 1}\r\n")
