@@ -26,6 +26,7 @@ pub(crate) struct JsonSchema {
     /// Has `main` as a condition, for which the crate keeps no details of errors.
     condition: SchemaIndex,
     title: String,
+    pub(crate) patterns: usize,
 }
 
 impl JsonSchema {
@@ -51,7 +52,7 @@ impl JsonSchema {
             .add_resource(CONDITION_URL, json!({"if": {"$ref": MAIN_URL}, "else": false}))
             .map_err(explain)?;
         let condition = compiler.compile(CONDITION_URL, &mut schemas).map_err(explain)?;
-        Ok(Self { schemas, main, condition, title })
+        Ok(Self { schemas, main, condition, title, patterns: preparer.patterns() })
     }
 
     pub(crate) fn title(&self) -> &str {

@@ -23,6 +23,8 @@ use crate::{
 
 /// The parsers of schemas and filters recurse with large frames. Only the touched pages take memory.
 const COMPILER_STACK_BYTES: usize = 64 << 20;
+/// A compiled pattern can take as much memory as a compiled schema of this size.
+const PATTERN_WEIGHT: usize = 8 << 10;
 /// The crates quote schemas and values in their errors.
 const ERROR_CHARS_MAX: usize = 1000;
 
@@ -53,7 +55,7 @@ enum Compiled {
 #[derive(Clone)]
 pub struct Schema {
     compiled: Arc<Compiled>,
-    text_bytes: usize,
+    weight: usize,
 }
 
 impl Schema {
@@ -101,7 +103,8 @@ impl Schema {
         };
         let noun = if kind == SchemaKind::Json { "" } else { " schema" };
         let compiled = compiled.map_err(|error| format!("invalid {kind}{noun}: {error}"))?;
-        Ok(Self { compiled: Arc::new(compiled), text_bytes })
+        let patterns = if let Compiled::Json(schema) = &compiled { schema.patterns } else { 0 };
+        Ok(Self { compiled: Arc::new(compiled), weight: text_bytes + patterns * PATTERN_WEIGHT })
     }
 
     pub fn kind(&self) -> SchemaKind {
@@ -112,9 +115,9 @@ impl Schema {
         }
     }
 
-    /// Returns the size of the text with that of the references.
-    pub fn text_bytes(&self) -> usize {
-        self.text_bytes
+    /// Returns the size of the text with that of the references, and with an allowance for patterns.
+    pub(crate) fn weight(&self) -> usize {
+        self.weight
     }
 
     /// Returns the full names of the messages, nested ones after their parents. Avro and JSON Schema have one message.

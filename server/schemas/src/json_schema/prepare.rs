@@ -58,6 +58,11 @@ impl Preparer {
         Ok(document)
     }
 
+    /// Returns an upper bound of the patterns that are kept.
+    pub(super) fn patterns(&self) -> usize {
+        self.patterns.min(PATTERNS_MAX)
+    }
+
     /// A `$ref` can point anywhere, so every object counts as a schema, also under an unknown keyword.
     fn walk(&mut self, value: &mut Value) -> Result<(), String> {
         self.subschemas += usize::from(value.is_object() || value.is_boolean());

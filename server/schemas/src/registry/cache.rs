@@ -8,8 +8,8 @@ use super::{failure::Failure, query::Query};
 use crate::Schema;
 
 const ENTRIES_MAX: usize = 1000;
-/// The texts of the schemas. Compiled, they take several times as much.
-const TEXT_BYTES_MAX: usize = 16 << 20;
+/// In bytes of text. Compiled schemas take several times as much.
+const WEIGHT_MAX: usize = 16 << 20;
 /// For failures and latest versions. The schema of an id or a version never changes.
 const LIFETIME: Duration = Duration::from_secs(10);
 
@@ -47,15 +47,15 @@ impl Cache {
         self.entries.retain(|_, entry| entry.expiry.is_none_or(|expiry| now < expiry));
         self.entries
             .insert(query, Entry { outcome, expiry: expires.then(|| now.plus(LIFETIME)), last_use: now });
-        while self.entries.len() > ENTRIES_MAX || self.text_bytes() > TEXT_BYTES_MAX {
+        while self.entries.len() > ENTRIES_MAX || self.weight() > WEIGHT_MAX {
             let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.last_use);
             let Some(oldest) = oldest.map(|(query, _)| query.clone()) else { return };
             self.entries.remove(&oldest);
         }
     }
 
-    fn text_bytes(&self) -> usize {
-        self.entries.values().flat_map(|entry| &entry.outcome).map(|found| found.schema.text_bytes()).sum()
+    fn weight(&self) -> usize {
+        self.entries.values().flat_map(|entry| &entry.outcome).map(|found| found.schema.weight()).sum()
     }
 }
 
@@ -82,5 +82,16 @@ mod tests {
         }
         assert_eq!(cache.entries.len(), ENTRIES_MAX);
         assert!(cache.get(&id(1), later).is_none() && cache.get(&id(2), later).is_some());
+    }
+
+    #[test]
+    fn patterns_count_for_more_than_their_text() {
+        let text = format!(r#"{{"anyOf":[{}]}}"#, [r#"{"pattern":"a"}"#; 100].join(","));
+        let found = Ok(Registered { id: None, schema: Schema::parse(SchemaKind::Json, &text, &[]).unwrap() });
+        let mut cache = Cache::default();
+        for version in 0..30 {
+            cache.insert(Query::Version("s".into(), Some(version)), found.clone(), Moment(0));
+        }
+        assert_eq!(cache.entries.len(), 20);
     }
 }
