@@ -11,12 +11,14 @@ use std::{
 
 use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use quorate_consensus::runtime::Runtime;
+use tokio::sync::oneshot;
 
 use super::{
     client::{ClusterClient, REQUEST_TIMEOUT},
     connection::{BrokerConnection, CLIENT_ID},
     error::AttemptError,
     metadata::topics_request,
+    pool::CONNECT_TIMEOUT,
 };
 use crate::dial::Dialer;
 
@@ -49,7 +51,7 @@ pub(crate) struct Watchdog(Option<Box<Probes>>);
 struct Probes {
     runtime: Runtime,
     /// Without a login, which ApiVersions does not need.
-    dialer: Dialer,
+    dialer: Arc<Dialer>,
     timeout: Duration,
     brokers: Vec<(i32, String)>,
     unresponsive: Arc<Unresponsive>,
@@ -130,7 +132,7 @@ impl ClusterClient {
                 brokers.into_iter().filter(|(_, endpoint)| !self.bootstrap_servers.contains(endpoint));
             Box::new(Probes {
                 runtime: self.runtime.clone(),
-                dialer: Dialer { tls: self.pool.config.dialer.tls.clone(), sasl: None },
+                dialer: Arc::new(Dialer { tls: self.pool.config.dialer.tls.clone(), sasl: None }),
                 timeout,
                 brokers: others.map(|(node, endpoint)| (*node, endpoint.clone())).collect(),
                 unresponsive: self.silent.unresponsive.clone(),
@@ -193,12 +195,19 @@ impl Probes {
     }
 
     async fn probe(&self, node: i32, endpoint: &str) {
-        let Self { runtime, dialer, timeout, .. } = self;
-        let versions = async {
-            let connection = BrokerConnection::open(runtime, dialer, endpoint, CLIENT_ID, *timeout).await?;
-            connection.client.negotiate(*timeout).await
-        };
-        if !matches!(runtime.clock.timeout(*timeout, versions).await, Ok(Ok(()))) {
+        let (runtime, dialer, timeout) = (self.runtime.clone(), self.dialer.clone(), self.timeout);
+        let (address, (sender, responded)) = (endpoint.to_owned(), oneshot::channel());
+        // A task that outlasts the requests, because a broker audits an abandoned TLS handshake as a failed authentication.
+        self.runtime.tasks.spawn(async move {
+            let opened =
+                BrokerConnection::open(&runtime, &dialer, &address, CLIENT_ID, CONNECT_TIMEOUT).await;
+            if let Ok(connection) = opened
+                && connection.client.negotiate(timeout).await.is_ok()
+            {
+                let _ = sender.send(());
+            }
+        });
+        if !matches!(self.runtime.clock.timeout(timeout, responded).await, Ok(Ok(()))) {
             self.unresponsive.lock().insert(node, endpoint.to_owned());
         }
     }

@@ -5,12 +5,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    task::spawn_blocking,
-};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::visit::Visit;
+use super::{visit::Visit, worker::Worker};
 use crate::{error::Error, params::Params, ui};
 
 /// A record of the default `message.max.bytes` fits, with each byte encoded as three.
@@ -28,10 +25,6 @@ pub(super) struct Forms {
     bytes: Arc<Semaphore>,
     workers: Arc<Semaphore>,
 }
-
-/// The permits of a large form for its bytes and for a thread.
-#[derive(Clone)]
-pub(super) struct Worker(Arc<[OwnedSemaphorePermit; 2]>);
 
 impl Default for Forms {
     fn default() -> Self {
@@ -56,7 +49,7 @@ impl Forms {
                     "{WORKERS_MAX} other large forms are in progress: try again"
                 )));
             };
-            visit.worker = Some(Worker(Arc::new([bytes, thread])));
+            visit.worker = Some(Worker::new(bytes, thread));
         }
         let fields = visit.compute(move || Params::parse(&body)).await??;
         visit.params.merge(fields);
@@ -77,20 +70,5 @@ impl Forms {
         }
         *held = Some(permit);
         Ok(())
-    }
-}
-
-impl Worker {
-    /// Runs `work` on another thread. It keeps the permits until it ends, also if its request is dropped.
-    pub(super) async fn run<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Error> {
-        let permits = self.0.clone();
-        let work = spawn_blocking(move || {
-            let _permits = permits;
-            work()
-        });
-        Ok(work.await?)
     }
 }

@@ -8,10 +8,10 @@ use quorate_consensus::runtime::{Clock, Moment};
 use tokio::task::LocalSet;
 
 use super::{
-    forms::Worker,
     request::Request,
     session::Session,
     settings::{Options, Settings},
+    worker::Worker,
 };
 use crate::{
     context::{Context, Memory},
