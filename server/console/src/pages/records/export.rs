@@ -24,6 +24,9 @@ pub(super) const FILE: File = File {
 
 /// Limits both the records that are read, after decompression, and the file.
 pub(super) const BYTES_MAX: usize = BUDGET_MIB_MAX << 20;
+/// Limits the wait for the end of an open transaction that hides the outcome of a later one.
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(3);
+const OUTCOME_BACKOFF: Duration = Duration::from_millis(100);
 
 struct Export<'a> {
     selector: Selector,
@@ -41,22 +44,25 @@ async fn write(context: &mut Context, download: &mut Download) -> Result<(), Err
     let skips_unchecked = context.params.has("skip");
     let mut export = Export { selector, download, skips_unchecked, fetched_bytes: 0, written_bytes: 0 };
     for (partition, mut unread) in ranges {
+        let mut last_progress = context.clock.now();
         while !unread.is_empty() {
             // The limit of downloads bounds these reads. A permit for lists would be held while the browser is slow.
-            let fetched =
-                source.reader.read(&mut context.cluster, partition, unread.start, FETCH_BYTES_MAX).await?;
-            for (batch, outcome) in fetched.ok_or_else(|| deleted(partition))?.to_vec() {
-                export.fetched_bytes += batch.bytes().len();
-                if outcome == Outcome::Committed
-                    && !batch.header().attributes.is_control()
-                    && !unread.is_empty()
-                {
-                    export.write_batch(partition, &batch, unread.clone()).await?;
-                }
-                unread.start = unread.start.max(batch.header().next_offset().0);
-                export.check_limit()?;
-            }
+            let start = unread.start;
+            let fetched = source.reader.read(&mut context.cluster, partition, start, FETCH_BYTES_MAX).await?;
+            export
+                .write_batches(partition, &fetched.ok_or_else(|| deleted(partition))?.to_vec(), &mut unread)
+                .await?;
             export.download.flush_if_due().await;
+            if unread.start > start {
+                last_progress = context.clock.now();
+            } else if context.clock.now().since(last_progress) < OUTCOME_TIMEOUT {
+                context.clock.sleep(OUTCOME_BACKOFF).await;
+            } else {
+                return Err(Error::unavailable(format!(
+                    "the outcome of the transaction at offset {start} of partition {partition} is unknown while an earlier \
+                     one is open, so the export could be incomplete; 'quorate transaction describe --topic' shows it"
+                )));
+            }
         }
     }
     Ok(())
@@ -103,6 +109,28 @@ fn deleted(partition: i32) -> Error {
 }
 
 impl Export<'_> {
+    /// Advances `unread` over the batches, up to the first whose transaction may have been committed or aborted.
+    async fn write_batches(
+        &mut self,
+        partition: i32,
+        batches: &[(Batch<'_>, Outcome)],
+        unread: &mut Range<i64>,
+    ) -> Result<(), Error> {
+        for (batch, outcome) in batches {
+            let header = batch.header();
+            match outcome {
+                _ if header.base_offset.0 >= unread.end || header.attributes.is_control() => {}
+                Outcome::Committed => self.write_batch(partition, batch, unread.clone()).await?,
+                Outcome::Aborted | Outcome::Open => {}
+                Outcome::Unknown => break,
+            }
+            unread.start = unread.start.max(header.next_offset().0);
+            self.fetched_bytes += batch.bytes().len();
+            self.check_limit()?;
+        }
+        Ok(())
+    }
+
     async fn write_batch(
         &mut self,
         partition: i32,
@@ -156,5 +184,84 @@ impl Export<'_> {
             )));
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use quorate_consensus::{
+        ids::{LeaderEpoch, Offset},
+        runtime::Clock,
+    };
+    use quorate_protocol::{batch::Batches, builder::BatchBuilder, compression::Codec};
+    use quorate_schemas::Schemas;
+
+    use super::{
+        super::{fields::FieldDecoder, filter::Filter, formats::Formats},
+        Outcome::*,
+        *,
+    };
+    use crate::download::Chunk;
+
+    /// Exports a compressed record of 10 kB for each outcome, after the given numbers of fetched and written bytes. Returns
+    /// the number of lines, and the unread offsets.
+    async fn export(
+        outcomes: &[Outcome],
+        text: &str,
+        (fetched_bytes, written_bytes): (usize, usize),
+    ) -> Result<(usize, Range<i64>), String> {
+        let (clock, mut unread) = (Clock::system(), 0..outcomes.len() as i64);
+        let log = Vec::from_iter(unread.clone().flat_map(|offset| {
+            let batch = BatchBuilder::new(Codec::Zstd.into()).position(Offset(offset), LeaderEpoch(0));
+            batch.simple(0, None, Some(&[b'x'; 10_000])).build().unwrap()
+        }));
+        let batches = Vec::from_iter(Batches::of(&log).flatten().zip(outcomes.iter().copied()));
+        let fields = FieldDecoder::new(&Schemas::default(), "t", &Formats::default(), &clock).unwrap();
+        let selector =
+            Selector::new(Arc::new(Filter::parse(&Params::of(&[("text", text)])).unwrap()), fields);
+        let (mut download, mut chunks) = Download::open(clock);
+        let write = async {
+            let mut export = Export {
+                selector,
+                download: &mut download,
+                skips_unchecked: false,
+                fetched_bytes,
+                written_bytes,
+            };
+            let result = export.write_batches(0, &batches, &mut unread).await;
+            download.finish(result).await;
+        };
+        let count = async {
+            let mut lines = 0;
+            while let Some(chunk) = chunks.recv().await {
+                match chunk {
+                    Chunk::Partial(bytes) | Chunk::Last(bytes) => {
+                        lines += memchr::memchr_iter(b'\n', &bytes).count()
+                    }
+                    Chunk::Failed(error) => return Err(error.message),
+                }
+            }
+            Ok(lines)
+        };
+        let ((), lines) = tokio::join!(write, count);
+        Ok((lines?, unread))
+    }
+
+    #[tokio::test]
+    async fn a_transaction_that_may_have_been_committed_is_not_skipped() {
+        let outcomes = [Committed, Aborted, Open, Committed, Unknown, Committed];
+        assert_eq!(export(&outcomes, "", (0, 0)).await, Ok((2, 4..6)));
+    }
+
+    #[tokio::test]
+    async fn an_export_fails_beyond_its_limit_of_decompressed_or_of_written_bytes() {
+        let used = BYTES_MAX - 25_000;
+        for (text, before, lines) in [("absent", (used, 0), 0), ("", (0, used), 2)] {
+            assert_eq!(export(&[Committed; 2], text, before).await, Ok((lines, 2..2)));
+            let problem = export(&[Committed; 3], text, before).await.unwrap_err();
+            assert!(problem.starts_with("the export exceeds 1 GiB"), "{problem}");
+        }
     }
 }
