@@ -4,7 +4,7 @@ use std::{mem, pin::pin, time::Duration};
 
 use futures_util::FutureExt as _;
 use quorate_client::records::StoredRecord;
-use quorate_consensus::runtime::Clock;
+use quorate_consensus::runtime::{Clock, Moment};
 use quorate_schemas::{DecodedRecord, RecordDecoder, RecordInput, Schemas};
 use tokio::{runtime::Handle, sync::Semaphore, task};
 
@@ -13,6 +13,12 @@ use super::{copy::RecordCopy, formats::Formats};
 /// A larger record takes several milliseconds, and is decoded on another thread.
 const INLINE_BYTES_MAX: usize = 128 << 10;
 const SLICE: Duration = Duration::from_millis(1);
+/// A filter may take 100 ms for a small record, and every step of every other page would wait for that.
+const SLOW_RECORD_TIME: Duration = Duration::from_millis(5);
+/// A single slow record may only have been preempted. A second among so many is a sign of the filter.
+const SLOW_RECORD_WINDOW: usize = 64;
+/// After that second one, all records go to another thread for this multiple of its time.
+const OFFLOAD_FACTOR: u32 = 100;
 
 pub(super) struct FieldDecoder {
     pub(super) decoder: RecordDecoder,
@@ -20,6 +26,8 @@ pub(super) struct FieldDecoder {
     pub(super) busy: Duration,
     /// The part of `busy` since the last yield.
     slice: Duration,
+    records_since_slow: usize,
+    offloads_until: Moment,
     schemas: Schemas,
     topic: String,
     formats: Formats,
@@ -37,6 +45,8 @@ impl FieldDecoder {
             decoder: formats.decoder(schemas, topic)?,
             busy: Duration::ZERO,
             slice: Duration::ZERO,
+            records_since_slow: SLOW_RECORD_WINDOW,
+            offloads_until: Moment::default(),
             schemas: schemas.clone(),
             topic: topic.to_owned(),
             formats: formats.clone(),
@@ -68,13 +78,21 @@ impl FieldDecoder {
         let headers =
             stored.record.headers.map(|header| 1 + header.name.len() + header.value.map_or(0, <[u8]>::len));
         let bytes: usize = fields.into_iter().flatten().map(<[u8]>::len).chain(headers).sum();
-        let result = if bytes <= INLINE_BYTES_MAX {
+        let is_inline = bytes <= INLINE_BYTES_MAX && start >= self.offloads_until;
+        let result = if is_inline {
             Ok(inspect(&record))
         } else {
             self.inspect_on_another_thread(partition, stored, inspect).await
         };
         drop(record);
         let elapsed = self.clock.now().since(start);
+        if is_inline && elapsed >= SLOW_RECORD_TIME {
+            if mem::take(&mut self.records_since_slow) < SLOW_RECORD_WINDOW {
+                self.offloads_until = start.plus(elapsed * OFFLOAD_FACTOR);
+            }
+        } else if is_inline {
+            self.records_since_slow += 1;
+        }
         self.busy += elapsed;
         self.slice += elapsed;
         if self.slice >= SLICE {
@@ -110,4 +128,31 @@ impl FieldDecoder {
 
 fn input<'a>(partition: i32, stored: &StoredRecord<'a>) -> RecordInput<'a> {
     RecordInput::new(partition, stored.offset, stored.timestamp, stored.record)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use quorate_protocol::{
+        batch::HEADER_BYTES, builder::BatchBuilder, compression::Codec, records::Records,
+    };
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_filter_moves_to_another_thread() {
+        let batch = BatchBuilder::new(Codec::None.into()).simple(0, None, None).build_uncompressed();
+        let record = Records::of(&batch[HEADER_BYTES..], 1).next().unwrap().unwrap();
+        let stored = StoredRecord { offset: 0, timestamp: 0, record };
+        let mut fields =
+            FieldDecoder::new(&Schemas::default(), "t", &Formats::default(), &Clock::system()).unwrap();
+        for is_inline in [true, true, false] {
+            let slow = |_: &DecodedRecord<'_>| {
+                thread::sleep(SLOW_RECORD_TIME * 10);
+                thread::current().id()
+            };
+            assert_eq!(fields.inspect(0, &stored, slow).await.unwrap() == thread::current().id(), is_inline);
+        }
+    }
 }

@@ -74,6 +74,9 @@ fn read_filtered(
     fields: &[(&str, &str)],
     (budget_bytes, decoding_max): (usize, Duration),
 ) -> Pages {
+    // For the records that go to another thread on a busy machine.
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let _entered = runtime.enter();
     let (filter, mut pages) = (Arc::new(Filter::parse(&Params::of(fields)).unwrap()), Pages::default());
     let mut unread: Vec<_> = logs.iter().map(|log| 0..log.end).collect();
     while unread.iter().any(|range| !range.is_empty()) {
