@@ -11,7 +11,7 @@ use crate::{
     internal::InternalTopic,
     json_lines,
     registry::{Failure, FailureKind, Query, Registered, Registry, Wait},
-    wire_format::Framed,
+    wire_format::{Framed, may_have_ids},
 };
 
 /// The schemas that a decoder keeps, so that most records need no lock.
@@ -109,9 +109,12 @@ impl RecordDecoder {
         })
     }
 
-    /// Returns true if the text of every key and value is in its bytes, except for the escapes of JSON.
-    pub fn is_literal(&self) -> bool {
-        self.key.detects() && self.value.detects() && self.lookups.registry.is_none()
+    /// Returns true if the text of every key and value in the encoded records of a batch is in their bytes, except for the
+    /// escapes of JSON.
+    pub fn is_literal(&self, records: &[u8]) -> bool {
+        self.key.detects()
+            && self.value.detects()
+            && (self.lookups.registry.is_none() || !may_have_ids(records))
     }
 
     /// Suspends only to load a schema, and may be cancelled then. A failure is the [`Field::problem`] of a field.

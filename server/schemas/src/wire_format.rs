@@ -18,6 +18,8 @@ use crate::{Message, Part, Schema, SchemaKind};
 const USUAL_ID_MAX: i32 = 1 << 24;
 /// One for each level of nested messages.
 const INDEXES_MAX: usize = 100;
+/// The search for ids in so many bytes of the smallest records takes about 2 ms, without a yield.
+const SEARCHED_BYTES_MAX: usize = 2 << 20;
 
 /// The name of a schema in a registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -92,6 +94,46 @@ pub(crate) fn header_name(part: Part) -> &'static [u8] {
     }
 }
 
+/// Returns false only if [`Framed::find`] finds nothing in the encoded records of a batch. It jumps from one length to the
+/// next, which is several times faster than parsing the records.
+pub(crate) fn may_have_ids(records: &[u8]) -> bool {
+    let check_prefixes = |mut rest: &[u8]| {
+        while !rest.is_empty() {
+            // The attributes, and the deltas of timestamp and offset.
+            let mut record = take_bytes(&mut rest)?.get(1..)?;
+            take_varint(&mut record)?;
+            take_varint(&mut record)?;
+            if split_id(take_bytes(&mut record)?).is_some() || split_id(take_bytes(&mut record)?).is_some() {
+                return None;
+            }
+        }
+        Some(())
+    };
+    records.len() > SEARCHED_BYTES_MAX
+        || check_prefixes(records).is_none()
+        || memchr::memmem::find(records, b"_schema_id").is_some()
+}
+
+/// Null, whose length is -1 in zigzag encoding, is empty.
+#[inline]
+fn take_bytes<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = take_varint(bytes)? >> 1;
+    bytes.split_off(..length)
+}
+
+#[inline]
+fn take_varint(bytes: &mut &[u8]) -> Option<usize> {
+    let (mut number, mut shift) = (0, 0);
+    loop {
+        let byte = *bytes.split_off_first()?;
+        number |= usize::from(byte & 0x7f).checked_shl(shift)?;
+        if byte < 0x80 {
+            return Some(number);
+        }
+        shift += 7;
+    }
+}
+
 /// Returns the bytes before a payload of `message`.
 pub(crate) fn prefix(id: i32, message: &Message) -> Vec<u8> {
     let mut prefix = vec![0];
@@ -128,4 +170,50 @@ fn read_indexes(reader: &mut Reader<'_>) -> Option<Vec<i32>> {
         || reader.unsigned_varint().ok().filter(|zigzag| zigzag % 2 == 0).map(|zigzag| zigzag >> 1);
     let count = next().filter(|count| *count as usize <= INDEXES_MAX)?;
     (0..count).map(|_| next().map(u32::cast_signed)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_consensus::runtime::Rng;
+    use quorate_protocol::{
+        batch::HEADER_BYTES,
+        builder::{BatchBuilder, NewRecord},
+        compression::Codec,
+        records::Records,
+    };
+
+    use super::*;
+
+    #[test]
+    fn a_batch_may_have_ids_exactly_if_one_of_its_records_has_one() {
+        let (rng, mut with_ids) = (Rng::seeded(1), 0);
+        let field = || {
+            let bytes = (0..rng.below(12).pow(2)).map(|_| rng.below(12) as u8);
+            Some(Vec::from_iter(bytes)).filter(|_| rng.below(4) > 0)
+        };
+        for _ in 0..1000 {
+            let batch = (0..3).fold(BatchBuilder::new(Codec::None.into()), |batch, _| {
+                let (mut key, mut value, mut name) = (field(), field(), &b"other"[..]);
+                if let Some((part, bytes)) =
+                    [(Part::Key, &mut key), (Part::Value, &mut value)].get_mut(rng.below(30) as usize)
+                {
+                    bytes.get_or_insert_default();
+                    name = header_name(*part);
+                }
+                let headers = vec![(name.to_vec(), Some(vec![0, 0, 0, 0, 7]))];
+                batch.record(&NewRecord { timestamp: rng.below(1 << 40) as i64, key, value, headers })
+            });
+            let records = &batch.build_uncompressed()[HEADER_BYTES..];
+            let has_id = Records::of(records, 3).map(Result::unwrap).any(|record| {
+                let mut fields = [(Part::Key, record.key), (Part::Value, record.value)].into_iter();
+                fields.any(|(part, bytes)| {
+                    bytes.and_then(|bytes| Framed::find(part, bytes, record.headers)).is_some()
+                })
+            });
+            assert_eq!(may_have_ids(records), has_id, "{records:?}");
+            assert!(may_have_ids(&records[..records.len() - 1]));
+            with_ids += usize::from(has_id);
+        }
+        assert!((200..800).contains(&with_ids), "{with_ids}");
+    }
 }

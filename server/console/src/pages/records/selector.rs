@@ -51,7 +51,7 @@ impl Selector {
         let (filter, decoder, mut found) = (&self.filter, &self.fields.decoder, VecDeque::new());
         let literal =
             if filter.may_match_literally(payload) { Encoding::Literal } else { Encoding::LiteralMismatch };
-        let is_all_literal = decoder.is_literal();
+        let is_all_literal = decoder.is_literal(payload);
         if !filter.may_have_header(payload) || (is_all_literal && literal == Encoding::LiteralMismatch) {
             return Ok(found);
         }
