@@ -1,6 +1,6 @@
 //! Merges the files of a partition by offset. Kept segments and repeated uploads overlap, and may fill each other's gaps.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, mem, path::PathBuf};
 
 use quorate_protocol::{batch::Batch, transaction::MarkerRecord};
 
@@ -68,10 +68,12 @@ pub(super) fn transaction_outcomes(files: &[PathBuf]) -> Vec<Outcome> {
     let (mut batches, mut outcomes) = (MergedBatches::new(files), Vec::new());
     // The indexes in `outcomes` of each producer's batches since its last marker.
     let mut open = BTreeMap::<_, Vec<usize>>::new();
-    let (mut has_damage, mut end_offset) = (false, 0);
+    let (mut has_damage, mut end_offset, mut opened) = (false, 0, 0);
     while let Some(OwnedBatch { header, bytes }) = batches.next(&mut |_| has_damage = true) {
-        // If the lost batches had an abort marker, the producer's next commit would count for the aborted records.
-        if has_damage && header.base_offset.0 > end_offset {
+        // If damaged batches or a missing file had an abort marker, the producer's next commit would count for the aborted
+        // records. Other gaps are from compaction, which keeps a marker as long as its records.
+        let begins_file = mem::replace(&mut opened, batches.opened) < batches.opened;
+        if (has_damage || begins_file) && header.base_offset.0 > end_offset {
             open.clear();
         }
         end_offset = header.next_offset().0;
@@ -141,10 +143,11 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_in_a_later_file_decides_a_batch_unless_damage_is_between() {
+    fn a_marker_in_a_later_file_decides_a_batch_unless_damage_or_a_missing_file_is_between() {
         for (files, expected) in [
             (&[(0, "a+b"), (3, "-c")][..], &[Committed, Aborted, Unknown][..]),
             (&[(0, "a!b+")], &[Unknown, Committed]),
+            (&[(0, "a"), (2, "b+")], &[Unknown, Committed]),
             (&[(0, "a!b+"), (1, "-")], &[Aborted, Committed]),
         ] {
             let directory = tempfile::tempdir().unwrap();
