@@ -101,7 +101,8 @@ impl<'a> Field<'a> {
 
     /// The reason why the format does not apply. The field is then JSON, text or bytes.
     pub fn problem(&self) -> Option<&str> {
-        self.content().problem.as_deref()
+        // Detection never fails, and would parse JSON.
+        if matches!(self.plan, Plan::Plain(Format::Auto)) { None } else { self.content().problem.as_deref() }
     }
 
     /// Returns true, without decoding, if the text of the field is its bytes.

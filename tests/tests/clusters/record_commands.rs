@@ -249,6 +249,19 @@ fn members_of_groups_lose_no_record_to_a_filter(cluster: &Cluster) {
             serde_json::from_str(&succeed(cluster, &format!("consume jobs {member} {filter}"), "")).unwrap();
         assert!(line["offset"] == 5 && line["value_problem"].is_string(), "{line}");
     }
+    // The name of a field or the symbol of an enum is not in the bytes.
+    succeed(cluster, "produce jobs --value-format hex --value 000000000702", "");
+    let skipped = run(cluster, "consume jobs --contains paid", "");
+    assert!(
+        skipped.stdout.is_empty() && skipped.stderr.contains("--contains fails are skipped"),
+        "{skipped:?}"
+    );
+    for member in members {
+        assert_eq!(
+            succeed(cluster, &format!("consume jobs {member} --contains paid"), "").lines().count(),
+            1
+        );
+    }
 }
 
 fn transactions_and_damage_are_respected(cluster: &Cluster, data: &Path) {

@@ -170,15 +170,20 @@ struct Selection {
 
 impl Selection {
     fn matches(&mut self, record: &DecodedRecord<'_>) -> bool {
-        if self.search.as_ref().is_some_and(|search| !search.matches(record)) {
+        let lacks_text = self.search.as_ref().is_some_and(|search| !search.matches(record));
+        // The text may be in a field that is not decoded.
+        if lacks_text && record.value.problem().is_none() && record.key.problem().is_none() {
             return false;
         }
-        let filtered = self.filter.as_ref().map_or(Ok(true), |filter| filter.matches(record));
-        filtered.unwrap_or_else(|failure| self.handle_failure(record, &failure))
+        match self.filter.as_ref().map_or(Ok(true), |filter| filter.matches(record)) {
+            Ok(true) if lacks_text => self.handle_failure(record, "--contains", ""),
+            Ok(matches) => matches,
+            Err(failure) => self.handle_failure(record, "--filter", &failure),
+        }
     }
 
-    /// Returns whether a record on which the filter has failed is printed.
-    fn handle_failure(&mut self, record: &DecodedRecord<'_>, failure: &str) -> bool {
+    /// Returns whether a record on which `flag` has failed is printed.
+    fn handle_failure(&mut self, record: &DecodedRecord<'_>, flag: &str, failure: &str) -> bool {
         let mut fields = [("value", &record.value), ("key", &record.key)].into_iter();
         let undecoded = fields.find_map(|(name, field)| Some((problem(name, field)?, field.bytes()?)));
         let (reason, bytes) = match undecoded {
@@ -194,10 +199,10 @@ impl Selection {
             let DecodedRecord { partition, offset, .. } = record;
             let action = if self.keeps_undecided { "printed" } else { "skipped" };
             errorln!(
-                "quorate: records on which --filter fails are {action}, as offset {offset} of partition {partition}: {reason}{bytes}"
+                "quorate: records on which {flag} fails are {action}, as offset {offset} of partition {partition}: {reason}{bytes}"
             );
             if self.reported.len() == REASONS_MAX {
-                errorln!("quorate: further failures of --filter are not reported");
+                errorln!("quorate: further failures of {flag} are not reported");
             }
         }
         self.keeps_undecided
