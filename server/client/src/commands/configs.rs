@@ -20,7 +20,10 @@ pub(super) async fn run(command: &ConfigCommand, mut cluster: ClusterClient) -> 
                 let problem = || format!("config {number} is not KEY=VALUE; quote a value that has spaces");
                 assignment.split_once('=').map(|(key, value)| (key, Some(value))).ok_or_else(problem)
             });
-            alter(&args.target, &changes.collect::<Result<Vec<_>, _>>()?, "set", cluster).await
+            let changes = changes.collect::<Result<Vec<_>, _>>()?;
+            alter(&args.target, &changes, cluster).await?;
+            print_keys("set", &Vec::from_iter(changes.iter().map(|(key, _)| *key)), &args.target.resource());
+            Ok(())
         }
         ConfigCommand::Delete(args) => delete(&args.target, &args.keys, cluster).await,
         ConfigCommand::Resources(_) => {
@@ -103,29 +106,34 @@ fn print(resource: &Resource, configs: &[Config], node: Option<i32>) {
 async fn delete(target: &ConfigTarget, keys: &[String], cluster: &mut ClusterClient) -> Result<(), String> {
     let resource = target.resource();
     let before = target.listener().describe(cluster, &resource).await.ok();
-    alter(target, &Vec::from_iter(keys.iter().map(|key| (key.as_str(), None))), "deleted", cluster).await?;
-    let was_set =
-        |key: &String| before.iter().flatten().any(|config| config.key == *key && config.is_override);
-    let absent = Vec::from_iter(keys.iter().filter(|key| before.is_some() && !was_set(key)));
+    alter(target, &Vec::from_iter(keys.iter().map(|key| (key.as_str(), None))), cluster).await?;
+    let may_be_set = |key: &&str| {
+        before.as_ref().is_none_or(|all| all.iter().any(|config| config.key == *key && config.is_override))
+    };
+    let (deleted, absent): (Vec<_>, Vec<_>) = keys.iter().map(String::as_str).partition(may_be_set);
+    if !deleted.is_empty() {
+        print_keys("deleted", &deleted, &resource);
+    }
     absent.iter().for_each(|key| errorln!("quorate: '{key}' was not set for {resource}"));
-    json::print(json!({ "absent_keys": absent }));
+    json::print(json!({ "absent_keys": before.is_some().then_some(absent) }));
     Ok(())
 }
 
-/// Prints no value, because only the brokers know which ones are secret.
 async fn alter(
     target: &ConfigTarget,
     changes: &[(&str, Option<&str>)],
-    verb: &str,
     cluster: &mut ClusterClient,
 ) -> Result<(), String> {
     let resource = target.resource();
     target.listener().alter(cluster, &resource, changes).await?;
-    let keys = Vec::from_iter(changes.iter().map(|(key, _)| *key));
-    textln!("{verb} {} of {resource}: {}", plural(keys.len(), "config"), keys.join(", "));
     json::print(identity(&resource));
-    json::print(json!({ "keys": keys }));
+    json::print(json!({ "keys": Vec::from_iter(changes.iter().map(|(key, _)| *key)) }));
     Ok(())
+}
+
+/// Prints no value, because only the brokers know which ones are secret.
+fn print_keys(verb: &str, keys: &[&str], resource: &Resource) {
+    textln!("{verb} {} of {resource}: {}", plural(keys.len(), "config"), keys.join(", "));
 }
 
 fn identity(resource: &Resource) -> Value {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_metadata::configs::keys::topic::MIN_INSYNC_REPLICAS;
 
 use super::{
-    planner::Brokers,
+    planner::{Broker, Brokers},
     replication_factor,
     requests::{self, Move},
     throttle,
@@ -25,6 +25,8 @@ pub struct Reassignment {
     /// Sentences about risks and delays.
     pub warnings: Vec<String>,
     brokers: Brokers,
+    /// The moves of the topic's other partitions, which share its throttle.
+    others: Vec<Move>,
 }
 
 /// The state that a plan starts from.
@@ -92,7 +94,8 @@ impl Reassignment {
     /// Starts the moves, and does not wait for them. A throttle, in bytes per second, stays until it is removed.
     pub async fn start(&self, cluster: &mut ClusterClient, throttle: Option<i64>) -> Result<(), String> {
         if let Some(rate) = throttle.filter(|_| !self.moves.is_empty()) {
-            throttle::set(cluster, &self.brokers, &self.moves, rate).await?;
+            throttle::set(cluster, &self.brokers, &[self.others.as_slice(), &self.moves].concat(), rate)
+                .await?;
         }
         requests::start_with(cluster, &self.moves, true).await
     }
@@ -129,13 +132,15 @@ impl Present {
                 plural(factor, "replica")
             )));
         }
-        Ok(Reassignment { warnings: self.warnings(&moves), moves, brokers: self.brokers })
+        let (warnings, mut others) = (self.warnings(&moves), self.ongoing);
+        moves.iter().for_each(|one| drop(others.remove(&one.index)));
+        Ok(Reassignment { moves, warnings, brokers: self.brokers, others: others.into_values().collect() })
     }
 
     fn warnings(&self, moves: &[Move]) -> Vec<String> {
         let is_lowered = |one: &Move| one.to.len() < one.from.len();
-        let has_full = |one: &Move| {
-            one.adding().any(|node| self.brokers.get(node).is_some_and(|broker| broker.is_disk_full))
+        let adds = |one: &Move, is_affected: fn(&Broker) -> bool| {
+            one.adding().any(|node| self.brokers.get(node).is_some_and(is_affected))
         };
         let keeps_lagging = |one: &Move| {
             let isr =
@@ -165,7 +170,14 @@ impl Present {
                 &|one| is_lowered(one) && keeps_lagging(one),
                 "will wait for a replica that is not in sync",
             ),
-            warning(&has_full, "will wait for a broker with a full disk"),
+            warning(
+                &|one| adds(one, |broker| !broker.is_running),
+                "will wait for a broker that is not running",
+            ),
+            warning(
+                &|one| adds(one, |broker| broker.is_disk_full),
+                "will wait for a broker with a full disk",
+            ),
             warning(
                 &|one| racks(&mut one.to.iter()) < all_racks.min(one.to.len()),
                 "will have replicas in the same rack: 'quorate rebalance' spreads them when the other racks can take them",

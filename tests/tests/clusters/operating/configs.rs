@@ -28,6 +28,7 @@ pub(super) fn check(cluster: &Cluster) {
         &format!("config delete {key} typo --broker 1"),
         json!({ "resource_name": "1", "absent_keys": ["typo"] }),
     );
+    assert_eq!(succeed(cluster, &format!("config delete {key} --broker 1"), ""), "");
     get(key, " --broker 1", "1000", "cluster");
 
     assert_fields(

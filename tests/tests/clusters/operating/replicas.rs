@@ -125,6 +125,18 @@ fn through_controller(flag: &str) {
     }
 }
 
+/// Broker 2 has stopped, so a move to it continues.
+fn shared_throttle(cluster: &Cluster) {
+    cluster.create_topic("m", 2, 1);
+    let reassign =
+        |flags: &str| succeed(cluster, &format!("topic reassign m --throttle 100000000 {flags}"), "");
+    let waiting = reassign("--partition 0 --replicas 4,2 --no-wait");
+    assert!(waiting.contains("will wait for a broker that is not running"), "{waiting}");
+    reassign("--partition 1 --replicas 4,3");
+    let throttled = succeed(cluster, "config get --topic m follower.replication.throttled.replicas", "");
+    assert!(throttled.contains("0:2"), "{throttled}");
+}
+
 fn elections(cluster: &mut Cluster) {
     let wait_until = |cluster: &Cluster, filter: &str, row: &str| {
         wait_for(row, TIMEOUT, || {
@@ -145,6 +157,9 @@ fn elections(cluster: &mut Cluster) {
         json!({ "partitions": [] }),
     );
 
+    let healthy = cluster.quorate(&words("topic describe --offline"), "");
+    assert_eq!((&*healthy.stdout, &*healthy.stderr), ("", "quorate: no partition matches\n"));
+
     cluster.node(2).kill();
     wait_until(cluster, "--under-replicated", "d 0 3 3,2 3 2");
     assert_fields(cluster, "topic describe d --under-min-isr", json!({ "partitions": [] }));
@@ -153,7 +168,8 @@ fn elections(cluster: &mut Cluster) {
         "topic alter d --replication-factor 1 --dry-run",
         json!({ "moves": [{ "target_replicas": [3] }] }),
     );
-    succeed(cluster, "config delete --broker 2 max.connections", "");
+    shared_throttle(cluster);
+    assert_fields(cluster, "config delete --broker 2 max.connections", json!({ "absent_keys": null }));
     assert_fields(
         cluster,
         "config list --broker 2 --timeout 0",

@@ -76,7 +76,12 @@ async fn finish(
 ) -> Result<(), String> {
     progress::wait(cluster, Some(moves)).await?;
     let is_throttled = cluster.retry(async |cluster| throttle::is_throttled(cluster, topic).await).await?;
-    if is_throttled && options.throttle.is_some() {
+    if is_throttled && cluster.retry(requests::ongoing).await?.iter().any(|one| one.topic == topic) {
+        outputln!(
+            "other partitions of topic '{topic}' are moving, so its throttle stays: to remove it after them, repeat the command \
+             with --throttle"
+        );
+    } else if is_throttled && options.throttle.is_some() {
         throttle::remove_from(cluster, topic).await?;
     } else if is_throttled {
         outputln!(
