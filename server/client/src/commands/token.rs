@@ -138,7 +138,9 @@ fn explanation(code: i16) -> Option<&'static str> {
         ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED => {
             "tokens are disabled: set delegation.token.secret.key on all nodes"
         }
-        ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED => "log in as a user, and not with a token",
+        ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED => {
+            "this needs the login of a user, and this client has none or that of a token"
+        }
         ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED => {
             "permission denied: it needs CreateTokens on the owner"
         }

@@ -141,6 +141,9 @@ async fn describe(args: &TopicDescribeArgs, mut cluster: ClusterClient) -> Resul
     });
     let adding = adding.await.ok().flatten().unwrap_or_default();
     if args.filter.is_set() {
+        if names.is_none() {
+            partitions::unhealthy::note_hidden_topics(&mut cluster).await;
+        }
         return partitions::unhealthy::print(args.filter, &topics, &adding, &mut cluster).await;
     }
     let tiers = cluster.retry(async |cluster| super::topic_tiers::describe(cluster, &topics).await).await?;

@@ -82,6 +82,10 @@ fn permissions(cluster: &Cluster) {
     succeed(cluster, "topic create guarded", "");
     succeed(cluster, "produce guarded", "a\n");
     succeed(cluster, "group reset-offsets guard --topic guarded --to-latest --execute", "");
+    for line in ["topic describe --offline", "topic elect-leaders --unclean"] {
+        let output = cluster.quorate_as(&Login::scram("alice"), &words(line), "");
+        assert!(output.ok && output.stderr.contains("may not describe"), "{line}: {output:?}");
+    }
     for (user, line) in [
         ("alice", "topic delete-records guarded --all --yes"),
         ("alice", "group delete-offsets guard --topic guarded --yes"),

@@ -6,6 +6,7 @@ use quorate_metadata::command::Election;
 use quorate_protocol::errors::ErrorCode;
 use serde_json::json;
 
+use super::unhealthy::note_hidden_topics;
 use crate::{
     cluster::{AttemptError, ClusterClient, PartitionDescription},
     commands::args::ElectLeadersArgs,
@@ -27,6 +28,9 @@ type Partitions = BTreeMap<TopicPartition, PartitionDescription>;
 pub(crate) async fn run(args: &ElectLeadersArgs, mut cluster: ClusterClient) -> Result<(), String> {
     let election = if args.unclean { Election::Unclean } else { Election::Preferred };
     let mut before = cluster.retry(async |cluster| selected(args, cluster).await).await?;
+    if args.topic.is_none() {
+        note_hidden_topics(&mut cluster).await;
+    }
     before.retain(|_, partition| is_needed(election, partition));
     json::print(json!({ "unclean": args.unclean, "dry_run": args.dry_run, "partitions": [] }));
     if before.is_empty() {

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_metadata::configs::keys::topic::MIN_INSYNC_REPLICAS;
+use quorate_metadata::{configs::keys::topic::MIN_INSYNC_REPLICAS, security::Operation};
+use quorate_protocol::{bodies::DescribeClusterRequest, tags::TAG_HIDDEN_TOPICS};
 use serde_json::json;
 
 use crate::{
@@ -66,6 +67,18 @@ pub(crate) async fn print(
         text!("{}", table(["TOPIC", "PARTITION", "LEADER", "REPLICAS", "ISR", "MISSING"], &rows));
     }
     Ok(())
+}
+
+/// A search of all topics sees only those that the user may describe, so that its empty result may prove nothing.
+pub(crate) async fn note_hidden_topics(cluster: &mut ClusterClient) {
+    let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+    let Ok(response) = cluster.send_describe_cluster(request).await else { return };
+    // Only a user with Describe on the cluster is told of hidden topics.
+    if response.cluster_authorized_operations & (1 << Operation::Describe.code()) == 0
+        || response.unknown_tagged_fields.contains_key(&TAG_HIDDEN_TOPICS)
+    {
+        errorln!("quorate: partitions may be missing: this omits the topics that this user may not describe");
+    }
 }
 
 /// The conditions of `kafka-topics`. Several filters select the partitions of each.
