@@ -1,6 +1,6 @@
 //! `quorate broker disks` and `move-replica`: the log directories of brokers, and moves between those of one (KIP-113).
 
-use std::{cmp::Reverse, path::Path, time::Duration};
+use std::{cmp::Reverse, path::Path};
 
 use quorate_protocol::{
     bodies::{
@@ -16,15 +16,16 @@ use serde_json::json;
 
 use crate::{
     cluster::{AttemptError, ClusterClient},
-    commands::args::{DisksArgs, MoveReplicaArgs},
+    commands::{
+        args::{DisksArgs, MoveReplicaArgs},
+        reassign::POLL_INTERVALS,
+    },
     terminal::{
         json,
         table::{list, table},
         units::size,
     },
 };
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A log directory, with its broker.
 type Directory = (i32, DescribeLogDirsResult);
@@ -154,12 +155,13 @@ pub(crate) async fn move_replica(args: &MoveReplicaArgs, mut cluster: ClusterCli
         textln!("{subject} is moving to {path}; to wait for it, repeat the command without --no-wait");
         return Ok(());
     }
-    let mut printed = None;
+    let (mut printed, mut polls) = (None, 0);
     while let Some(bytes) = cluster.retry(async |cluster| copied_bytes(args, &path, cluster).await).await? {
         if printed.replace(size(bytes)) != Some(size(bytes)) {
             outputln!("{subject}: copied {}", size(bytes));
         }
-        cluster.runtime.clock.sleep(POLL_INTERVAL).await;
+        cluster.runtime.clock.sleep(POLL_INTERVALS.after(polls)).await;
+        polls += 1;
     }
     textln!("{subject} is in {path}");
     print(true);

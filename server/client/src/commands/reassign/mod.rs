@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_metadata::command::Election;
 use serde_json::json;
 
-pub(super) use self::{layout::Layout, report::print_cordoned};
+pub(super) use self::{layout::Layout, progress::POLL_INTERVALS, report::print_cordoned};
 use super::args::ReassignArgs;
 use crate::{
     cluster::{AttemptError, ClusterClient},

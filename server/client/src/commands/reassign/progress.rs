@@ -5,6 +5,8 @@ use std::{
     time::Duration,
 };
 
+use quorate_consensus::runtime::Backoff;
+
 use crate::{
     cluster::{AttemptError, ClusterClient},
     disks::{FREE_SPACE, full_directories},
@@ -16,7 +18,9 @@ use crate::{
     terminal::{plural::plural, table::list},
 };
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The move of a small partition ends within the first, short intervals.
+pub(crate) const POLL_INTERVALS: Backoff =
+    Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
 /// Limits the work of each poll.
 const EXAMINED_TOPICS_MAX: usize = 10_000;
 
@@ -25,13 +29,14 @@ pub(super) async fn wait(cluster: &mut ClusterClient, only: Option<&[Move]>) -> 
     let only = only.map(|moves| BTreeSet::from_iter(moves.iter().map(|one| (one.topic.as_str(), one.index))));
     let is_awaited =
         |one: &Move| only.as_ref().is_none_or(|only| only.contains(&(one.topic.as_str(), one.index)));
-    let mut printed = String::new();
+    let (mut printed, mut polls) = (String::new(), 0);
     while let Some(progress) = cluster.retry(async |cluster| progress(cluster, &is_awaited).await).await? {
         if progress != printed {
             outputln!("{progress}");
             printed = progress;
         }
-        cluster.runtime.clock.sleep(POLL_INTERVAL).await;
+        cluster.runtime.clock.sleep(POLL_INTERVALS.after(polls)).await;
+        polls += 1;
     }
     Ok(())
 }
