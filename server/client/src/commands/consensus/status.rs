@@ -29,7 +29,7 @@ pub(super) fn fields(status: &QuorumStatus) -> Value {
             "role": member.role.name(),
             "endpoint": member.endpoint,
             "lag": member.lag,
-            "last_contact_ms": member.last_contact_ms,
+            "contact_age_ms": member.last_contact_ms,
             "problem": member.problem,
         })
     });

@@ -113,7 +113,7 @@ fn offsets((topic, index): &TopicPartition, theirs: i64, ours: i64) -> Value {
 
 fn lag(topic: &TopicStatus) -> Value {
     let ages = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref()?.source_age_ms);
-    json!({ "topic": topic.name, "lag": topic.is_lag_known().then(|| topic.lag()), "last_contact_ms": ages.max() })
+    json!({ "topic": topic.name, "lag": topic.is_lag_known().then(|| topic.lag()), "contact_age_ms": ages.max() })
 }
 
 fn aborted(topic: &TopicStatus) -> impl Iterator<Item = Value> {
