@@ -240,7 +240,8 @@ fn a_denial_is_403_and_large_or_slow_forms_leave_room_for_others() {
     let [admin, dave] = [ADMIN, "dave"].map(|user| visitor.log_in("", user, &password(user)));
     let pages = "/topic?name=t /topic/configs?name=t /topic/transactions?name=t /records?topic=t /group?id=g \
                  /record?topic=t&partition=0&offset=0 /transaction?id=x /users /acls /quotas /reassignments /mirrors \
-                 /consensus";
+                 /consensus /topic/delete-records?name=t&before=end /topic/replication?name=t&factor=1 \
+                 /group/delete-offsets?id=g /group/reset?id=g&to=latest";
     for url in pages.split(' ') {
         let page = dave.get(url);
         assert_eq!(page.status, 403, "{url}");
@@ -249,6 +250,8 @@ fn a_denial_is_403_and_large_or_slow_forms_leave_room_for_others() {
     for url in ["/live/transaction?id=x", "/records/search?topic=t", "/records/follow?topic=t&from=live"] {
         assert!(dave.get(url).text().contains("event: denied\ndata: Not allowed: "), "{url}");
     }
+    let reset = dave.send("POST", "/group/reset?id=g&to=latest", "confirm=other");
+    assert!(reset.text().contains("to confirm"), "the outcome is shown although the new preview fails");
     assert_eq!([dave.create_topic("u"), admin.create_topic("t")].map(|form| form.status), [403, 424]);
 
     let value = "%22".repeat(200_000);

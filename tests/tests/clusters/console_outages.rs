@@ -125,7 +125,7 @@ fn documents_have_the_history(shop: &mut Shop, group: &str) {
 }
 
 fn pages_lack_only_the_peer(shop: &Shop, [own, other]: [&str; 2]) {
-    let checks: [&(dyn Fn() + Sync); 11] = [
+    let checks: [&(dyn Fn() + Sync); 12] = [
         &|| assert!(!shop.page("/groups", 200, &[NOTICE, own]).contains(other)),
         &|| shop.stream("/live/groups", &["1 without a response"]),
         &|| drop(shop.page(&format!("/group?id={own}"), 200, &[NOTICE, "no response", "≥ 1"])),
@@ -133,6 +133,7 @@ fn pages_lack_only_the_peer(shop: &Shop, [own, other]: [&str; 2]) {
         &|| shop.stream(&format!("/live/group?id={other}"), &["data: Cluster unavailable: "]),
         &|| drop(shop.page("/topic?name=t", 200, &[NOTICE, "no response"])),
         &|| drop(shop.page("/topic/transactions?name=t", 200, &[NOTICE, "No transaction is open"])),
+        &|| drop(shop.page("/topic/delete-records?name=t&before=end", 503, &["Cluster unavailable: "])),
         &|| drop(shop.page("/mirrors", 200, &[NOTICE, "No mirror exists"])),
         &|| shop.stream("/records/search?topic=t", &["kept-by-2"]),
         &|| shop.stream("/records/follow?topic=t&from=live", &["without a leader that responds"]),

@@ -7,9 +7,30 @@ use std::{
 
 use maud::Markup;
 
-use crate::{error::Error, params::Params, ui};
+use crate::{
+    context::Context,
+    error::Error,
+    params::Params,
+    ui::{self, Form, Page},
+};
 
 const FIELD: &str = "preview";
+
+/// Appends the preview with its form, or the reason why there is none. The error of a submission takes precedence, because it
+/// tells whether the change may have been made.
+pub(super) fn append(mut page: Page, preview: Result<Markup, Error>, form: &Form, context: &Context) -> Page {
+    let error = match preview {
+        Ok(preview) => return page.fixed(preview),
+        Err(error) => context.classify(error),
+    };
+    let reason = if error.remedy().is_some() {
+        page.status = error.status;
+        error.explanation()
+    } else {
+        error.message
+    };
+    page.fixed(ui::failure(form.error.as_ref().unwrap_or(&reason)))
+}
 
 /// A hidden field that identifies `plan`.
 pub(super) fn field(plan: &impl Debug) -> Markup {

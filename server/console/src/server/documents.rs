@@ -23,7 +23,7 @@ use crate::{
 pub(super) async fn view(mut visit: Visit, view: View) -> Response {
     match visit.run_view(Mode::Document, view).await {
         Ok(page) => {
-            let (status, prefix) = (status_of(&page), page.is_live().then_some(LIVE));
+            let (status, prefix) = (page.status, page.is_live().then_some(LIVE));
             document(&visit, status, renderer(&visit, page, prefix)())
         }
         // Each attempt after a denial would be a line of the audit log.
@@ -48,7 +48,7 @@ pub(super) async fn form(mut visit: Visit, action: &'static Action, error: Optio
     });
     let rendered = match page.await {
         Ok(page) => {
-            let status = error.as_ref().map_or(status_of(&page), |error| error.status);
+            let status = error.as_ref().map_or(page.status, |error| error.status);
             visit.compute(renderer(&visit, page, None)).await.map(|markup| document(&visit, status, markup))
         }
         Err(later) => Err(later),
@@ -95,10 +95,6 @@ async fn run(visit: &mut Visit, action: &'static Action, submissions: &Submissio
     let params = visit.params.clone();
     visit.compute(move || action.check_confirmation(&params)).await??;
     submissions.run_once(visit, action).await
-}
-
-fn status_of(page: &Page) -> StatusCode {
-    if page.is_denial { StatusCode::FORBIDDEN } else { StatusCode::OK }
 }
 
 /// Returns a function that renders the whole document on any thread.

@@ -1,5 +1,6 @@
 //! The content of a page, divided into the regions that a stream updates.
 
+use axum::http::StatusCode;
 use maud::{Markup, Render, html};
 
 use super::blocks::{Tone, failure, notice, without_buttons};
@@ -13,7 +14,7 @@ pub struct Page {
     pub(super) title: String,
     pub(super) assets: Vec<&'static str>,
     pub(super) is_read_only: bool,
-    pub(crate) is_denial: bool,
+    pub(crate) status: StatusCode,
     crumbs: Vec<Markup>,
     lead: Markup,
     actions: Markup,
@@ -75,7 +76,7 @@ impl Page {
 
     /// Appends the explanation of a missing permission, which stands for the whole content.
     pub(crate) fn denial(self, part: impl Render) -> Self {
-        Self { is_denial: true, ..self.fixed(part) }
+        Self { status: StatusCode::FORBIDDEN, ..self.fixed(part) }
     }
 
     /// Puts a warning above the parts if there are brokers whose data is missing.

@@ -30,22 +30,19 @@ const WARNING: &str = "The group loses the offsets of the preview, and starts in
 async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
     let plan = plan(context).await;
     let (params, id) = (&context.params, context.params.text("id"));
-    let result = match plan {
-        Err(error) => ui::failure(form.error.as_ref().unwrap_or(&error.message)),
-        Ok(plan) => {
-            let fields = html! { (ui::notice(Tone::Warning, WARNING)) (preview::field(&plan.offsets)) };
-            html! { (table(&plan, params)) (ui::form(&form, "Delete offsets", &group_url(id), fields)) }
-        }
-    };
+    let result = plan.map(|plan| {
+        let fields = html! { (ui::notice(Tone::Warning, WARNING)) (preview::field(&plan.offsets)) };
+        html! { (table(&plan, params)) (ui::form(&form, "Delete offsets", &group_url(id), fields)) }
+    });
     let filter = html! {
         (ui::filters("/group/delete-offsets", "Preview", selection::fields(params)))
         p.hint { (selection::hint()) }
     };
-    Ok(Page::new(Section::Groups, "Delete offsets")
+    let page = Page::new(Section::Groups, "Delete offsets")
         .crumb(id, &group_url(id))
         .lead("Stop the consumers of these topics first. A preview changes nothing.")
-        .fixed(filter)
-        .fixed(result))
+        .fixed(filter);
+    Ok(preview::append(page, result, &form, context))
 }
 
 fn table(plan: &OffsetDeletion, params: &Params) -> Markup {

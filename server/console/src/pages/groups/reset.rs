@@ -16,7 +16,7 @@ use crate::{
     command::Command,
     context::Context,
     error::Error,
-    pages::list::List,
+    pages::{list::List, preview},
     params::Params,
     ui::{self, Field, Form, Page, Section, Tone},
 };
@@ -42,21 +42,21 @@ async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
     let params = &context.params;
     let id = params.text("id");
     let result = match plan {
-        None => Markup::default(),
-        Some(Err(error)) => ui::failure(&error.message),
+        None => Ok(Markup::default()),
+        Some(Err(error)) => Err(error),
         Some(Ok(plan)) => {
             let fields = html! {
                 p { "This commits exactly the offsets of the preview. The command computes them again." }
                 (ui::hidden("offsets", &plan.save()))
             };
-            html! { (preview(&plan, params)) (ui::form(&form, "Reset offsets", &group_url(id), fields)) }
+            Ok(html! { (preview(&plan, params)) (ui::form(&form, "Reset offsets", &group_url(id), fields)) })
         }
     };
-    let page = Page::new(Section::Groups, "Reset offsets").crumb(id, &group_url(id));
-    Ok(page
+    let page = Page::new(Section::Groups, "Reset offsets")
+        .crumb(id, &group_url(id))
         .lead("Stop the consumers of the group first. A preview changes nothing.")
-        .fixed(filters(params))
-        .fixed(result))
+        .fixed(filters(params));
+    Ok(preview::append(page, result, &form, context))
 }
 
 fn filters(params: &Params) -> Markup {

@@ -35,25 +35,24 @@ const WARNING: &str = "The records of the preview are deleted on all brokers, al
 async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
     let name = context.params.required("name")?.to_owned();
     let result = match context.params.has("before").then(|| before(&context.params)) {
-        None => Markup::default(),
-        Some(Err(problem)) => ui::failure(&problem),
-        Some(Ok(before)) => match plan(context, before).await {
-            Err(error) => ui::failure(form.error.as_ref().unwrap_or(&error.message)),
-            Ok(plan) if plan.count() == 0 && form.error.is_none() => {
-                ui::empty("Nothing to delete", "The selected partitions have no record before that point.")
+        None => Ok(Markup::default()),
+        Some(Err(problem)) => Err(Error::invalid(problem)),
+        Some(Ok(before)) => plan(context, before).await.map(|plan| {
+            if plan.count() == 0 && form.error.is_none() {
+                return ui::empty(
+                    "Nothing to delete",
+                    "The selected partitions have no record before that point.",
+                );
             }
-            Ok(plan) => {
-                let fields =
-                    html! { (ui::notice(Tone::Warning, WARNING)) (ui::hidden("offsets", &plan.save())) };
-                let form = ui::form(&form, "Delete records", &Tab::Partitions.url(&name), fields);
-                html! { (table(&plan, &context.params)) (form) }
-            }
-        },
+            let fields = html! { (ui::notice(Tone::Warning, WARNING)) (ui::hidden("offsets", &plan.save())) };
+            let form = ui::form(&form, "Delete records", &Tab::Partitions.url(&name), fields);
+            html! { (table(&plan, &context.params)) (form) }
+        }),
     };
-    Ok(action_page(&name, "Delete records")
+    let page = action_page(&name, "Delete records")
         .lead("Deletes the oldest records of partitions. A preview changes nothing.")
-        .fixed(selection(&context.params))
-        .fixed(result))
+        .fixed(selection(&context.params));
+    Ok(preview::append(page, result, &form, context))
 }
 
 fn selection(params: &Params) -> Markup {

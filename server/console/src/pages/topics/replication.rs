@@ -39,10 +39,10 @@ async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
     };
     let plan = if context.params.has("factor") { Some(plan(context).await) } else { None };
     let result = match plan {
-        None => Markup::default(),
-        Some(Err(error)) => ui::failure(form.error.as_ref().unwrap_or(&error.message)),
+        None => Ok(Markup::default()),
+        Some(Err(error)) => Err(error),
         Some(Ok(plan)) if plan.moves.is_empty() => {
-            ui::empty("Nothing to change", "All partitions have this replication factor.")
+            Ok(ui::empty("Nothing to change", "All partitions have this replication factor."))
         }
         Some(Ok(plan)) => {
             let fields = html! {
@@ -54,16 +54,16 @@ async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
                 (preview::field(&plan.moves))
             };
             let form = ui::form(&form, "Change replication", &Tab::Partitions.url(&name), fields);
-            html! { (table(&plan.moves, &context.params)) (form) }
+            Ok(html! { (table(&plan.moves, &context.params)) (form) })
         }
     };
     let factor = Field::number("factor", "Replication factor", context.params.text("factor")).required();
     let selection =
         ui::filters("/topic/replication", "Preview", html! { (ui::hidden("name", &name)) (factor) });
-    Ok(action_page(&name, "Change replication")
+    let page = action_page(&name, "Change replication")
         .lead(ui::message(&lead))
-        .fixed(html! { div.toolbar { (selection) } })
-        .fixed(result))
+        .fixed(html! { div.toolbar { (selection) } });
+    Ok(preview::append(page, result, &form, context))
 }
 
 fn table(moves: &[Move], params: &Params) -> Markup {
