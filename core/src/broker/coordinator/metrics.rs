@@ -17,7 +17,9 @@ use quorate_protocol::{
         topic_name,
     },
     client::{Client, ClientError},
+    counts::DescribeCountsRequest,
     errors::ErrorCode,
+    status::{PartitionName, TOPICS_MAX},
 };
 
 use super::{Coordinators, shards::ShardState, shares::SharePartitionOffset};
@@ -148,14 +150,10 @@ impl Coordinators {
         let (_, mut offsets) = self.read_group_shards(offsets_max).await;
         let shares = self.read_share_shards(offsets_max).await;
         offsets.extend(shares.offsets.iter().map(SharePartitionOffset::as_committed));
-        let (image, deadline) = (self.node.image_arc(), self.node.runtime.clock.now().plus(READ_TIMEOUT));
+        let image = self.node.image_arc();
         let with_id = |offset: GroupOffset| Some((partition_id(&image, &offset)?, offset));
         let offsets: Vec<_> = offsets.into_iter().filter_map(with_id).collect();
-        // A dormant replica is empty, and a request for its end would activate it.
-        let (dormant, active): (BTreeSet<_>, BTreeSet<_>) =
-            offsets.iter().map(|(id, _)| *id).partition(|id| self.partitions.is_dormant(*id));
-        let mut ends = self.high_watermarks(&image, active, true, deadline).await;
-        ends.extend(dormant.into_iter().map(|id| (id, Offset(0))));
+        let ends = self.sampled_ends(&image, offsets.iter().map(|(id, _)| *id).collect()).await;
         let lag = |(id, offset): (PartitionId, GroupOffset)| CommittedLag {
             lag: ends.get(&id).map(|end| end.0.saturating_sub(offset.offset).max(0)),
             group: offset.group,
@@ -163,6 +161,46 @@ impl Coordinators {
             partition: offset.partition,
         };
         offsets.into_iter().map(lag).collect()
+    }
+
+    /// As [`Coordinators::high_watermarks`], without activating a dormant replica. Leaders of earlier releases report none.
+    async fn sampled_ends(&self, image: &Image, ids: BTreeSet<PartitionId>) -> BTreeMap<PartitionId, Offset> {
+        let (mut ends, mut others) = (BTreeMap::new(), BTreeMap::<NodeId, Vec<PartitionName>>::new());
+        for id in ids {
+            if let Some(replica) = self.partitions.get(id) {
+                ends.insert(id, replica.progress().high_watermark);
+            } else if self.partitions.is_dormant(id) {
+                ends.insert(id, Offset(0));
+            } else if let Some(partition) = image.partition(id).filter(|partition| partition.has_leader())
+                && let Some(topic) = image.topics.get(&id.topic)
+            {
+                let name = PartitionName { topic: topic.name.to_string(), index: id.index };
+                others.entry(partition.leader).or_default().push(name);
+            }
+        }
+        let requests = others.into_iter().map(|(leader, names)| {
+            self.lag_connections.request(leader, READ_TIMEOUT, move |client| async move {
+                let mut counts = Vec::new();
+                for names in names.chunks(TOPICS_MAX) {
+                    let mut request = DescribeCountsRequest::default();
+                    request.partitions = names.to_vec();
+                    match client.call(&request, READ_TIMEOUT).await {
+                        Err(error) if error.is_unsupported() => break,
+                        response => counts.extend(response?.partitions),
+                    }
+                }
+                Ok(counts)
+            })
+        });
+        for count in join_all(requests).await.into_iter().flatten().flatten() {
+            if let Some(&topic) = image.names.get(count.partition.topic.as_str()) {
+                ends.insert(
+                    PartitionId { topic, index: count.partition.index },
+                    Offset(count.high_watermark),
+                );
+            }
+        }
+        ends
     }
 
     /// Returns the largest lags by group and topic.

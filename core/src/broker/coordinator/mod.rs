@@ -38,6 +38,7 @@ use self::{
 use crate::{
     broker::{
         controller_client::{lifecycle::Lifecycle, producer_ids::ProducerIds},
+        inter_broker::connections::Connections,
         node::NodeContext,
         replication::{Replication, partitions::Partitions},
         share_state::ShareStateClient,
@@ -58,6 +59,8 @@ pub(crate) struct Coordinators {
     groups: Arc<GroupShards>,
     transactions: Arc<TransactionShards>,
     shares: Arc<ShareShards>,
+    /// Kept between the samples of the lag, because each login is a line of the audit log.
+    lag_connections: Connections,
     pub(super) transaction_client: Arc<TransactionClient>,
     pub(super) share_state: Arc<ShareStateClient>,
 }
@@ -82,6 +85,7 @@ impl Coordinators {
             groups: groups.clone(),
             transactions: transactions.clone(),
             shares,
+            lag_connections: Connections::new(replication, "group-lag"),
             transaction_client: TransactionClient::new(replication, local.clone()),
             share_state: ShareStateClient::new(replication, local),
         })
