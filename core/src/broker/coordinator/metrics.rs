@@ -180,6 +180,8 @@ impl Coordinators {
         }
         let requests = others.into_iter().map(|(leader, names)| {
             self.lag_connections.request(leader, READ_TIMEOUT, move |client| async move {
+                // An earlier release would close the connection at an unknown request.
+                client.negotiate(READ_TIMEOUT).await?;
                 let mut counts = Vec::new();
                 for names in names.chunks(TOPICS_MAX) {
                     let mut request = DescribeCountsRequest::default();
