@@ -241,7 +241,8 @@ fn a_denial_is_403_and_large_or_slow_forms_leave_room_for_others() {
     let pages = "/topic?name=t /topic/configs?name=t /topic/transactions?name=t /records?topic=t /group?id=g \
                  /record?topic=t&partition=0&offset=0 /transaction?id=x /users /acls /quotas /reassignments /mirrors \
                  /consensus /topic/delete-records?name=t&before=end /topic/replication?name=t&factor=1 \
-                 /group/delete-offsets?id=g /group/reset?id=g&to=latest";
+                 /group/delete-offsets?id=g /group/reset?id=g&to=latest \
+                 /acls/why?user=a&operation=Alter&type=Cluster";
     for url in pages.split(' ') {
         let page = dave.get(url);
         assert_eq!(page.status, 403, "{url}");

@@ -30,7 +30,12 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     if !context.params.has("operation") {
         return Ok(page);
     }
-    Ok(page.fixed(answer(context).await.unwrap_or_else(|error| ui::failure(&error))))
+    match answer(context).await.map_err(|problem| context.failure(problem)) {
+        Ok(Some(answer)) => Ok(page.fixed(answer)),
+        Ok(None) => Ok(page.denial(denied(context, "check access", "Describe,DescribeConfigs"))),
+        Err(error) if error.remedy().is_some() => Err(error),
+        Err(error) => Ok(page.fixed(ui::failure(&error.message))),
+    }
 }
 
 fn form(params: &Params) -> Markup {
@@ -45,7 +50,8 @@ fn form(params: &Params) -> Markup {
     ui::filters(PATH, "Check", fields)
 }
 
-async fn answer(context: &mut Context) -> Result<Markup, String> {
+/// `None` after a denial.
+async fn answer(context: &mut Context) -> Result<Option<Markup>, String> {
     let params = &context.params;
     let resource = match choice(params, "type") {
         "Cluster" => "cluster".to_owned(),
@@ -63,19 +69,17 @@ async fn answer(context: &mut Context) -> Result<Markup, String> {
     };
     let explanation =
         context.cluster.retry(async |cluster| permitted(acls::why(cluster, &question).await)).await?;
-    let Some(explanation) = explanation else {
-        return Ok(denied(context, "check access", "Describe,DescribeConfigs"));
-    };
+    let Some(explanation) = explanation else { return Ok(None) };
     let operands = [params.text("user"), question.operation.name(), &resource];
     let command = operands.into_iter().fold(context.command().words("acl why"), Command::operand);
     let kept = ["user", "operation", "type", "name", "host"];
     let (table, links) = table(params, &kept, explanation.acls.iter().collect());
-    Ok(html! {
+    Ok(Some(html! {
         (ui::card("Decision", decision(&question, &explanation)))
         (ui::card("Equivalent command", ui::command(&command.option("--host", params.text("host")).to_string())))
         (ui::card("ACLs that cover the resource", table.or(ui::muted("None."))))
         (links)
-    })
+    }))
 }
 
 fn decision(question: &Question, Explanation { reasons, depends_on_host, .. }: &Explanation) -> Markup {
