@@ -35,6 +35,8 @@ pub(super) struct Access<'a> {
     permissions: Vec<(&'static str, ResourceType, Names<'a>)>,
     /// The command deletes or replaces something, and has no question of its own.
     is_destructive: bool,
+    /// The command changes the cluster, although its permissions do not show that.
+    is_change: bool,
 }
 
 enum Names<'a> {
@@ -143,9 +145,9 @@ impl<'a> Access<'a> {
     /// Users need no ACL for their own tokens.
     pub(super) fn of_token(command: &TokenCommand) -> Self {
         match command {
-            TokenCommand::Create(args) => Self::to(&args.cluster),
+            TokenCommand::Create(args) => Self { is_change: true, ..Self::to(&args.cluster) },
             TokenCommand::List(cluster) => Self::to(cluster),
-            TokenCommand::Renew(args) => Self::to(&args.cluster),
+            TokenCommand::Renew(args) => Self { is_change: true, ..Self::to(&args.cluster) },
             TokenCommand::Expire(args) => Self::to(&args.cluster).destructive(true),
         }
     }
@@ -181,8 +183,9 @@ impl<'a> Access<'a> {
     /// another shell, so at a terminal a destructive command needs a confirmation.
     fn announce_profile(&self, cluster: &ClusterClient) -> Result<(), String> {
         let mut operations = self.permissions.iter().flat_map(|(operations, ..)| operations.split(','));
-        let is_change =
-            self.is_destructive || operations.any(|name| name != "Read" && !name.starts_with("Describe"));
+        let is_change = self.is_change
+            || self.is_destructive
+            || operations.any(|name| name != "Read" && !name.starts_with("Describe"));
         let Some((name, selection)) = self.cluster.implicit_profile().filter(|_| is_change) else {
             return Ok(());
         };
@@ -297,7 +300,7 @@ impl<'a> Access<'a> {
     }
 
     fn to(cluster: &ClusterArgs) -> Self {
-        Self { cluster: cluster.clone(), permissions: Vec::new(), is_destructive: false }
+        Self { cluster: cluster.clone(), permissions: Vec::new(), is_destructive: false, is_change: false }
     }
 
     fn destructive(self, is_destructive: bool) -> Self {

@@ -66,6 +66,8 @@ pub(super) fn check(cluster: &Cluster) {
         deleted.ok && deleted.stderr == format!("quorate: using profile 'prod' ({address})\n"),
         "{deleted:?}"
     );
+    let renewed = quorate("token renew absent");
+    assert!(renewed.stderr.starts_with(&deleted.stderr), "{renewed:?}");
 
     // Only a flag sends the login to a named address.
     for variable in ["", " QUORATE_PROFILE=prod"] {
