@@ -72,8 +72,9 @@ pub(super) fn transaction_outcomes(files: &[PathBuf]) -> Vec<Outcome> {
     while let Some(OwnedBatch { header, bytes }) = batches.next(&mut |_| has_damage = true) {
         // If damaged batches or a missing file had an abort marker, the producer's next commit would count for the aborted
         // records. Other gaps are from compaction, which keeps a marker as long as its records.
-        let begins_file = mem::replace(&mut opened, batches.opened) < batches.opened;
-        if (has_damage || begins_file) && header.base_offset.0 > end_offset {
+        let begun = files.get(mem::replace(&mut opened, batches.opened)..batches.opened).unwrap_or_default();
+        let may_lack_file = begun.iter().any(|path| base_offset(path) > end_offset);
+        if (has_damage || may_lack_file) && header.base_offset.0 > end_offset {
             open.clear();
         }
         end_offset = header.next_offset().0;
@@ -104,8 +105,8 @@ mod tests {
 
     use super::{Outcome::*, *};
 
-    /// Writes a file for each base offset and text. A letter is a batch in a transaction, `+` and `-` are markers, and `!` is a
-    /// damaged batch.
+    /// Writes a file for each base offset and text. A letter is a batch in a transaction, `+` and `-` are markers, `!` is a
+    /// damaged batch, and `.` one that compaction has removed.
     fn write(directory: &tempfile::TempDir, files: &[(i64, &str)]) -> Vec<PathBuf> {
         let batch = |(offset, letter): (i64, u8)| {
             let (producer, version) = (ProducerId(1), TransactionVersion::V0);
@@ -123,7 +124,8 @@ mod tests {
         };
         let file = |(number, (base, letters)): (usize, &(i64, &str))| {
             let path = directory.path().join(format!("{base:020}.kept-{number}.log"));
-            std::fs::write(&path, Vec::from_iter((*base..).zip(letters.bytes()).flat_map(batch))).unwrap();
+            let kept = (*base..).zip(letters.bytes()).filter(|(_, letter)| *letter != b'.');
+            std::fs::write(&path, Vec::from_iter(kept.flat_map(batch))).unwrap();
             path
         };
         files.iter().enumerate().map(file).collect()
@@ -148,6 +150,7 @@ mod tests {
             (&[(0, "a+b"), (3, "-c")][..], &[Committed, Aborted, Unknown][..]),
             (&[(0, "a!b+")], &[Unknown, Committed]),
             (&[(0, "a"), (2, "b+")], &[Unknown, Committed]),
+            (&[(0, "a"), (1, ".b+")], &[Committed, Committed]),
             (&[(0, "a!b+"), (1, "-")], &[Aborted, Committed]),
         ] {
             let directory = tempfile::tempdir().unwrap();
