@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 
-use crate::{action::Action, context::Context, download::Download, error::Error, events::Events, params::Params, ui::Page};
+use crate::{
+    action::Action, context::Context, download::Download, error::Error, events::Events, params::Params,
+    ui::Page,
+};
 
 pub(crate) type View = fn(&mut Context) -> LocalBoxFuture<'_, Result<Page, Error>>;
 /// The future is dropped when the tab closes or the session ends.
