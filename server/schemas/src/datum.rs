@@ -26,6 +26,7 @@ pub(crate) use self::{
 
 /// A JSON value. `Display` writes compact JSON, and `{:#}` indented JSON.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub enum Datum {
     Null,
     Bool(bool),

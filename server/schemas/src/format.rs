@@ -6,6 +6,7 @@ use crate::datum::excerpt;
 
 /// The key or the value of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Part {
     Key,
     Value,

@@ -29,6 +29,7 @@ const PATTERN_WEIGHT: usize = 8 << 10;
 const ERROR_CHARS_MAX: usize = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum SchemaKind {
     Avro,
     Protobuf,
