@@ -201,7 +201,7 @@ migration: ## mirrors from Kafka 2.8, 3.9, 4.4 and Quorate, and back (NAME=strea
 	$(ECOSYSTEM) $(or $(NAME),migration::)
 
 .PHONY: upgrade
-LAST_RELEASE = ff88fa7
+LAST_RELEASE = 4e628c7e
 upgrade: deps ## a rolling upgrade under load from the last release, built from git unless LAST_RELEASE_BINARY names it
 	binary=$(or $(abspath $(LAST_RELEASE_BINARY)),$$(tests/releases/build.sh $(LAST_RELEASE))) && \
 		LAST_RELEASE_BINARY=$$binary $(TEST) --test cli --test rolling_upgrade -- rolling_upgrade --nocapture --test-threads 1
