@@ -26,6 +26,7 @@ mod group_failover;
 mod group_histories;
 mod group_restarts;
 mod histories;
+mod images;
 mod interface;
 mod json_output;
 mod kafka_configuration;

@@ -15,7 +15,10 @@ use quorate_tests::{
 };
 use serde_json::json;
 
-use crate::json_output::assert_stopped_fields;
+use crate::{
+    images::{committed_index, image_files, wait_for_image},
+    json_output::assert_stopped_fields,
+};
 
 /// The timeout of each wait.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -239,31 +242,6 @@ fn after_a_restore_all_brokers_stop_and_accept_restore_recovers_every_acknowledg
     site.start_all();
     assert_eq!(consume(&site.cluster, "later"), later);
     drop(site.members);
-}
-
-/// The committed index that a node reports.
-pub(super) fn committed_index(cluster: &mut Cluster, id: u32) -> u64 {
-    let (_, page) = http_get(cluster.node(id).http_port(), "/metrics").unwrap();
-    let line = page.lines().find_map(|line| line.strip_prefix("quorate_consensus_committed_index "));
-    line.unwrap().parse().unwrap()
-}
-
-/// The files of metadata images on a node, the oldest first.
-fn image_files(cluster: &mut Cluster, id: u32) -> Vec<PathBuf> {
-    let names = std::fs::read_dir(cluster.node(id).data()).unwrap();
-    let mut paths: Vec<PathBuf> = names.map(|entry| entry.unwrap().path()).collect();
-    paths.retain(|path| path.file_name().unwrap().to_string_lossy().starts_with("image-"));
-    paths.sort();
-    paths
-}
-
-/// Waits until a node has written a metadata image with this index.
-fn wait_for_image(cluster: &mut Cluster, id: u32, entry: u64) {
-    let name = format!("image-{entry:020}");
-    wait_for("a newer image", TIMEOUT, || {
-        let newest = image_files(cluster, id).pop()?;
-        (newest.file_name()?.to_str()? >= name.as_str()).then_some(())
-    });
 }
 
 /// Starts a node and waits for its fatal error.

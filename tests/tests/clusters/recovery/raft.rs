@@ -9,7 +9,11 @@ use quorate_tests::{
 use serde_json::json;
 
 use super::{runbook::*, steps::*};
-use crate::{json_output::assert_stopped_fields, procedures::wait_for_readiness};
+use crate::{
+    images::{committed_index, wait_for_image},
+    json_output::assert_stopped_fields,
+    procedures::wait_for_readiness,
+};
 
 fn two_disks_are_replaced(mut cluster: Cluster) {
     wipe(&mut cluster, &[2, 3]);
@@ -60,6 +64,9 @@ fn old_voters_are_rejected_and_keep_the_records_that_the_cluster_lacks() {
     cluster.create_topic("later", 1, 2);
     produce(&cluster, "later", "of a lost topic");
     produce(&cluster, "orders", "only on 2 and 3");
+    // `rejoin` lists the lost changes in the node's image.
+    let committed = committed_index(&mut cluster, 2);
+    wait_for_image(&mut cluster, 2, committed);
     cluster.node(2).kill();
     assert_refused(&cluster, 1, "recover server.properties --yes", "majority");
     cluster.node(3).kill();
