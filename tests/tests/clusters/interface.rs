@@ -20,7 +20,7 @@ use serde_json::Value;
 
 const LISTS: &str = "tests/releases/interface";
 /// The versions before this one, and the number of names that each has added.
-const RELEASED: [(&str, usize); 2] = [("0.1.0", 929), ("0.2.0", 386)];
+const RELEASED: [(&str, usize); 3] = [("0.1.0", 929), ("0.2.0", 386), ("0.3.0", 789)];
 
 type Names = BTreeSet<String>;
 
