@@ -12,17 +12,24 @@ use std::{
 
 use bytes::BufMut as _;
 use quorate_tests::{
-    clients::{CODECS, Client},
+    clients::{CODECS, Client, kafka_tool},
     cluster::{Backend, Cluster, Node, Output, quorate, run, wait_for},
     etcd::EtcdServer,
+    migration::{Side, define_source},
 };
+use serde_json::Value;
 
-/// The archives are older than any retention.
-const KEYS: &str = "offsets.retention.minutes=2147483647\n";
+use crate::group_commands::{fail, partition, succeed};
+
+/// The archives are older than any retention. The recorded member of a streams group must outlast a slow start.
+const KEYS: &str = "offsets.retention.minutes=2147483647\n\
+                    group.streams.session.timeout.ms=600000\ngroup.streams.max.session.timeout.ms=600000\n";
 /// Users log in on another listener, see [`add_sasl_listener`].
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
                           super.users=User:ANONYMOUS\nsasl.enabled.mechanisms=SCRAM-SHA-512\n";
 const SASL_PORT_OFFSET: u16 = 5;
+/// The promotion is in the metadata snapshot, and the failover in entries after it.
+const MIRRORED_TOPICS: [&str; 3] = ["failed-over promoted", "following mirroring", "promoted promoted"];
 
 #[test]
 fn the_data_of_0bdf069_opens_on_raftrs() {
@@ -69,6 +76,21 @@ fn the_data_of_ff88fa7_opens_on_etcd() {
     check_users_and_all_else(&mut open("ff88fa7", "etcd").0, "etcd");
 }
 
+#[test]
+fn the_data_of_4e628c7e_opens_on_raftrs() {
+    check_bucket_and_all_else(&mut open("4e628c7e", "raftrs").0, "raftrs");
+}
+
+#[test]
+fn the_data_of_4e628c7e_opens_on_openraft() {
+    check_bucket_and_all_else(&mut open("4e628c7e", "openraft").0, "openraft");
+}
+
+#[test]
+fn the_data_of_4e628c7e_opens_on_etcd() {
+    check_bucket_and_all_else(&mut open("4e628c7e", "etcd").0, "etcd");
+}
+
 /// Starts the nodes on an archive. Node 3 has lost its metadata image, so that it reads what the backend has stored.
 fn open(release: &str, backend: &str) -> (Cluster, Option<EtcdServer>) {
     let mut etcd = (backend == "etcd").then(EtcdServer::start);
@@ -87,6 +109,9 @@ fn open(release: &str, backend: &str) -> (Cluster, Option<EtcdServer>) {
     let has_users = cluster.directory().join("metadata.backup").exists();
     if has_users {
         cluster.ids().into_iter().for_each(|id| add_sasl_listener(cluster.node(id)));
+    }
+    if cluster.directory().join("bucket").exists() {
+        configure_bucket_and_sources(&mut cluster);
     }
     let images = files(&cluster.node(3).data(), |name| name.starts_with("image-"));
     assert!(!images.is_empty());
@@ -109,6 +134,93 @@ fn add_sasl_listener(node: &Node) {
         let text = text.replace("protocol.map=", "protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,");
         text.replace("\nlisteners=", &listener) + AUTHORIZER
     });
+}
+
+/// Uses the bucket of the archive, and an empty directory for the sources of mirrors.
+pub(super) fn configure_bucket_and_sources(cluster: &mut Cluster) {
+    let url = format!("file://{}", cluster.directory().join("bucket").display());
+    let sources = cluster.directory().join("sources");
+    fs::create_dir(&sources).unwrap();
+    for id in cluster.ids() {
+        cluster.node(id).set("quorate.tiered.url", &url);
+        cluster.node(id).set("quorate.tiered.segment.ms", "2000");
+        cluster.node(id).set("log.retention.check.interval.ms", "200");
+        cluster.node(id).set("quorate.mirror.sources.dir", sources.to_str().unwrap());
+    }
+}
+
+fn check_bucket_and_all_else(cluster: &mut Cluster, backend: &str) {
+    check_tiered_topic(cluster);
+    check_streams_group(cluster);
+    check_share_group(cluster);
+    check_mirror(cluster);
+    check_users_and_all_else(cluster, backend);
+    // The metadata is now that of the recorded backup.
+    assert_eq!(client(cluster, "consume tiered --max 4 --follow", ""), "remote-0 remote-1 local new");
+    assert_eq!(mirrored_topics(cluster), MIRRORED_TOPICS);
+}
+
+/// Two records are only in the bucket, and one is only on the disks. Further uploads extend the recorded manifest.
+fn check_tiered_topic(cluster: &Cluster) {
+    let offset =
+        |time: &str| succeed(cluster, &format!("tool kafka-get-offsets --topic tiered --time {time}"), "");
+    assert_eq!(client(cluster, "consume tiered --max 3 --follow", ""), "remote-0 remote-1 local");
+    assert_ne!(offset("earliest-local"), "tiered:0:0\n");
+    client(cluster, "produce tiered", "new");
+    wait_for("the upload", Duration::from_mins(1), || {
+        (offset("latest-tiered") == "tiered:0:3\n").then_some(())
+    });
+}
+
+fn check_streams_group(cluster: &Cluster) {
+    let group = succeed(cluster, "group describe app --timeout 45", "");
+    let has_row =
+        |end: &[&str]| group.lines().any(|line| Vec::from_iter(line.split_whitespace()).ends_with(end));
+    assert!(group.starts_with("app  type streams  state Stable"), "{group}");
+    assert!(has_row(&["process", "0:0", "none"]), "{group}");
+    assert!(has_row(&["0", "batches", "none", "app-changelog"]), "{group}");
+    assert_eq!(partition(&group, "batches", 0)[0], "10");
+}
+
+/// The offsets 0 and 2 are accepted, 3 is rejected, 1 and 4 are released, and 5 was never delivered.
+fn check_share_group(cluster: &Cluster) {
+    let options = format!(
+        "--bootstrap-server {} --topic jobs --group workers --max-messages 3 \
+         --formatter-property print.offset=true --formatter-property print.delivery=true",
+        cluster.bootstrap()
+    );
+    let worker = "org.apache.kafka.tools.consumer.ConsoleShareConsumer";
+    let read = kafka_tool(worker, &Vec::from_iter(options.split(' ')), "");
+    let expected =
+        "Offset:1\tDelivery:2\trelease\nOffset:4\tDelivery:2\trelease\nOffset:5\tDelivery:1\tundelivered\n";
+    assert_eq!(read.stdout, expected, "{read:?}");
+}
+
+/// The copies are readable without the source. When that starts, the mirror continues with the record that it lacks.
+fn check_mirror(cluster: &Cluster) {
+    assert_eq!(mirrored_topics(cluster), MIRRORED_TOPICS);
+    assert_eq!(client(cluster, "consume following --group mirrored --max 1 --follow", ""), "second");
+    assert!(fail(cluster, "produce following --value refused --timeout 45").contains("mirror"));
+    client(cluster, "produce promoted", "new");
+    assert_eq!(client(cluster, "consume promoted --max 4 --follow", ""), "first second local new");
+    client(cluster, "produce failed-over", "new");
+    assert_eq!(client(cluster, "consume failed-over --max 3 --follow", ""), "first second new");
+
+    let mut source = Cluster::prepare_with(1, &Backend::Raftrs, &format!("{KEYS}{AUTHORIZER}"));
+    fs::rename(cluster.directory().join("source/node-1/data"), source.node(1).data()).unwrap();
+    start(&mut source);
+    define_source(cluster, &Side::of(&source));
+    assert_eq!(client(cluster, "consume following --max 3 --follow", ""), "first second uncopied");
+}
+
+/// Checks the options of the recorded mirror, and returns the name and the state of each topic.
+pub(super) fn mirrored_topics(cluster: &Cluster) -> Vec<String> {
+    let status: Value = serde_json::from_str(&client(cluster, "mirror status source --json", "")).unwrap();
+    let mirror = &status["mirrors"][0];
+    assert_eq!(mirror["options"]["exclude_topics"][0], "app-*", "{status}");
+    assert_eq!(mirror["options"]["throttle"], 50_000_000, "{status}");
+    let topics = mirror["topics"].as_array().unwrap().iter();
+    topics.map(|topic| ["name", "state"].map(|field| topic[field].as_str().unwrap()).join(" ")).collect()
 }
 
 fn check_users_and_all_else(cluster: &mut Cluster, backend: &str) {

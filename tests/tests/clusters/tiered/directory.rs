@@ -3,7 +3,10 @@
 use quorate_tests::cluster::{Backend, Cluster};
 
 use super::steps::*;
-use crate::upgrade::extract;
+use crate::{
+    group_commands::partition,
+    upgrade::{configure_bucket_and_sources, extract, mirrored_topics},
+};
 
 #[test]
 fn records_that_have_left_the_disks_are_read_from_the_next_leader() {
@@ -22,14 +25,32 @@ fn records_that_have_left_the_disks_are_read_from_the_next_leader() {
     assert_eq!(offset(&cluster, "orders", timestamp(50)), 50);
 }
 
-/// `tests/releases/record.py` has written the archive.
 #[test]
 fn a_cluster_is_restored_from_a_bucket_of_format_1() {
+    restore_and_check("format-1-bucket.tar.xz");
+}
+
+#[test]
+fn a_cluster_is_restored_from_the_bucket_of_4e628c7e() {
+    let cluster = restore_and_check("4e628c7e-bucket.tar.xz");
+    // The bucket has only the start offset of a share group, so the finished records above it are delivered again.
+    let jobs = client(&cluster, "consume jobs --share workers --max 5 --follow");
+    assert_eq!(jobs, "release\naccept\nreject\nrelease\nundelivered\n");
+    assert_eq!(partition(&client(&cluster, "group describe app"), "batches", 0), ["10", "50", "40"]);
+    assert_eq!(
+        mirrored_topics(&cluster),
+        ["failed-over mirroring", "following mirroring", "promoted promoted"]
+    );
+    assert_eq!(client(&cluster, "consume following --group mirrored --max 1 --follow"), "second\n");
+    assert_eq!(client(&cluster, "consume promoted --max 3 --follow"), "first\nsecond\nlocal\n");
+}
+
+/// `tests/releases/record.py` has written the archive.
+fn restore_and_check(archive: &str) -> Cluster {
     let mut cluster = Cluster::prepare_with(3, &Backend::Raftrs, AUTHORIZER);
-    extract("format-1-bucket.tar.xz", &cluster);
-    let url = format!("file://{}", cluster.directory().join("bucket").display());
+    extract(archive, &cluster);
+    configure_bucket_and_sources(&mut cluster);
     for id in cluster.ids() {
-        cluster.node(id).set("quorate.tiered.url", &url);
         cluster.node(id).set("offsets.retention.minutes", "2147483647");
     }
     restore_from_bucket(&mut cluster);
@@ -42,6 +63,7 @@ fn a_cluster_is_restored_from_a_bucket_of_format_1() {
     assert!(read("batches", "--group classic --max 1").starts_with("snappy-0-"));
     assert_eq!(read("batches", "--max 50").lines().count(), 50);
     assert!(client(&cluster, "acl list").contains("alice"));
+    cluster
 }
 
 /// One for each segment, so that the manifest has a page.
