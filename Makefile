@@ -202,17 +202,20 @@ migration: ## mirrors from Kafka 2.8, 3.9, 4.4 and Quorate, and back (NAME=strea
 
 .PHONY: upgrade
 LAST_RELEASE = 4e628c7e
-upgrade: deps ## a rolling upgrade under load from the last release, built from git unless LAST_RELEASE_BINARY names it
-	binary=$(or $(abspath $(LAST_RELEASE_BINARY)),$$(tests/releases/build.sh $(LAST_RELEASE))) && \
-		LAST_RELEASE_BINARY=$$binary $(TEST) --test cli --test rolling_upgrade -- rolling_upgrade --nocapture --test-threads 1
+# The last release with a lower metadata version than this code.
+OLDER_RELEASE = ff88fa7
+release_binary = $(or $(abspath $($(1)_BINARY)),$$(tests/releases/build.sh $($(1))))
+RELEASES = last=$(call release_binary,LAST_RELEASE) && older=$(call release_binary,OLDER_RELEASE)
+upgrade: deps ## rolling upgrades under load from two releases, built from git unless LAST_RELEASE_BINARY and OLDER_RELEASE_BINARY name them
+	$(RELEASES) && LAST_RELEASE_BINARY=$$last OLDER_RELEASE_BINARY=$$older \
+		$(TEST) --test cli --test rolling_upgrade -- rolling_upgrade --nocapture --test-threads 1
 
 .PHONY: kubernetes
 kubernetes: ## the Helm chart on the control plane of Kubernetes, under load (NAME=etcd selects scenarios); uses sudo
 	tests/install.sh kubernetes
 	$(if $(BINARY),,$(TEST) --test cli --no-run)
-	binary=$(or $(abspath $(LAST_RELEASE_BINARY)),$$(tests/releases/build.sh $(LAST_RELEASE))) && \
-		$(if $(filter 0,$(shell id -u)),,sudo) .deps/python/bin/python -B tests/kubernetes/main.py \
-		--binary $(or $(BINARY),$(TARGET)/debug/quorate) --last-release-binary $$binary $(ARGS) $(NAME)
+	$(RELEASES) && $(if $(filter 0,$(shell id -u)),,sudo) .deps/python/bin/python -B tests/kubernetes/main.py \
+		--binary $(or $(BINARY),$(TARGET)/debug/quorate) --last-release-binary $$last --older-release-binary $$older $(ARGS) $(NAME)
 
 compare: deps test-programs ## compares every version of every API with Apache Kafka from its jars (APIS="Fetch" selects APIs)
 	$(TARGET)/debug/compare $(APIS)

@@ -24,8 +24,9 @@ MANUAL = ROOT / "docs/kubernetes.md"
 TOPIC = "orders"
 PARTITIONS = 6
 MIN_ISR = 2
-# The last release has no `--caught-up`.
-LAST_RELEASE = {"image.tag": "last", "readinessProbe.exec.command": ["quorate", "health"]}
+LAST_RELEASE = {"image.tag": "last"}
+# The last release with a lower metadata version. It has no `--caught-up`.
+OLDER_RELEASE = {"image.tag": "older", "readinessProbe.exec.command": ["quorate", "health"]}
 
 
 @dataclass
@@ -38,6 +39,11 @@ class Setup:
     @property
     def name(self) -> str:
         return "-".join(filter(None, [self.consensus, "secured" if self.is_secured else "open", self.variant]))
+
+    @property
+    def hook_options(self) -> list[str]:
+        """Helm's options for the first revision. The hooks need commands that the older release lacks."""
+        return ["--no-hooks"] if self.values == OLDER_RELEASE else []
 
 
 def options(values: Json) -> list[str]:
@@ -74,7 +80,7 @@ class Cluster:
             self.values["security.enabled"] = False
         if self.setup.consensus == "etcd":
             self.values |= self.start_etcd()
-        self.install(*(["--no-hooks"] if "image.tag" in self.values else []))
+        self.install(*self.setup.hook_options)
         self.settle()
         if self.setup.is_secured:
             self.add_user()

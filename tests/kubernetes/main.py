@@ -32,6 +32,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("names", nargs="*", help="selects the scenarios whose CLUSTER/SCENARIO contains one of these")
     parser.add_argument("--binary", type=Path, required=True)
     parser.add_argument("--last-release-binary", type=Path, required=True)
+    parser.add_argument("--older-release-binary", type=Path, required=True, help="a release with a lower metadata version")
     parser.add_argument("--report-latency", action="store_true", help=f"a write that takes over {LATENCY_MAX} s is no failure")
     parser.add_argument("--isolated-backend", help=argparse.SUPPRESS)
     return parser.parse_args()
@@ -55,7 +56,7 @@ def start_kubernetes(arguments: argparse.Namespace) -> Kubelet:
     logging.basicConfig(filename=logs / "clients.log", format="%(asctime)s %(message)s", level=logging.INFO)
     shutil.copytree(ROOT / CHART.relative_to(SCRATCH), CHART)
     version = re.search(r'appVersion: "(.*)"', (CHART / "Chart.yaml").read_text())[1]
-    binaries = {version: arguments.binary, "last": arguments.last_release_binary}
+    binaries = {version: arguments.binary, "last": arguments.last_release_binary, "older": arguments.older_release_binary}
     images = {tag: unpack_image(tag, binary) for tag, binary in binaries.items()}
     return Kubelet(ControlPlane(logs), images, logs)
 

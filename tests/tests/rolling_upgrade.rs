@@ -1,4 +1,6 @@
-//! `make upgrade`: replaces the last release, whose binary `LAST_RELEASE_BINARY` names, node by node under load.
+//! `make upgrade`: replaces an earlier release node by node under load.
+//!
+//! `LAST_RELEASE_BINARY` names the last release, and `OLDER_RELEASE_BINARY` the last one with a lower metadata version.
 #![expect(clippy::disallowed_methods, reason = "real processes run on real time")]
 
 use std::{
@@ -23,44 +25,54 @@ const HELD: &str = "quorate.metadata.version.auto.upgrade=false\nquorate.shutdow
 
 #[test]
 fn a_rolling_upgrade_loses_nothing_on_raftrs() {
-    upgrade(&Backend::Raftrs, "raftrs");
+    for old in releases() {
+        upgrade(&old, &Backend::Raftrs, "raftrs");
+    }
 }
 
 #[test]
 fn a_rolling_upgrade_loses_nothing_on_openraft() {
-    upgrade(&Backend::Openraft, "openraft");
+    for old in releases() {
+        upgrade(&old, &Backend::Openraft, "openraft");
+    }
 }
 
 #[test]
 fn a_rolling_upgrade_loses_nothing_on_etcd() {
-    let etcd = EtcdServer::start();
-    upgrade(&Backend::etcd(&etcd.address()), "etcd");
+    for old in releases() {
+        let etcd = EtcdServer::start();
+        upgrade(&old, &Backend::etcd(&etcd.address()), "etcd");
+    }
 }
 
 #[test]
 fn a_held_rolling_upgrade_is_rolled_back_on_raftrs() {
-    roll_back(&Backend::Raftrs, "raftrs");
+    for old in releases() {
+        roll_back(&old, &Backend::Raftrs, "raftrs");
+    }
 }
 
 #[test]
 fn a_held_rolling_upgrade_is_rolled_back_on_openraft() {
-    roll_back(&Backend::Openraft, "openraft");
+    for old in releases() {
+        roll_back(&old, &Backend::Openraft, "openraft");
+    }
 }
 
 #[test]
 fn a_held_rolling_upgrade_is_rolled_back_on_etcd() {
-    let etcd = EtcdServer::start();
-    roll_back(&Backend::etcd(&etcd.address()), "etcd");
+    for old in releases() {
+        let etcd = EtcdServer::start();
+        roll_back(&old, &Backend::etcd(&etcd.address()), "etcd");
+    }
 }
 
 #[test]
 fn a_rolling_upgrade_is_not_finalized_before_its_dedicated_controllers() {
-    let (old, mut cluster) = (last_release(), Cluster::prepare_apart(3, 1, &Backend::Raftrs, ""));
+    let (old, mut cluster) = (older_release(), Cluster::prepare_apart(3, 1, &Backend::Raftrs, ""));
     cluster.ids().into_iter().for_each(|id| cluster.node(id).start_binary(&old));
     cluster.wait_ready();
-    if metadata_version(&cluster) == MetadataVersion::LATEST.level() {
-        return;
-    }
+    assert!(metadata_version(&cluster) < MetadataVersion::LATEST.level(), "OLDER_RELEASE is too new");
     assert_refused(&cluster, "controllers and broker 4 first");
     for id in [1, 2, 4] {
         configure(&mut cluster, id, HELD);
@@ -99,11 +111,23 @@ fn last_release() -> PathBuf {
     PathBuf::from(std::env::var_os("LAST_RELEASE_BINARY").expect("run `make upgrade`"))
 }
 
-/// Starts three nodes of the last release, with records and transactions.
-fn old_cluster(backend: &Backend) -> Cluster {
+fn older_release() -> PathBuf {
+    PathBuf::from(std::env::var_os("OLDER_RELEASE_BINARY").expect("run `make upgrade`"))
+}
+
+/// Both are the same release if this one raises the metadata version.
+fn releases() -> Vec<PathBuf> {
+    let mut releases = vec![last_release(), older_release()];
+    releases.dedup();
+    releases
+}
+
+/// Starts three nodes of an earlier release, with records and transactions.
+fn old_cluster(old: &Path, backend: &Backend) -> Cluster {
+    eprintln!("upgrading from {}", old.display());
     let mut cluster = Cluster::prepare_with(3, backend, "offsets.topic.num.partitions=3\n");
     for id in cluster.ids() {
-        cluster.node(id).start_binary(&last_release());
+        cluster.node(id).start_binary(old);
     }
     cluster.wait_ready();
     cluster.create_topic("history", PARTITIONS as u32, 3);
@@ -115,12 +139,12 @@ fn old_cluster(backend: &Backend) -> Cluster {
 }
 
 /// Upgrades all nodes with a held metadata version, rolls all back, upgrades them again, and finalizes.
-fn roll_back(backend: &Backend, name: &str) {
-    let (old, new, mut cluster) = (last_release(), binary(), old_cluster(backend));
+fn roll_back(old: &Path, backend: &Backend, name: &str) {
+    let (new, mut cluster) = (binary(), old_cluster(old, backend));
     let (old_version, latest) = (metadata_version(&cluster), MetadataVersion::LATEST.level());
     let acknowledged = check_history(&mut cluster, name, SECONDS, |cluster| {
         let started = Instant::now();
-        for (round, (binary, keys)) in [(&new, HELD), (&old, ""), (&new, HELD)].into_iter().enumerate() {
+        for (round, (binary, keys)) in [(&*new, HELD), (old, ""), (&*new, HELD)].into_iter().enumerate() {
             for id in cluster.ids() {
                 let can_stop = cluster.quorate(&["broker", "can-stop", "--each", "--timeout", "60"], "");
                 assert!(can_stop.ok, "{can_stop:?}");
@@ -168,12 +192,12 @@ fn check_held(cluster: &Cluster, is_held: bool) {
     assert!(cluster.quorate(&["broker", "cordon", "3"], "").ok);
 }
 
-fn upgrade(backend: &Backend, name: &str) {
-    let (old, mut cluster) = (last_release(), old_cluster(backend));
+fn upgrade(old: &Path, backend: &Backend, name: &str) {
+    let mut cluster = old_cluster(old, backend);
     let old_version = finalized(&cluster, FEATURE);
 
     // The first node returns to the old release once, as it can until the last node is upgraded.
-    let steps = [(1, binary()), (1, old.clone()), (1, binary()), (2, binary()), (3, binary())];
+    let steps = [(1, binary()), (1, old.to_owned()), (1, binary()), (2, binary()), (3, binary())];
     let acknowledged = check_history(&mut cluster, name, SECONDS, |cluster| {
         let started = Instant::now();
         group_continues(cluster, "before");
@@ -191,7 +215,7 @@ fn upgrade(backend: &Backend, name: &str) {
 
     if latest > old_version {
         cluster.node(1).terminate();
-        cluster.node(1).start_binary(&old);
+        cluster.node(1).start_binary(old);
         assert_ne!(
             cluster.node(1).wait_exit(TIMEOUT),
             Some(0),
@@ -199,8 +223,11 @@ fn upgrade(backend: &Backend, name: &str) {
         );
         cluster.node(1).start();
         cluster.wait_ready();
-        group_continues(&cluster, "after");
+    } else {
+        // The metadata version has not risen, so the old release must read all that the new one has written.
+        cluster.ids().into_iter().for_each(|id| replace(&mut cluster, id, old));
     }
+    group_continues(&cluster, "after");
 }
 
 /// Follows the steps of `docs/upgrading.md` for one node.
@@ -233,7 +260,7 @@ fn fill_transactions(cluster: &Cluster, topic: &str) {
     assert!(filled.ok, "{filled:?}\n{}", cluster.logs());
 }
 
-/// Continues a log with transactions of the last release.
+/// Continues a log with transactions of the old release.
 fn transactions_work(cluster: &Cluster) {
     assert_eq!(finalized(cluster, "transaction.version"), 2);
     fill_transactions(cluster, "old");

@@ -1,6 +1,6 @@
 """The clusters, and the scenarios that run on each in turn. A scenario leaves the cluster as it has found it."""
 
-from cluster import LAST_RELEASE, Setup
+from cluster import LAST_RELEASE, OLDER_RELEASE, Setup
 
 from scenarios import faults, installation, size, updates
 
@@ -33,4 +33,6 @@ PLAN = [
     (Setup("etcd", True, "dedicated", DEDICATED), [installation.first_users_and_outside_certificate]),
     (Setup("raftrs", True, "last-release", LAST_RELEASE), [updates.new_release_and_rollback]),
     (Setup("etcd", False, "last-release", LAST_RELEASE), [updates.new_release_and_rollback]),
+    (Setup("raftrs", True, "older-release", OLDER_RELEASE), [updates.new_release_and_rollback]),
+    (Setup("etcd", False, "older-release", OLDER_RELEASE), [updates.new_release_and_rollback]),
 ]

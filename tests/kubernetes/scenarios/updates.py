@@ -3,7 +3,7 @@
 import re
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import LAST_RELEASE, TOPIC, Cluster
+from cluster import OLDER_RELEASE, TOPIC, Cluster
 from system import Json, wait_until
 
 from scenarios.size import POOL
@@ -82,13 +82,14 @@ def new_release_and_rollback(cluster: Cluster) -> None:
     def images() -> set[str]:
         return {pod["spec"]["containers"][0]["image"] for pod in cluster.nodes().values()}
 
-    new_release, old_images = dict.fromkeys(LAST_RELEASE), images()
+    new_release, old_images = dict.fromkeys(cluster.setup.values), images()
     with cluster.undisturbed():
         cluster.upgrade(new_release)
         held, supported = versions()
-        assert held < supported and not images() & old_images
-        # The hooks of that revision need commands that the last release lacks.
-        cluster.helm("rollback", "quorate", "--wait", "--no-hooks")
+        assert not images() & old_images
+        if cluster.setup.values == OLDER_RELEASE:
+            assert held < supported, "the metadata version is not held"
+        cluster.helm("rollback", "quorate", "--wait", *cluster.setup.hook_options)
         cluster.settle()
         assert images() == old_images
         cluster.upgrade(new_release)
