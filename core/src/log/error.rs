@@ -42,7 +42,8 @@ pub enum Unusable {
     /// A file or the directory cannot be opened.
     #[error("the log could not be opened: {0}")]
     Unopened(String),
-    /// Files were denied or removed while the log was open. They are left as they are until the next start.
+    /// Files were denied or removed while the log was open, or its offsets are out of order. The files are left as they are until the
+    /// next start.
     #[error("the files of the log are not accessible: {0}")]
     Inaccessible(String),
     /// The log has committed records in whose place the leader has committed others.

@@ -231,12 +231,17 @@ impl Log {
 
     /// Takes the log out of service because its files are denied or missing. Other logs of the disk are not affected.
     pub fn mark_inaccessible(&mut self, error: &io::Error) {
+        self.suspend(&error.to_string(), "check the directory and its permissions");
+    }
+
+    /// Takes the log out of service, and leaves its files as they are until the next start.
+    pub(crate) fn suspend(&mut self, reason: &str, remedy: &str) {
         if self.is_usable() {
             tracing::error!(
-                "{} is out of service on this node: {error}; check the directory and its permissions, and start this node again",
+                "{} is out of service on this node: {reason}; {remedy}, and start this node again",
                 self.files.dir.display()
             );
-            self.availability.mark_unusable(Unusable::Inaccessible(error.to_string()));
+            self.availability.mark_unusable(Unusable::Inaccessible(reason.to_owned()));
         }
     }
 

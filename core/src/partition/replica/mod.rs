@@ -20,6 +20,7 @@ mod local_read;
 mod mirror;
 mod mirror_epochs;
 mod mirror_state;
+mod offset_order;
 mod prefetch;
 mod produce;
 mod producers;
@@ -159,6 +160,8 @@ struct State {
     tiers: Option<Box<ReplicaTiers>>,
     /// The partition epoch in the image of the settings, see [`Replica::reconfigure`].
     settings_epoch: PartitionEpoch,
+    /// See [`offset_order`].
+    has_unordered_offsets: bool,
 }
 
 enum Role {
@@ -215,6 +218,7 @@ impl Replica {
             mirror: ReplicaMirror::default(),
             tiers: None,
             settings_epoch: PartitionEpoch(0),
+            has_unordered_offsets: false,
         };
         let progress = watch::Sender::new(state.progress());
         Ok(Arc::new(Self {
@@ -493,6 +497,7 @@ impl Replica {
         guard.tolerate_failed_read(now);
         guard.delay_withdrawal(now);
         guard.advance(&settings, now);
+        self.check_offset_order(&mut guard);
         guard.follow_source_start();
         let has_alter_partition = matches!(&guard.role, Role::Leader(leader) if leader.has_alter_partition());
         if has_alter_partition || guard.has_report(&settings) {
@@ -515,11 +520,10 @@ impl Replica {
 
     /// Returns whether the progress has changed.
     fn publish(&self, state: &State) -> bool {
-        state.validate();
         if state.tiers.is_some() {
             self.local_start.store(state.log.start_offset().0, Ordering::Release);
         }
-        let (now, _wakeups) = (state.progress(), wakeups::defer());
+        let (now, _wakeups) = (self.valid_progress(state), wakeups::defer());
         self.progress.send_if_modified(|before| {
             let is_mirrored = state.mirror.state.is_some();
             if before.has_first_records(is_mirrored) != now.has_first_records(is_mirrored) {
@@ -574,13 +578,6 @@ impl State {
             self.high_watermark = leader.high_watermark(self.high_watermark, ack_end, now);
         }
         self.producers.advance(self.high_watermark, now);
-    }
-
-    /// Checks the order of offsets, see [`super`](crate::partition).
-    fn validate(&self) {
-        debug_assert!(self.log.start_offset() <= self.high_watermark, "{:?}", self.progress());
-        debug_assert!(self.high_watermark <= self.log.end_offset(), "{:?}", self.progress());
-        debug_assert!(self.log.synced_end() <= self.log.end_offset(), "{:?}", self.progress());
     }
 }
 

@@ -25,6 +25,8 @@ mod clean;
 mod delete_records;
 #[path = "mirror_test.rs"]
 mod mirror;
+#[path = "offset_order_test.rs"]
+mod offset_order;
 #[path = "read_committed_test.rs"]
 mod read_committed;
 #[path = "read_test.rs"]
