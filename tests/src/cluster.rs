@@ -445,6 +445,14 @@ impl Node {
         panic!("node {} is not ready ({last}):\n{}", self.id, self.log_tail());
     }
 
+    /// The place and the message of the first panic in the log.
+    fn first_panic(&self) -> Option<String> {
+        let log = fs::read(&self.log).ok()?;
+        let log = String::from_utf8_lossy(&log);
+        let lines: Vec<&str> = log.split_once(" panicked at ")?.1.lines().take(2).collect();
+        Some(format!("node {} panicked at {}", self.id, lines.join(" ")))
+    }
+
     /// The last 60 lines of the log since the last start.
     #[must_use]
     pub fn log_tail(&self) -> String {
@@ -457,9 +465,15 @@ impl Node {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if std::thread::panicking() {
+        // A failed assertion ends only its task, which a test need not notice.
+        let panic = self.nodes.iter().find_map(Node::first_panic);
+        if std::thread::panicking() || panic.is_some() {
             self.directory.disable_cleanup(true);
             eprintln!("the files of the failed test are retained in {}", self.directory.path().display());
+        }
+        if let Some(panic) = panic {
+            eprintln!("{panic}");
+            assert!(std::thread::panicking(), "a node has panicked");
         }
     }
 }

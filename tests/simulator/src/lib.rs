@@ -18,6 +18,7 @@ mod logs;
 mod machine_faults;
 mod mirrors;
 mod node;
+mod panics;
 mod scenarios;
 mod share_groups;
 mod tiering;
@@ -245,7 +246,8 @@ pub fn run(options: Options) -> Report {
     invariants::assert_only(options.only);
     invariants::expect_mirrors(options.migration.is_some());
     quorate_core::planted::plant(options.planted);
-    let report = runtime.block_on(async {
+    panics::watch();
+    let mut report = runtime.block_on(async {
         if let Some(migration) = options.migration {
             return Box::pin(mirrors::run(options, migration)).await;
         }
@@ -255,6 +257,7 @@ pub fn run(options: Options) -> Report {
         let (faults, hits, mirror_events) = (cluster.faults, cluster.hits, BTreeSet::new());
         Report { seed: options.seed, trace, violation, counts, faults, hits, mirror_events }
     });
+    report.violation = panics::violation().or(report.violation);
     quorate_core::planted::plant(None);
     invariants::assert_only(None);
     report

@@ -61,7 +61,11 @@ pub fn apply(
     // invariant.
     const CHECKED_TOPICS_MAX: usize = 16;
     let is_unchecked = next.topics.len() > CHECKED_TOPICS_MAX;
-    debug_assert!(is_unchecked || super::check::violation(&next).is_none());
+    debug_assert!(
+        is_unchecked || super::check::violation(&next).is_none(),
+        "{:?}",
+        super::check::violation(&next)
+    );
     Ok((next, outcome))
 }
 

@@ -91,6 +91,7 @@
 //! | 73 | Fetch and ListOffsets return the same as without tiering, also with `read_committed` | `tiering::reads` | `ResetsAfterErrors`, `MissesLaterAborts` |
 //! | 74 | a replica in the ISR has the epochs and the producer state of the whole log | `tiering::replicas` | `JoinsWithoutSnapshot` |
 //! | 75 | after faults end, the bucket has only referenced objects; a prefix is deleted only after the entry of its removal | `tiering::bucket` | `LeaksAfterCrash`, `RemovesUnknownPrefixes` |
+//! | 76 | no task panics, so every assertion in the broker holds | `panics` | `CommitsBeyondLogEnd` |
 
 mod compaction;
 pub(super) mod convergence;
