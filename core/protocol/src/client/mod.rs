@@ -13,6 +13,7 @@ use std::{
 };
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_consensus::runtime::{
     Clock, Connection, Elapsed, NodeListener, ReadHalf, Runtime, TaskScope, WriteHalf, watch,
@@ -267,17 +268,27 @@ impl Client {
         let mut frame = BytesMut::zeroed(4);
         header::write_request(&mut frame, &header, schema.is_flexible(version));
         write(&mut frame)?;
-        let (response, received) = oneshot::channel();
-        let queued =
-            QueuedRequest { frame, flexible: schema.has_flexible_response_header(version), response };
-        let exchanged = self.0.clock.timeout(timeout, async {
-            self.0.requests.send(queued).await.map_err(|_| ())?;
-            received.await.map_err(|_| ())
-        });
-        let exchanged = exchanged.await.map_err(|_| ClientError::Timeout(self.0.endpoint.clone()))?;
-        exchanged.map_err(|()| match (self.0.endpoint.clone(), self.0.faults.refusal.get().cloned()) {
-            (endpoint, Some(fault)) => ClientError::Connect { endpoint, reason: io::Error::other(fault) },
-            (endpoint, None) => ClientError::Closed(endpoint),
+        self.send_frame(frame, schema.has_flexible_response_header(version), timeout).await
+    }
+
+    /// Boxed, so that it is compiled once, and not for each type of request in each crate.
+    fn send_frame(
+        &self,
+        frame: BytesMut,
+        flexible: bool,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<(InternalFields, Bytes), ClientError>> {
+        Box::pin(async move {
+            let (response, received) = oneshot::channel();
+            let exchanged = self.0.clock.timeout(timeout, async {
+                self.0.requests.send(QueuedRequest { frame, flexible, response }).await.map_err(|_| ())?;
+                received.await.map_err(|_| ())
+            });
+            let exchanged = exchanged.await.map_err(|_| ClientError::Timeout(self.0.endpoint.clone()))?;
+            exchanged.map_err(|()| match (self.0.endpoint.clone(), self.0.faults.refusal.get().cloned()) {
+                (endpoint, Some(fault)) => ClientError::Connect { endpoint, reason: io::Error::other(fault) },
+                (endpoint, None) => ClientError::Closed(endpoint),
+            })
         })
     }
 }

@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 
 use super::{Client, ClientError};
 use crate::{
@@ -93,11 +94,15 @@ impl Client {
     ) -> Result<(&'static Schema, i16), ClientError> {
         let PeerVersions { offered, negotiates_first } = &self.0.versions;
         if negotiates_first.load(Ordering::Relaxed) && offered.get().is_none() {
-            // Boxed, so that its state is not a part of every request's future.
-            Box::pin(self.negotiate(timeout)).await?;
+            self.negotiate_boxed(timeout).await?;
         }
         let schema = schemas::find(key).ok_or(Malformed::Version)?;
         Ok((schema, self.common_version(schema, suitable)?))
+    }
+
+    /// Keeps the state and the code of a negotiation out of every request's future.
+    fn negotiate_boxed(&self, timeout: Duration) -> BoxFuture<'_, Result<(), ClientError>> {
+        Box::pin(self.negotiate(timeout))
     }
 
     fn common_version(&self, schema: &Schema, suitable: RangeInclusive<i16>) -> Result<i16, EncodeError> {

@@ -5,8 +5,8 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
-use quorate_consensus::runtime::Runtime;
+use futures_util::future::{BoxFuture, join_all};
+use quorate_consensus::runtime::{Moment, Runtime};
 use quorate_metadata::{configs::items, security::Operation};
 use quorate_protocol::{
     apis::ApiKey,
@@ -60,6 +60,55 @@ pub struct ClusterClient {
     pub(super) failures: Failures,
 }
 
+/// The part of a [`ClusterClient::retry`] that does not depend on the caller, and is compiled once.
+struct Retry {
+    begun: Moment,
+    rebalance_wait_before: Duration,
+    unresponsive_attempts: usize,
+}
+
+impl Retry {
+    fn begin(client: &ClusterClient) -> Self {
+        Self {
+            begun: client.runtime.clock.now(),
+            rebalance_wait_before: client.rebalance_wait,
+            unresponsive_attempts: 0,
+        }
+    }
+
+    /// Returns the pause before the next attempt, or the final message.
+    fn back_off<'a>(
+        &mut self,
+        client: &'a mut ClusterClient,
+        error: AttemptError,
+    ) -> Result<BoxFuture<'a, ()>, String> {
+        client.failures.cause = Some(FailureCause::of(&error));
+        self.unresponsive_attempts += usize::from(!client.unresponsive_brokers().is_empty());
+        let deadline = self
+            .begun
+            .plus(client.timeout)
+            .plus(client.rebalance_wait.saturating_sub(self.rebalance_wait_before));
+        match error {
+            AttemptError::Fatal(problem) => Err(problem),
+            AttemptError::Denied(problem) => {
+                let remedy = client.denial_remedy.as_deref().unwrap_or("'quorate acl why' names the rule");
+                Err(format!("{problem}; {remedy}"))
+            }
+            AttemptError::Retriable(problem)
+                if client.runtime.clock.now() >= deadline
+                    || self.unresponsive_attempts == UNRESPONSIVE_ATTEMPTS_MAX =>
+            {
+                Err(problem)
+            }
+            AttemptError::Retriable(_) => {
+                client.selected = None;
+                client.failed_attempts += 1;
+                Ok(Box::pin(client.runtime.clock.sleep(RETRY_BACKOFF)))
+            }
+        }
+    }
+}
+
 impl ClusterClient {
     /// `bootstrap_servers` is a comma-separated list of `host:port`, and `timeout` limits each [`ClusterClient::retry`].
     /// Connections are opened by the first request.
@@ -101,30 +150,14 @@ impl ClusterClient {
         &mut self,
         mut attempt: impl AsyncFnMut(&mut Self) -> Result<T, AttemptError>,
     ) -> Result<T, String> {
-        let (begun, waited_before) = (self.runtime.clock.now(), self.rebalance_wait);
-        let mut attempts = 0;
+        let mut retry = Retry::begin(self);
         loop {
-            let result = attempt(self).await;
-            self.failures.cause = result.as_ref().err().map(FailureCause::of);
-            attempts += usize::from(result.is_err() && !self.unresponsive_brokers().is_empty());
-            let deadline = begun.plus(self.timeout).plus(self.rebalance_wait.saturating_sub(waited_before));
-            match result {
-                Ok(value) => return Ok(value),
-                Err(AttemptError::Fatal(problem)) => return Err(problem),
-                Err(AttemptError::Denied(problem)) => {
-                    let remedy = self.denial_remedy.as_deref().unwrap_or("'quorate acl why' names the rule");
-                    return Err(format!("{problem}; {remedy}"));
+            match attempt(self).await {
+                Ok(value) => {
+                    self.failures.cause = None;
+                    return Ok(value);
                 }
-                Err(AttemptError::Retriable(problem))
-                    if self.runtime.clock.now() >= deadline || attempts == UNRESPONSIVE_ATTEMPTS_MAX =>
-                {
-                    return Err(problem);
-                }
-                Err(AttemptError::Retriable(_)) => {
-                    self.selected = None;
-                    self.failed_attempts += 1;
-                    self.runtime.clock.sleep(RETRY_BACKOFF).await;
-                }
+                Err(error) => retry.back_off(self, error)?.await,
             }
         }
     }
@@ -319,7 +352,8 @@ impl ClusterClient {
         watchdog.run(probe).await.unwrap_or_else(|_| Err(ClientError::Timeout(endpoint.to_owned()).into()))
     }
 
-    async fn find_broker(&self) -> Result<SelectedBroker, AttemptError> {
+    /// Boxed, so that its state and its code are not a part of every request's future.
+    fn find_broker(&self) -> BoxFuture<'_, Result<SelectedBroker, AttemptError>> {
         let advertised =
             self.endpoints.values().filter(|endpoint| !self.bootstrap_servers.contains(endpoint));
         let mut brokers: Vec<&String> = self.bootstrap_servers.iter().chain(advertised).collect();
@@ -330,7 +364,7 @@ impl ClusterClient {
         for endpoint in brokers {
             probes.push(self.probe(endpoint));
         }
-        best_of(probes).await
+        Box::pin(best_of(probes))
     }
 
     /// Returns whether to send an optional request that needs Describe on the cluster. The check causes no denial.

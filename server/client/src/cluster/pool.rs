@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures_util::{StreamExt as _, stream::FuturesOrdered};
+use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesOrdered};
 use quorate_consensus::runtime::Runtime;
 use quorate_metadata::security::Operation;
 use quorate_protocol::client::{Client, ClientError};
@@ -83,15 +83,20 @@ impl Pool {
     ///
     /// # Errors
     /// [`AttemptError`].
-    pub(crate) async fn connect(&mut self, endpoint: &str) -> Result<Client, AttemptError> {
-        let connection = self.open(endpoint).await.map_err(|error| match error {
-            OpenError::Rejected(_) => AttemptError::Fatal(error.to_string()),
-            _ => AttemptError::Retriable(error.to_string()),
-        })?;
-        let negotiated = connection.client.negotiate(CONNECT_TIMEOUT).await;
-        negotiated.map_err(|error| AttemptError::Retriable(error.to_string()))?;
-        self.connections.insert(endpoint.to_owned(), connection.clone());
-        Ok(connection.client)
+    pub(crate) fn connect<'a>(
+        &'a mut self,
+        endpoint: &'a str,
+    ) -> BoxFuture<'a, Result<Client, AttemptError>> {
+        Box::pin(async move {
+            let connection = self.open(endpoint).await.map_err(|error| match error {
+                OpenError::Rejected(_) => AttemptError::Fatal(error.to_string()),
+                _ => AttemptError::Retriable(error.to_string()),
+            })?;
+            let negotiated = connection.client.negotiate(CONNECT_TIMEOUT).await;
+            negotiated.map_err(|error| AttemptError::Retriable(error.to_string()))?;
+            self.connections.insert(endpoint.to_owned(), connection.clone());
+            Ok(connection.client)
+        })
     }
 
     /// Opens a connection that no other request uses.

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use futures_util::{StreamExt as _, future::BoxFuture, future::join_all, stream::FuturesUnordered};
 use quorate_consensus::runtime::Runtime;
 use tokio::sync::oneshot;
 
@@ -155,7 +155,7 @@ impl Watchdog {
         self,
         requests: impl Future<Output = Result<T, AttemptError>>,
     ) -> Result<T, AttemptError> {
-        // Boxed, so that neither is a part of every request's future.
+        // The request and the probes are boxed, so that neither is a part of every caller's future.
         let requests = Box::pin(requests);
         let Some(probes) = self.0 else { return requests.await };
         probes.check()?;
@@ -163,35 +163,39 @@ impl Watchdog {
             result = requests => {
                 // A broker that refuses connections stays registered while no controller is active.
                 if matches!(result, Err(AttemptError::Retriable(_))) {
-                    Box::pin(probes.probe_all()).await?;
+                    probes.probe_all().await?;
                 }
                 result
             }
-            error = Box::pin(probes.until_unresponsive()) => Err(error),
+            error = probes.until_unresponsive() => Err(error),
         }
     }
 }
 
 impl Probes {
-    async fn until_unresponsive(&self) -> AttemptError {
-        self.runtime.clock.sleep(PROBE_DELAY).await;
-        loop {
-            if let Err(error) = self.probe_all().await {
-                return error;
+    fn until_unresponsive(&self) -> BoxFuture<'_, AttemptError> {
+        Box::pin(async {
+            self.runtime.clock.sleep(PROBE_DELAY).await;
+            loop {
+                if let Err(error) = self.probe_all().await {
+                    return error;
+                }
+                self.runtime.clock.sleep(self.timeout).await;
             }
-            self.runtime.clock.sleep(self.timeout).await;
-        }
+        })
     }
 
-    async fn probe_all(&self) -> Result<(), AttemptError> {
+    fn probe_all(&self) -> BoxFuture<'_, Result<(), AttemptError>> {
         let mut probes = FuturesUnordered::new();
         for (node, endpoint) in &self.brokers {
             probes.push(self.probe(*node, endpoint));
         }
-        while probes.next().await.is_some() {
-            self.check()?;
-        }
-        Ok(())
+        Box::pin(async move {
+            while probes.next().await.is_some() {
+                self.check()?;
+            }
+            Ok(())
+        })
     }
 
     async fn probe(&self, node: i32, endpoint: &str) {

@@ -1,7 +1,5 @@
 //! Sorts and pages the rows of a table. The state is in the URL: `sort=lag` ascends, and `sort=-lag` descends.
 
-use std::cmp::Reverse;
-
 use maud::{Markup, html};
 
 use crate::{
@@ -64,7 +62,7 @@ impl<'a, T> List<'a, T> {
     /// A column by which the rows ascend unless the URL selects another.
     pub(super) fn initial<K: Ord>(mut self, title: &'static str, key: impl Fn(&T) -> K) -> Self {
         if self.sorted.is_none() {
-            self.rows.sort_by_key(&key);
+            self.sort(Order::Ascending, &|row| Some(key(row)));
             self.sorted = Some((title, Order::Ascending));
         }
         self.column(title, key)
@@ -74,11 +72,14 @@ impl<'a, T> List<'a, T> {
     pub(super) fn optional<K: Ord>(mut self, title: &'static str, key: impl Fn(&T) -> Option<K>) -> Self {
         self.columns.push((title, true));
         let Some(order) = self.requested(title) else { return self };
-        match order {
-            Order::Ascending => self.rows.sort_by_cached_key(|row| Reverse(key(row).map(Reverse))),
-            Order::Descending => self.rows.sort_by_cached_key(|row| Reverse(key(row))),
-        }
+        self.sort(order, &key);
         Self { sorted: Some((title, order)), ..self }
+    }
+
+    fn sort<K: Ord>(&mut self, order: Order, key: &dyn Fn(&T) -> Option<K>) {
+        let indexes = sorted_indexes(&Vec::from_iter(self.rows.iter().map(key)), order);
+        let mut rows = Vec::from_iter(self.rows.drain(..).map(Some));
+        self.rows.extend(indexes.into_iter().filter_map(|index| rows.get_mut(index)?.take()));
     }
 
     /// As [`List::optional`], for values that need a request: see [`List::to_describe`].
@@ -153,6 +154,16 @@ impl<'a, T> List<'a, T> {
             value.strip_prefix('-').map_or((value, Order::Ascending), |column| (column, Order::Descending));
         (column == name(title)).then_some(order)
     }
+}
+
+/// Returns the indexes of `keys` in their order. The sort is compiled once for each type of key, and not for each column.
+fn sorted_indexes<K: Ord>(keys: &[Option<K>], order: Order) -> Vec<usize> {
+    let mut indexed = Vec::from_iter(keys.iter().enumerate());
+    indexed.sort_by(|(_, left), (_, right)| match (left, right, order) {
+        (Some(left), Some(right), Order::Ascending) => left.cmp(right),
+        _ => right.cmp(left),
+    });
+    indexed.into_iter().map(|(index, _)| index).collect()
 }
 
 /// The parameters of `names` and those that sort, for a link or a search that stays in the view.
