@@ -81,8 +81,12 @@ pub(crate) fn ready(
         )
     });
     let tiered = tiered.unwrap_or_default();
+    let speed = match env!("PROFILE") {
+        "debug" => "  this build is partly optimized; for full speed, use 'cargo run --release'\n",
+        _ => "",
+    };
     format!(
-        "ready in {} ms\n{console}  write and read a record, in another terminal:\n    \
+        "ready in {} ms\n{speed}{console}  write and read a record, in another terminal:\n    \
          {export}echo hello | {program} produce demo{bootstrap} && {program} consume demo{bootstrap}\n{tiered}{migrate}  \
          Ctrl-C stops the cluster\n",
         took.as_millis()
@@ -153,6 +157,7 @@ mod tests {
         let text = ready(&plan, Path::new("/bin/quorate"), None, false, Duration::from_millis(812));
         assert!(text.starts_with("ready in 812 ms\n"), "{text}");
         assert!(text.contains("open the console: http://127.0.0.1:9094/\n"), "{text}");
+        assert_eq!(text.contains("use 'cargo run --release'\n"), cfg!(debug_assertions), "{text}");
         assert!(!text.contains("migrate"), "{text}");
         let mut plan = plan;
         plan.mirror_source = Some("k:1".to_owned());

@@ -41,7 +41,7 @@ fn the_readme_switches_a_dev_cluster() {
     dev.args(["dev", "--nodes", "3", "--port", &port]).current_dir(&directory);
     let _cluster = start_cluster(&mut dev, directory.path());
     let (server, mut printed) = (format!("--bootstrap-server=127.0.0.1:{port}"), String::new());
-    for line in README.lines().filter_map(|line| line.strip_prefix("target/release/quorate consensus ")) {
+    for line in README.lines().filter_map(|line| line.strip_prefix("target/debug/quorate consensus ")) {
         let out = quorate(&arguments(&format!("{line} {server}")), "");
         assert!(out.ok, "{line}: {out:?}");
         printed += &out.stdout;
