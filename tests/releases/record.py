@@ -255,7 +255,7 @@ def configure_bucket_and_source(cluster: Cluster) -> None:
 
 
 def start_mirror(cluster: Cluster, source: Cluster, *options: str) -> None:
-    """Copies three topics and the offset of a group, and promotes one topic. The streams group could not create a selected topic."""
+    """Copies three topics and the offset of a group, and promotes one topic. A streams group cannot create a selected topic."""
     source.root.mkdir()
     source.keys = {"offsets.topic.replication.factor": 1}
     source.start(source.backend)
