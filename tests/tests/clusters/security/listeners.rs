@@ -44,10 +44,11 @@ fn certificates_are_renewed_under_load_and_a_broken_one_is_not_used() {
         fs::write(cluster.credentials().key_store("node-1"), "truncated").unwrap();
         cluster.node(1).signal(Signal::HUP);
         wait_for_readiness(&mut cluster, 1, "keeps its previous certificates");
-        let (status, metrics) = http_get(cluster.node(1).http_port(), "/metrics").unwrap();
-        assert!(
-            status == 200 && metrics.contains("quorate_certificate_reload_failed{listener=\"CLIENT\"} 1")
-        );
+        // The listeners reload one after the other.
+        let metrics = wait_for("the failed reload of the clients' listener", TIMEOUT, || {
+            let (_, metrics) = http_get(cluster.node(1).http_port(), "/metrics").ok()?;
+            metrics.contains("quorate_certificate_reload_failed{listener=\"CLIENT\"} 1").then_some(metrics)
+        });
         assert!(metrics.contains("expiry_timestamp_seconds{listener=\"CONTROLLER\",store=\"key\"}"));
         for id in cluster.ids() {
             let renewed = fs::read_to_string(cluster.credentials().key_store(&format!("node-{id}"))).unwrap();
