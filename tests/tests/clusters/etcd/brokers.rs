@@ -16,8 +16,8 @@ use quorate_tests::{
 use serde_json::json;
 
 use crate::{
-    images::{committed_index, image_files, wait_for_image},
     json_output::assert_stopped_fields,
+    metadata_images::{committed_index, image_files, wait_for_image},
 };
 
 /// The timeout of each wait.

@@ -14,7 +14,7 @@ use super::brokers::{
     SHORT_LEASE, TIMEOUT, accept_restore, consume, new_cluster, produce, stray_dirs, topics, values,
     wait_for_fatal_error, wait_for_strays,
 };
-use crate::images::committed_index;
+use crate::metadata_images::committed_index;
 
 /// A client with all permissions.
 async fn root(member: &EtcdServer, issuer: &Path, client: &Signed, password: Option<&str>) -> Client {

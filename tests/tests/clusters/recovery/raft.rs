@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::{runbook::*, steps::*};
 use crate::{
-    images::{committed_index, wait_for_image},
     json_output::assert_stopped_fields,
+    metadata_images::{committed_index, wait_for_image},
     procedures::wait_for_readiness,
 };
 
