@@ -44,7 +44,7 @@ def violations(released: list[Entry], current: list[Entry], rules: Rules) -> lis
                 if rules.guarantees(old):
                     found.append(f"{gain}, which a guaranteed type must not")
                 elif not rules.gains.get(gain, "").strip():
-                    found.append(f"{gain}: if there is no other way, give the reason in rules.toml")
+                    found.append(f"{gain}: wrap the type in an extensible one, or give the method a default")
     found += [f"rules.toml permits what has not happened: {gain}" for gain in unused]
     released_paths = {(entry.kind, path) for entry in released for path in entry.paths}
     for new in current:

@@ -134,10 +134,13 @@ class Comparison(unittest.TestCase):
         before, after = (documented("pub use lower::E;", f"pub enum E {{ {variants} }}") for variants in ("A", "A, B"))
         gain = "lower::E gains variant B"
         self.assertEqual(compare(before, after, "other", {gain: "A new command."}), [])
-        self.assertRegex(compare(before, after, "other")[0], "give the reason")
-        self.assertRegex(compare(before, after, "other", {gain: ""})[0], "give the reason")
+        self.assertRegex(compare(before, after, "other")[0], "wrap the type")
+        self.assertRegex(compare(before, after, "other", {gain: ""})[0], "wrap the type")
         self.assertRegex(compare(before, after, "upper", {gain: "A new command."})[0], "a guaranteed type must not")
         self.assertRegex(compare(before, before, "other", {gain: "A new command."})[0], "has not happened")
+
+    def test_no_gain_is_permitted(self) -> None:
+        self.assertEqual(main.SETTINGS["gains"], {})
 
     def test_an_unknown_format_is_an_error(self) -> None:
         with tempfile.TemporaryDirectory() as directory, self.assertRaisesRegex(ApiError, "JSON format 1, .*Rust 1.95"):
