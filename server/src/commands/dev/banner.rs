@@ -82,7 +82,7 @@ pub(crate) fn ready(
     });
     let tiered = tiered.unwrap_or_default();
     let speed = match env!("PROFILE") {
-        "debug" => "  this build is partly optimized; for full speed, use 'cargo run --release'\n",
+        "debug" => "  this build is partly optimized; for full speed, use 'cargo run --release -- dev'\n",
         _ => "",
     };
     format!(
@@ -157,7 +157,7 @@ mod tests {
         let text = ready(&plan, Path::new("/bin/quorate"), None, false, Duration::from_millis(812));
         assert!(text.starts_with("ready in 812 ms\n"), "{text}");
         assert!(text.contains("open the console: http://127.0.0.1:9094/\n"), "{text}");
-        assert_eq!(text.contains("use 'cargo run --release'\n"), cfg!(debug_assertions), "{text}");
+        assert_eq!(text.contains("use 'cargo run --release -- dev'\n"), cfg!(debug_assertions), "{text}");
         assert!(!text.contains("migrate"), "{text}");
         let mut plan = plan;
         plan.mirror_source = Some("k:1".to_owned());
