@@ -44,7 +44,7 @@ pub enum Unusable {
     Unopened(String),
     /// Files were denied or removed while the log was open, or its offsets are out of order. The files are left as they are until the
     /// next start.
-    #[error("the files of the log are not accessible: {0}")]
+    #[error("the log is out of service until a restart: {0}")]
     Inaccessible(String),
     /// The log has committed records in whose place the leader has committed others.
     #[error("the committed records from offset {0} on differ from those of the leader")]

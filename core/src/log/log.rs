@@ -231,11 +231,11 @@ impl Log {
 
     /// Takes the log out of service because its files are denied or missing. Other logs of the disk are not affected.
     pub fn mark_inaccessible(&mut self, error: &io::Error) {
-        self.suspend(&error.to_string(), "check the directory and its permissions");
+        self.take_out_of_service(&error.to_string(), "check the directory and its permissions");
     }
 
     /// Takes the log out of service, and leaves its files as they are until the next start.
-    pub(crate) fn suspend(&mut self, reason: &str, remedy: &str) {
+    pub(crate) fn take_out_of_service(&mut self, reason: &str, remedy: &str) {
         if self.is_usable() {
             tracing::error!(
                 "{} is out of service on this node: {reason}; {remedy}, and start this node again",

@@ -187,8 +187,8 @@ fn log_result(node: NodeId, replica: &Replica, change: &AlterPartition, result: 
         }
         AlterPartitionResult::Rejected(ErrorCode::INVALID_REQUEST) if change.withdraws => {
             tracing::error!(
-                "{name}: offline, because this replica is out of service and no other one is known to have all records. If \
-                 its files are denied or were moved, correct that and restart this node. If they are damaged, either stop \
+                "{name}: offline, because this replica is out of service and no other one is known to have all records. An \
+                 earlier error names the cause. Unless its files are damaged, correct that and restart this node. If they are, either stop \
                  this node and replace the partition's directory with a complete copy, or set \
                  unclean.leader.election.enable=true for the topic: then another replica leads, the records that it lacks are \
                  lost, and the files of this replica are kept as -stray; without another replica, the records after the damage \

@@ -47,6 +47,9 @@ impl Replica {
         }
         let Ok(mut guard) = self.lock_unless_truncating() else { return };
         let state = &mut *guard;
+        if state.has_unordered_offsets {
+            return;
+        }
         let (Role::Leader(leader), Some(tiers)) = (&mut state.role, &state.tiers) else { return };
         leader.record_local_start(follower, wanted.local_start.unwrap_or_default());
         let local_start = state.log.start_offset();

@@ -497,8 +497,8 @@ impl Replica {
         guard.tolerate_failed_read(now);
         guard.delay_withdrawal(now);
         guard.advance(&settings, now);
-        self.check_offset_order(&mut guard);
         guard.follow_source_start();
+        self.check_offset_order(&mut guard);
         let has_alter_partition = matches!(&guard.role, Role::Leader(leader) if leader.has_alter_partition());
         if has_alter_partition || guard.has_report(&settings) {
             self.enqueue(&self.in_alter_partition, &self.queues.alter_partition);

@@ -1,7 +1,8 @@
-//! Checks the [order of a replica's offsets](crate::partition) after each change, in every build.
+//! Checks the [order of a replica's offsets](crate::partition) in every build. Whoever advances an offset calls the check before it
+//! releases the lock, sends the offset, or deletes by it.
 //!
-//! Only a bug violates it, so no repair can rely on the state in memory. The replica withdraws, and its files and checkpoints stay as
-//! they are until the next start recovers the log from them.
+//! Only a bug violates it, so no repair can rely on the state in memory. The replica leaves the ISR, and its files, checkpoints and
+//! objects in the bucket stay as they are until the next start recovers the log from them.
 
 use super::{Progress, Replica, State};
 
@@ -20,12 +21,14 @@ impl Replica {
             "its offsets are out of order (log start {start}, last stable {stable}, high watermark {high_watermark}, \
              synced end {synced_end}, log end {end})"
         );
-        state.log.suspend(&reason, "this is a bug in Quorate: report it");
+        state.log.take_out_of_service(&reason, "this is a bug in Quorate: report it");
 
-        // The log summary for an election has the high watermark.
+        // Followers and elections learn the high watermark, so it returns to the last valid one.
         state.high_watermark = self.progress().high_watermark;
-        state.has_unordered_offsets = true;
-        debug_assert!(false, "{}-{}: {reason}", self.topic, self.partition.index);
+        // A test of what follows the assertion sets this in advance.
+        let is_expected = std::mem::replace(&mut state.has_unordered_offsets, true);
+        self.refresh_tiers(state);
+        debug_assert!(is_expected, "{}-{}: {reason}", self.topic, self.partition.index);
     }
 
     /// Returns the progress for the watchers. After a violation they keep the last valid offsets, so no batch is acknowledged by a

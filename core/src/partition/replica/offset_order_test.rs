@@ -14,7 +14,7 @@ async fn with_pending_batch() -> (Bench, AppendedBatch) {
     (bench, pending)
 }
 
-fn violate(replica: &Arc<Replica>, change: fn(&mut State)) {
+pub(super) fn violate(replica: &Arc<Replica>, change: fn(&mut State)) {
     change(&mut replica.state.lock());
     // Debug builds also fail an assertion, once.
     assert_eq!(catch_unwind(AssertUnwindSafe(|| replica.tick())).is_err(), cfg!(debug_assertions));
@@ -59,4 +59,15 @@ async fn a_replica_with_unordered_offsets_keeps_its_files_until_it_is_opened_aga
         bench.replicas[index(node)] = bench.open(node, PageCache::Kept);
         assert_eq!(bench.log_of(node), records);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_does_not_learn_a_rejected_high_watermark() {
+    let (bench, _) = with_pending_batch().await;
+    bench.fetch(NODES[1]).unwrap();
+    bench.leader().state.lock().has_unordered_offsets = true;
+    bench.leader().state.lock().high_watermark = Offset(4);
+    let _ = bench.fetch(NODES[1]);
+    assert!(bench.leader().progress().is_out_of_service);
+    assert_eq!(bench.at(NODES[1]).progress().high_watermark, Offset(2));
 }

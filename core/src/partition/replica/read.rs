@@ -270,6 +270,7 @@ impl Replica {
             let settings = self.settings.load();
             state.record_fetch(query, &settings, now, &mut result)?;
             state.advance(&settings, now);
+            self.check_offset_order(state);
             result.high_watermark = state.high_watermark;
             result.last_stable = state.last_stable();
             below = end;

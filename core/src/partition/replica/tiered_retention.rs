@@ -49,6 +49,10 @@ impl Replica {
             return Ok(DeletedSegments::default());
         }
         let expired_end = guard.expired_end(&self.settings.load(), trigger, now_ms);
+        self.check_offset_order(&mut guard);
+        if !guard.is_served() {
+            return self.finish_deletion(guard, Ok(DeletedSegments::default()));
+        }
         let deleted = expired_end.and_then(|end| self.delete_local(&mut guard, end));
         self.finish_deletion(guard, deleted)
     }

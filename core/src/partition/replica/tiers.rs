@@ -28,7 +28,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(10);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tiers {
     pub(crate) tiered_epoch: u32,
-    /// `Some` on a leader, also a recovering one.
+    /// `Some` on a leader that may change the bucket: also a recovering one, but none whose offsets are out of order.
     pub(crate) leader_epoch: Option<LeaderEpoch>,
     /// The leader may lack records that the bucket has, and serves nothing before [`Replica::attach`].
     pub(crate) is_recovering: bool,
@@ -163,7 +163,10 @@ pub(super) fn store_tiers(state: &mut MutexGuard<'_, State>) -> Result<(), DiskF
 impl State {
     fn describe_tiers(&self, now_ms: i64) -> Option<Tiers> {
         let tiers = self.tiers.as_ref()?;
-        let leader = if let Role::Leader(leader) = &self.role { Some(leader) } else { None };
+        let leader = match &self.role {
+            Role::Leader(leader) if !self.has_unordered_offsets => Some(leader),
+            _ => None,
+        };
         let uploads = leader.is_some() && !tiers.settings.is_copy_disabled;
         let backlog = self.upload_backlog(&tiers.settings, now_ms);
         let due_since_ms = backlog.due_since_ms.filter(|_| uploads);

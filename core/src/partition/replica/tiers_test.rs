@@ -463,3 +463,35 @@ async fn another_tiered_epoch_or_none_starts_at_the_local_start() {
         "the leader's tiered end offset is that of another prefix"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_with_unordered_offsets_no_longer_changes_the_bucket() {
+    let tiered = Tiered::with_two_epochs().await;
+    let leader = tiered.leader();
+    assert!(leader.tiers().unwrap().leader_epoch.is_some());
+    offset_order::violate(leader, |state| state.high_watermark = state.log.end_offset().plus(1));
+    let _hanging_append = leader.state.lock();
+    assert_eq!(leader.tiers().unwrap().leader_epoch, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_log_start_deletes_nothing_and_reaches_no_follower() {
+    let mut tiered = Tiered::new();
+    tiered.segment(&["a", "b"]).await;
+    tiered.store();
+    let leader = tiered.leader();
+    let (disk, mut state) = (&tiered.disks[index(tiered.state.leader)], leader.state.lock());
+    (state.high_watermark, state.has_unordered_offsets) = (Offset(1), true);
+    state.log.raise_log_start(Offset(2));
+    drop(state);
+    let files = disk.digest();
+    assert_eq!(leader.expire().unwrap().segments, 0);
+    assert!(leader.progress().is_out_of_service);
+    assert_eq!(disk.digest(), files);
+
+    let topic = TopicRef::Id(TopicId::default());
+    let mut fetched = FetchedPartition::failed(topic.clone(), 0, ErrorCode::NONE);
+    let log_start = fetched.log_start;
+    leader.exchange_tiers(NODES[1], &FetchPartition::new(topic, 0, Offset(2), 0), &mut fetched);
+    assert_eq!((fetched.log_start, fetched.tiers), (log_start, None));
+}
