@@ -47,6 +47,16 @@ impl FileRegion {
         Ok(bytes.into())
     }
 
+    /// Appends the region to `buffer`.
+    ///
+    /// # Errors
+    /// As [`FileRegion::read`]. The appended bytes are undefined then.
+    pub fn append_to(&self, buffer: &mut Vec<u8>) -> io::Result<()> {
+        let start = buffer.len();
+        buffer.resize(start + self.length, 0);
+        self.read_into(buffer.split_at_mut(start).1)
+    }
+
     fn read_into(&self, buffer: &mut [u8]) -> io::Result<()> {
         if self.file.read_at(buffer, self.position)? < self.length {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -247,9 +257,7 @@ impl FrameWriter<'_> {
 
     async fn copy(&mut self, region: &FileRegion) -> io::Result<()> {
         self.spend(region.length).await?;
-        let start = self.buffer.len();
-        self.buffer.resize(start + region.length, 0);
-        region.read_into(self.buffer.split_at_mut(start).1)
+        region.append_to(&mut self.buffer)
     }
 
     async fn send(&mut self, region: &FileRegion) -> io::Result<()> {

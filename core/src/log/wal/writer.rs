@@ -103,10 +103,7 @@ impl WalWriter {
         let WalAppend { location, ref region, is_new_dir, is_pinned, point } = *append;
         let entry_start = self.block.len();
         EntryHeader { partition, topic, location }.encode(region.length, &mut self.block);
-        let batches_start = self.block.len();
-        self.block.resize(batches_start + region.length, 0);
-        let batches = self.block.get_mut(batches_start..).unwrap_or_default();
-        if region.file.read_at(batches, region.position).ok() != Some(region.length) {
+        if region.append_to(&mut self.block).is_err() {
             self.block.truncate(entry_start);
             return None;
         }
