@@ -29,6 +29,7 @@ use process::exit;
 #[must_use]
 pub fn run() -> ExitCode {
     let outcome = commands::run();
+    logging::stop();
     let code = exit::report(outcome.and_then(|()| output::check().map_err(exit::Failure::Failed)));
     #[cfg(feature = "plugin")]
     quorate_consensus_plugin::exit_if_loaded(code);

@@ -5,7 +5,12 @@
 
 mod duplicate_filter;
 
-use std::{collections::BTreeMap, fmt, io::IsTerminal as _};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    io::{self, IsTerminal as _},
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use quorate_client::terminal::escape::Escaping;
 use quorate_core::handler::{Loggers, ROOT_LOGGER};
@@ -15,6 +20,7 @@ use tracing_subscriber::{
     field::RecordFields,
     filter::Targets,
     fmt::format::{DefaultFields, FormatFields, Writer},
+    fmt::writer::OptionalWriter,
     layer::SubscriberExt as _,
     reload,
     util::SubscriberInitExt as _,
@@ -64,14 +70,28 @@ pub(crate) fn start(json: bool, filter: Option<&str>) -> Result<LogFilter, Failu
     let initial = targets.clone();
     let (targets, current) = reload::Layer::new(targets);
     let filtered = tracing_subscriber::registry().with(targets).with(DuplicateFilter::default());
-    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    let lines = tracing_subscriber::fmt::layer().with_writer(writer);
     let started = match json {
         true => filtered.with(lines.json()).try_init(),
-        false => filtered
-            .with(lines.fmt_fields(EscapedFields).with_ansi(std::io::stderr().is_terminal()))
-            .try_init(),
+        false => {
+            filtered.with(lines.fmt_fields(EscapedFields).with_ansi(io::stderr().is_terminal())).try_init()
+        }
     };
     started.map(|()| LogFilter { current, initial }).map_err(Failure::new)
+}
+
+/// Read and changed with the lock of standard error.
+static IS_STOPPED: AtomicBool = AtomicBool::new(false);
+
+/// Ends the log, so that the reason of an exit is the last line although other threads still run.
+pub(crate) fn stop() {
+    let _stderr = io::stderr().lock();
+    IS_STOPPED.store(true, Relaxed);
+}
+
+fn writer() -> OptionalWriter<io::StderrLock<'static>> {
+    let stderr = io::stderr().lock();
+    (!IS_STOPPED.load(Relaxed)).then_some(stderr).into()
 }
 
 /// Formats the message and the fields of an event on one line.
