@@ -84,7 +84,15 @@ tiered: test-programs ## tiered storage on an S3 server, and compared with Apach
 
 verify: test-all check ## the tests and the checks of CI
 
-check: format lint lint-others chart docs api deny tidy ## formatting, lints, the chart, documentation, the public API, licences, tidiness
+check: ## formatting, lints, the chart, documentation, the public API, licences, tidiness
+	$(MAKE) -j2 --output-sync=recurse check-rust check-others
+
+.PHONY: check-rust check-others
+check-rust:
+	MAKEFLAGS= MFLAGS= $(MAKE) format lint docs api tidy
+
+check-others:
+	MAKEFLAGS= MFLAGS= $(MAKE) lint-others chart deny
 
 format:
 	$(CARGO) fmt --all --check

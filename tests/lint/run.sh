@@ -51,11 +51,11 @@ find_files() {
     done < <(git ls-files -z --cached --others --exclude-standard | grep -zvxFf "$excluded")
 }
 
-# go vet takes whole packages, so its findings in excluded files are dropped.
+# go vet takes whole packages, so its findings in excluded files are dropped. With -trimpath it uses what tests/install.sh has compiled.
 vet() {
     local directory findings result=0
     while read -r directory; do
-        findings=$(cd "$directory" && PATH="$OLDPWD/.deps/go/bin:$PATH" go vet . 2>&1) && continue
+        findings=$(cd "$directory" && PATH="$OLDPWD/.deps/go/bin:$PATH" go vet -trimpath . 2>&1) && continue
         if grep -vE '^(#|go: downloading)' <<<"$findings" | sed -E "s|^(\./)?|$directory/|" |
             grep -vFf <(sed 's/$/:/' "$excluded"); then
             result=1
