@@ -44,8 +44,6 @@ type Edits = BTreeMap<PathBuf, BTreeMap<usize, Edit>>;
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed={BUGS}");
-    println!("cargo::rerun-if-changed={CORE}");
-    println!("cargo::rerun-if-changed={CORE}/{CLIENT}");
     let text = fs::read_to_string(BUGS)?;
     let bugs = parse(&text);
     let mut edits = Edits::new();
@@ -125,8 +123,8 @@ fn insert(bug: &str, mut at: usize, lines: &[(char, &str)], edits: &mut BTreeMap
     }
 }
 
-/// Copies a folder with the edits, and removes what the copy has beyond it. Unchanged files keep their modification time, so
-/// that cargo does not compile them again.
+/// Copies a folder with the edits, and removes what the copy has beyond it. Tests are left out, so that a change of one does not
+/// make cargo compile the copy again.
 fn copy(from: &Path, to: &Path, rewrite: &dyn Fn(&str) -> String, edits: &Edits) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(to)? {
@@ -140,10 +138,14 @@ fn copy(from: &Path, to: &Path, rewrite: &dyn Fn(&str) -> String, edits: &Edits)
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let (source, target) = (entry.path(), to.join(entry.file_name()));
+        if entry.file_name() == "tests" || entry.file_name().to_string_lossy().ends_with("_test.rs") {
+            continue;
+        }
         if source.is_dir() {
             copy(&source, &target, rewrite, edits)?;
             continue;
         }
+        println!("cargo::rerun-if-changed={}", source.display());
         let text = rewrite(&fs::read_to_string(&source)?);
         let text = edits.get(&source).map_or(text.clone(), |edits| edited(&text, edits));
         if fs::read_to_string(&target).ok().as_ref() != Some(&text) {
@@ -154,8 +156,12 @@ fn copy(from: &Path, to: &Path, rewrite: &dyn Fn(&str) -> String, edits: &Edits)
 }
 
 /// Replaces `crate::` with `prefix`, and turns the tests of a file off. Lines keep their numbers.
+///
+/// The assertions stay on without the compiler's flag for them, which would also add checks to all generic code of `std`.
 fn relocate(text: &str, prefix: &str) -> String {
-    text.replace("#[cfg(test)]", "#[cfg(any())]")
+    text.replace("(debug_assertions)", "(true)")
+        .replace("debug_assert", "assert")
+        .replace("#[cfg(test)]", "#[cfg(any())]")
         .replace(r#"#[cfg(any(test, feature = "testing"))]"#, "#[cfg(any())]")
         .replace("crate::", prefix)
 }

@@ -130,3 +130,7 @@ fn translate_escape(token: &str) -> String {
     };
     format!("[{negation}{characters}]")
 }
+
+#[cfg(test)]
+#[path = "re2_test.rs"]
+mod tests;

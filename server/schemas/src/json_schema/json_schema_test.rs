@@ -101,8 +101,10 @@ fn references_cannot_take_exponential_time_or_overflow_the_stack() {
             echo(&chain("draft-07", 1200, str::to_owned), "1").ends_with("exceeds the limit of its depth")
         );
         assert!(encode(&first(Json, r##"{"$ref":"#"}"##), "1").is_err());
-        let deep = r#"{"id":1,"next":"#.repeat(25) + r#"{"id":1}"# + &"}".repeat(25);
+        let optional = first(Json, r##"{"properties":{"next":{"anyOf":[{"$ref":"#"},{"type":"null"}]}}}"##);
+        let deep = r#"{"id":1,"next":"#.repeat(98) + r#"{"id":1}"# + &"}".repeat(98);
         assert_eq!(echo(&ORDERS, &deep), deep);
+        assert_eq!(echo(&optional, &deep), deep);
     });
     let wide = format!(r#"{{"anyOf":[{}true]}}"#, "true,".repeat(20_000));
     assert!(parse(Json, &wide, &[]).unwrap_err().contains("more than 20000 subschemas"));
