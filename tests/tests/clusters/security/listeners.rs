@@ -46,7 +46,8 @@ fn certificates_are_renewed_under_load_and_a_broken_one_is_not_used() {
         wait_for_readiness(&mut cluster, 1, "keeps its previous certificates");
         // The listeners reload one after the other.
         let metrics = wait_for("the failed reload of the clients' listener", TIMEOUT, || {
-            let (_, metrics) = http_get(cluster.node(1).http_port(), "/metrics").ok()?;
+            let (status, metrics) = http_get(cluster.node(1).http_port(), "/metrics").unwrap();
+            assert_eq!(status, 200);
             metrics.contains("quorate_certificate_reload_failed{listener=\"CLIENT\"} 1").then_some(metrics)
         });
         assert!(metrics.contains("expiry_timestamp_seconds{listener=\"CONTROLLER\",store=\"key\"}"));
