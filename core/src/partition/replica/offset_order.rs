@@ -1,5 +1,5 @@
-//! Checks the [order of a replica's offsets](crate::partition) in every build. Code that advances an offset calls the check before
-//! it releases the lock, sends the offset, or deletes by it.
+//! Checks the [order of a replica's offsets](crate::partition) in every build. The check ends each append, fetch and tick, and also
+//! runs before a follower learns the high watermark, and before tiered retention deletes.
 //!
 //! Only a bug violates it, so no repair can rely on the state in memory. The replica leaves the ISR, and its files, checkpoints and
 //! objects in the bucket stay as they are until the next start recovers the log from them.
