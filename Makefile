@@ -89,10 +89,10 @@ check: ## formatting, lints, the chart, documentation, the public API, licences,
 
 .PHONY: check-rust check-others
 check-rust:
-	MAKEFLAGS= MFLAGS= $(MAKE) format lint docs api tidy
+	$(MAKE) -j1 format lint docs api tidy
 
 check-others:
-	MAKEFLAGS= MFLAGS= $(MAKE) lint-others chart deny
+	$(MAKE) -j1 lint-others chart deny
 
 format:
 	$(CARGO) fmt --all --check
