@@ -4,7 +4,7 @@ use std::{future::ready, io, time::Duration};
 
 use etcd_client::{BalancedChannelBuilder, Channel, Client, ConnectOptions, Error};
 use hyper_util::rt::TokioIo;
-use quorate_consensus::runtime::Runtime;
+use quorate_consensus::runtime::{Moment, Runtime};
 use quorate_http::Uri;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -24,6 +24,12 @@ use crate::{
 /// etcd closes a connection with more than one ping in 5 s.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// etcd hashes the password also for a client that has given up, so a login must not be repeated while etcd is merely slow. The
+/// pings end the login at a member that hangs.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// The interval between two logins, as a multiple of the duration of the first.
+const LOGIN_INTERVAL_FACTOR: u32 = 4;
+const LOGIN_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
 /// A connection with or without TLS.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -38,11 +44,20 @@ pub(super) struct Target {
     pub(super) is_encrypted: bool,
 }
 
+/// The result of an attempt to connect and to log in.
+#[derive(Clone)]
+pub(super) struct Login {
+    pub(super) client: Result<Client, Failure>,
+    pub(super) ended: Moment,
+    /// The time for which failures cause no further login. It grows with the load of etcd.
+    pub(super) interval: Duration,
+}
+
 pub(super) struct Connector {
     tls: Option<TlsClient>,
     pub(super) user: Option<Credentials>,
     connect_timeout: Duration,
-    /// The timeout of the TLS handshake, and of the authentication.
+    /// The timeout of the handshakes of TLS and HTTP/2.
     handshake_timeout: Duration,
     runtime: Runtime,
 }
@@ -80,19 +95,35 @@ impl Connector {
         };
         let mut config = tls.reload(&self.runtime).await;
         config.alpn_protocols = vec![protocol.to_vec()];
-        let encrypted = self.handshake(tls.handshake(config, &target.address, connection)).await?;
+        let handshake = tls.handshake(config, &target.address, connection);
+        let encrypted = self.within(self.handshake_timeout, handshake).await?;
         Ok(Box::new(encrypted.map_err(failed)?))
     }
 
-    /// Returns an authenticated client with one connection. It does not reconnect, so that every connection is opened here.
-    pub(super) async fn client(&self, target: &Target) -> Result<Client, Failure> {
-        let stream = self.open(target, b"h2").await?;
+    /// Opens a client with one connection. It neither reconnects nor renews its token, so that every login is made here.
+    pub(super) async fn login(&self, target: &Target) -> Login {
+        let clock = &self.runtime.clock;
+        let (connected, begun) = (self.connect(target).await, clock.now());
         let client = async {
-            let mut client = client_over(stream, &target.address).await?;
-            self.authenticate(&mut client, target).await.map(|()| client)
+            let mut client = connected?;
+            self.within(LOGIN_TIMEOUT, self.authenticate(&mut client, target))
+                .await?
+                .map_err(not_connected)?;
+            Ok(client)
         };
-        let client = self.handshake(client).await?;
-        client.map_err(|error| Failure { retry: Retry::NextEndpoint, ..Failure::of(&error, false) })
+        let (client, ended) = (client.await, clock.now());
+        Login {
+            client,
+            ended,
+            interval: (ended.since(begun) * LOGIN_INTERVAL_FACTOR).min(LOGIN_INTERVAL_MAX),
+        }
+    }
+
+    async fn connect(&self, target: &Target) -> Result<Client, Failure> {
+        let stream = self.open(target, b"h2").await?;
+        self.within(self.handshake_timeout, client_over(stream, &target.address))
+            .await?
+            .map_err(not_connected)
     }
 
     async fn authenticate(&self, client: &mut Client, target: &Target) -> Result<(), Error> {
@@ -109,10 +140,14 @@ impl Connector {
         }
     }
 
-    async fn handshake<T>(&self, step: impl Future<Output = T>) -> Result<T, Failure> {
-        let result = self.runtime.clock.timeout(self.handshake_timeout, step).await;
-        result.map_err(|_| Failure { retry: Retry::NextEndpoint, error: no_response(self.handshake_timeout) })
+    async fn within<T>(&self, timeout: Duration, step: impl Future<Output = T>) -> Result<T, Failure> {
+        let result = self.runtime.clock.timeout(timeout, step).await;
+        result.map_err(|_| Failure { retry: Retry::NextEndpoint, error: no_response(timeout) })
     }
+}
+
+fn not_connected(error: Error) -> Failure {
+    Failure { retry: Retry::NextEndpoint, ..Failure::of(&error, false) }
 }
 
 pub(super) fn no_response(timeout: Duration) -> StoreError {
@@ -131,7 +166,7 @@ async fn client_over(stream: Box<dyn Stream>, address: &str) -> Result<Client, E
         .keep_alive_while_idle(false);
     let channel = endpoint.connect_with_connector(once).await?;
     let (endpoints, _unread) = mpsc::channel(1);
-    let options = ConnectOptions::new().with_require_leader(true).with_auto_token_refresh(true);
+    let options = ConnectOptions::new().with_require_leader(true);
     Client::connect_with_balanced_channel([url], Some(options), OpenChannel { channel, endpoints }).await
 }
 

@@ -14,7 +14,7 @@ use quorate_consensus::{
 };
 
 use super::{
-    connector::{Connector, Target, no_response},
+    connector::{Connector, Login, Target, no_response},
     errors::{Failure, LEARNER, Retry, no_space},
     status::MemberStatus,
 };
@@ -35,7 +35,7 @@ pub(super) enum Access {
 }
 
 /// A client, or the attempt to connect it. The attempt has its own timeouts, and outlives the requests that wait for it.
-type SharedClient = Arc<Shared<BoxFuture<'static, Result<Client, Failure>>>>;
+type SharedClient = Arc<Shared<BoxFuture<'static, Login>>>;
 
 pub(super) struct Endpoint {
     pub(super) target: Target,
@@ -80,10 +80,10 @@ impl Endpoint {
     {
         let (deadline, mut reconnects) = (clock.now().plus(timeout), 0);
         loop {
-            let client = self.client();
+            let client = self.client(clock.now());
             let was_connected = client.peek().is_some();
             let attempt = async {
-                let result = operation(Shared::clone(&client).await?).await;
+                let result = operation(Shared::clone(&client).await.client?).await;
                 result.map_err(|error| Failure::of(&error, self.connector.user.is_some()))
             };
             let (failure, is_suspect) = match clock.timeout(deadline.since(clock.now()), attempt).await {
@@ -95,8 +95,13 @@ impl Endpoint {
                     was_connected,
                 ),
             };
-            // Behind a load balancer, a new connection may also reach another member.
-            if failure.retry != Retry::Never && is_suspect {
+            let is_replaced = match failure.retry {
+                Retry::Never => false,
+                Retry::Reconnect => true,
+                // Behind a load balancer, a new connection may reach another member.
+                _ => is_suspect && client.peek().is_some_and(|login| self.may_replace(login, clock.now())),
+            };
+            if is_replaced {
                 self.client.lock().take_if(|current| Arc::ptr_eq(current, &client));
             }
             if failure.retry != Retry::Reconnect || reconnects == RECONNECTS_MAX {
@@ -106,12 +111,22 @@ impl Endpoint {
         }
     }
 
-    fn client(&self) -> SharedClient {
+    /// The requests that follow a failed login get its error, until it may be repeated.
+    fn client(&self, now: Moment) -> SharedClient {
         let connect = || {
             let (connector, target) = (self.connector.clone(), self.target.clone());
-            Arc::new(async move { connector.client(&target).await }.boxed().shared())
+            Arc::new(async move { connector.login(&target).await }.boxed().shared())
         };
-        self.client.lock().get_or_insert_with(connect).clone()
+        let has_failed = |login: &Login| login.client.is_err() && self.may_replace(login, now);
+        let mut client = self.client.lock();
+        client.take_if(|client| client.peek().is_some_and(has_failed));
+        client.get_or_insert_with(connect).clone()
+    }
+
+    /// Returns whether the interval of a login has passed since it has ended, and since the last response.
+    fn may_replace(&self, login: &Login, now: Moment) -> bool {
+        let contact = self.health.lock().contact.unwrap_or_default();
+        now.since(login.ended.max(contact)) >= login.interval
     }
 
     /// Records the result of a request.

@@ -133,6 +133,26 @@ async fn wrong_missing_and_insufficient_credentials_are_reported() {
 }
 
 #[tokio::test]
+async fn a_login_that_takes_longer_than_a_request_is_not_repeated() {
+    // A hash takes over a second.
+    let etcd = EtcdServer::start_with(Release::Current, &["--bcrypt-cost", "15"]);
+    let mut client = etcd.client().await;
+    client.role_add("root").await.unwrap();
+    client.user_add("root", "secret", None).await.unwrap();
+    client.user_grant_role("root", "root").await.unwrap();
+    client.auth_enable().await.unwrap();
+    with_user(&etcd, 1, "root", "secret").await.leads().await;
+    let mut page = tokio::net::TcpStream::connect(etcd.address()).await.unwrap();
+    page.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
+    let mut metrics = String::new();
+    page.read_to_string(&mut metrics).await.unwrap();
+    let logins = metrics
+        .lines()
+        .find(|line| line.starts_with("grpc_server_started_total{grpc_method=\"Authenticate\""));
+    assert_eq!(logins.and_then(|line| line.split(' ').next_back()), Some("1"));
+}
+
+#[tokio::test]
 async fn a_full_etcd_is_reported_rejects_writes_and_serves_reads() {
     // etcd updates its reported size with each batch. With larger batches, the compaction below would not free enough.
     let quota = ["--quota-backend-bytes", "2097152", "--backend-batch-limit", "1"];
