@@ -21,16 +21,22 @@ use crate::{
     metadata::{
         Image,
         command::ConfigOperation,
-        configs::{ignored_reason, is_dynamic_if_open},
+        configs::{
+            ignored_reason, is_dynamic_if_open,
+            keys::group::{ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE, ERRORS_DEADLETTERQUEUE_TOPIC_NAME},
+            resource_type::GROUP,
+        },
     },
-    security::authorizer::{Allowed, Operation, Resource, ResourceType, config_resource},
+    security::authorizer::{Allowed, Caller, Operation, Resource, ResourceType, config_resource},
 };
+
+const PERMISSION: &str = "AlterConfigs on the topic, group or cluster, and Write on a new dead-letter topic";
 
 pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::ALTER_CONFIGS,
     versions: 0..=2,
     listeners: ListenerPurposes::BROKER,
-    permission: Permission::Resources("AlterConfigs on the topic, group or cluster"),
+    permission: Permission::Resources(PERMISSION),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: ForwardedHandler::of::<AlterConfigsRequest>(),
@@ -40,7 +46,7 @@ pub(crate) const INCREMENTAL_API: Declaration<ForwardedHandler> = Declaration {
     key: ApiKey::INCREMENTAL_ALTER_CONFIGS,
     versions: 0..=1,
     listeners: ListenerPurposes::ALL,
-    permission: Permission::Resources("AlterConfigs on the topic, group or cluster"),
+    permission: Permission::Resources(PERMISSION),
     pipelining: Pipelining::None,
     startup: StartupWait::None,
     handler: ForwardedHandler::of::<IncrementalAlterConfigsRequest>(),
@@ -163,7 +169,10 @@ async fn alter(client: &ClientRequest<'_>, wanted: &[ConfigPlan], validate_only:
         })?;
         let alteration = Alteration { wanted, protected_by };
         let allowed = client.caller.check(Operation::AlterConfigs, alteration).map_err(denied)?;
-        let plan_on = |image: &Image| plan(context, image, &allowed);
+        let plan_on = |image: &Image| {
+            check_dead_letters(&client.caller, image, wanted)?;
+            plan(context, image, &allowed)
+        };
         if validate_only || (wanted.changes.is_empty() && !wanted.deletes_others) {
             return plan_on(&context.image).map(|_| None);
         }
@@ -179,6 +188,35 @@ async fn alter(client: &ClientRequest<'_>, wanted: &[ConfigPlan], validate_only:
     let results: Vec<Result<Option<LogIndex>, RequestError>> = run_parts(proposals).await;
     let index = results.iter().filter_map(|result| *result.as_ref().ok()?).max();
     Altered { errors: results.into_iter().map(Result::err).collect(), index }
+}
+
+/// Brokers write dead letters with their own rights, so a caller that directs them to a topic, or lets them carry records, must
+/// be permitted to write to it.
+fn check_dead_letters(caller: &Caller, image: &Image, wanted: &ConfigPlan) -> Result<(), RequestError> {
+    if wanted.resource_type != GROUP {
+        return Ok(());
+    }
+    let stored = |key: &str| Some(image.group_configs.get(&*wanted.resource_name)?.get(key)?.as_str());
+    let changed = |key: &str| {
+        let is_set = |operation: i8| i32::from(operation) == i32::from(ConfigOperation::Set);
+        let (.., value) =
+            wanted.changes.iter().find(|(name, operation, _)| name == key && is_set(*operation))?;
+        value.as_deref().map(str::trim).filter(|value| Some(*value) != stored(key))
+    };
+    let (name, copies) =
+        (ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name, ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE.name);
+    let begins_copies = changed(copies).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    match changed(name).or(stored(name).filter(|_| begins_copies)) {
+        None | Some("") => Ok(()),
+        Some(topic) => {
+            caller.check(Operation::Write, (ResourceType::Topic, topic)).map(drop).map_err(|code| {
+                RequestError::new(
+                    code,
+                    "Topic authorization failed: these configs need Write on the dead-letter topic.",
+                )
+            })
+        }
+    }
 }
 
 fn plan(context: &RequestContext<'_>, image: &Image, alteration: &Allowed<Alteration<'_>>) -> Plan<()> {

@@ -59,11 +59,12 @@ fn user(cluster: &SimulatedCluster, name: &str) -> User {
     User::connect(cluster, FORWARDER, "INTERNAL", name)
 }
 
-/// Allows operations on the cluster or on prefixes of topics, from the address of clients only. Returns the user.
+/// Allows operations on the cluster, on the group "workers" or on prefixes of topics, from the address of clients only. Returns the user.
 async fn alice_with(cluster: &SimulatedCluster, acls: &[(Operation, &str)]) -> User {
     for (operation, name) in acls {
         let (resource_type, pattern) = match *name {
             CLUSTER_NAME => (ResourceType::Cluster, PatternType::Literal),
+            "workers" => (ResourceType::Group, PatternType::Literal),
             _ => (ResourceType::Topic, PatternType::Prefixed),
         };
         let acl = create_acls_request::AclCreation::default()
@@ -160,6 +161,26 @@ async fn partitions_and_configs_are_checked_for_each_resource() {
     let request = IncrementalAlterConfigsRequest::default().with_resources(incremental.into());
     assert_eq!(alice.codes(request.clone()).await, expected);
     assert_eq!(User::connect(&cluster, 1, "CONTROLLER", "alice").codes(request).await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn directing_dead_letters_to_a_topic_needs_write_on_it() {
+    let cluster = start(authorize, authorize).await;
+    let alice = alice_with(&cluster, &[(AlterConfigs, "workers"), (Operation::Write, "dlq.own")]).await;
+    let set = |key: &str, value: &str| {
+        let config = incremental_alter_configs_request::AlterableConfig::default()
+            .with_name(text(format!("errors.deadletterqueue.{key}")))
+            .with_value(Some(text(value)));
+        let resource = incremental_alter_configs_request::AlterConfigsResource::default();
+        let resource = resource.with_resource_type(GROUP).with_resource_name(text("workers"));
+        IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(vec![config])])
+    };
+    assert_eq!(alice.codes(set("topic.name", " dlq.other")).await, [TOPIC_DENIED]);
+    assert_eq!(alice.codes(set("topic.name", "dlq.own")).await, [OK]);
+    assert_eq!(user(&cluster, "admin").codes(set("topic.name", "dlq.other")).await, [OK]);
+    assert_eq!(alice.codes(set("topic.name", "dlq.other")).await, [OK], "nothing changes");
+    assert_eq!(alice.codes(set("copy.record.enable", "TRUE")).await, [TOPIC_DENIED]);
+    assert_eq!(alice.codes(set("topic.name", "")).await, [OK]);
 }
 
 #[tokio::test(start_paused = true)]
