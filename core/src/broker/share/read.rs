@@ -161,7 +161,9 @@ impl FoundBatches {
             }
             if header.base_offset.0 < until {
                 let offsets = header.base_offset.0..header.next_offset().0;
-                found.batches.push(LogBatch { offsets, is_aborted: aborted.contain(&header) });
+                // Some clients never acknowledge a marker, and Java's stays idle after a response without a record.
+                let is_skipped = aborted.contain(&header) || header.attributes.is_control();
+                found.batches.push(LogBatch { offsets, is_skipped });
                 found.ends.push(headers.position);
             }
             if header.next_offset().0 >= until {

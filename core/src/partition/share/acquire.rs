@@ -38,8 +38,8 @@ pub(crate) struct Demand {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LogBatch {
     pub(crate) offsets: Range<i64>,
-    /// The batch belongs to an aborted transaction, and the group reads committed records.
-    pub(crate) is_aborted: bool,
+    /// The batch is a transaction marker, or is aborted and the group reads committed records.
+    pub(crate) is_skipped: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -112,7 +112,7 @@ impl InFlightRecords {
             delivery: 0..0,
             throttled_max: None,
         };
-        for run in batches.chunk_by(|a, b| a.is_aborted == b.is_aborted) {
+        for run in batches.chunk_by(|a, b| a.is_skipped == b.is_skipped) {
             if !self.acquire_in(run, &mut acquisition) {
                 break;
             }
@@ -143,7 +143,7 @@ impl InFlightRecords {
         INCOMPLETE_MAX - self.counts().unfinished() - self.counts().completing
     }
 
-    /// Acquires from batches that are all aborted, or of which none is. Returns whether it has reached their end.
+    /// Acquires from batches that are all skipped, or of which none is. Returns whether it has reached their end.
     fn acquire_in(&mut self, batches: &[LogBatch], acquisition: &mut Acquisition<'_>) -> bool {
         loop {
             let at = acquisition.at.max(self.start);
@@ -157,7 +157,7 @@ impl InFlightRecords {
             match state.cloned() {
                 Some(state) if state.phase != Phase::Available => acquisition.at = end,
                 None if wanted <= 0 => return false,
-                _ if next.is_aborted => self.skip(at..end),
+                _ if next.is_skipped => self.skip(at..end),
                 // Members acknowledge the gaps between records. A response must not consist of a gap alone.
                 _ if at < next.offsets.start && acquisition.records == 0 => {
                     self.skip(at..end.min(next.offsets.start));

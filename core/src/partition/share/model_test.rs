@@ -65,7 +65,7 @@ impl Model {
         let (rng, mut log, mut base) = (Rng::seeded(seed), Vec::new(), 0);
         while base < OFFSETS as i64 {
             let end = (base + 1 + rng.below(8) as i64).min(OFFSETS as i64);
-            log.push(LogBatch { offsets: base..end, is_aborted: rng.below(8) == 0 });
+            log.push(LogBatch { offsets: base..end, is_skipped: rng.below(8) == 0 });
             base = end;
         }
         let (delivery_count_limit, record_locks_max) = (2 + rng.below(5) as i16, 5 + rng.below(40) as i64);
@@ -95,7 +95,7 @@ impl Model {
     }
 
     fn has_record(&self, offset: usize) -> bool {
-        offset >= self.log_start && self.batch_of(offset).is_some_and(|batch| !batch.is_aborted)
+        offset >= self.log_start && self.batch_of(offset).is_some_and(|batch| !batch.is_skipped)
     }
 
     fn after_release(&self, count: i16) -> DeliveryState {
@@ -139,7 +139,7 @@ impl Model {
             for offset in indexes(&range.offsets) {
                 assert_eq!(self.cells[offset], (Cell::Available, range.delivery_count - 1));
                 assert!(
-                    !self.is_confirmed[offset] && self.batch_of(offset).is_none_or(|batch| !batch.is_aborted)
+                    !self.is_confirmed[offset] && self.batch_of(offset).is_none_or(|batch| !batch.is_skipped)
                 );
                 self.cells[offset] =
                     (Cell::Acquired(id, self.now.plus(RULES.lock_duration)), range.delivery_count);

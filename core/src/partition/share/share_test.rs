@@ -48,7 +48,7 @@ impl Partition {
     }
 
     fn loaded(count: i64, size: i64, stored: &StoredState) -> Self {
-        let log = (0..count).map(|at| LogBatch { offsets: at * size..(at + 1) * size, is_aborted: false });
+        let log = (0..count).map(|at| LogBatch { offsets: at * size..(at + 1) * size, is_skipped: false });
         let records = InFlightRecords::load(stored, LeaderEpoch(2), &RULES);
         Self { records, log: log.collect(), rules: RULES, mode: BatchOptimized, now: Moment(1) }
     }
@@ -296,10 +296,10 @@ fn an_ignored_acknowledgement_waits_until_the_start_offset_is_stored() {
 }
 
 #[test]
-fn aborted_batches_are_archived_and_markers_are_gaps() {
+fn skipped_batches_are_archived_and_members_acknowledge_gaps() {
     let mut partition = Partition::new(0, 0);
     let log = [(0..5, false), (5..10, true), (10..11, false), (11..20, false)];
-    partition.log = log.map(|(offsets, is_aborted)| LogBatch { offsets, is_aborted }).to_vec();
+    partition.log = log.map(|(offsets, is_skipped)| LogBatch { offsets, is_skipped }).to_vec();
     assert_eq!(partition.fetch("a", 100), [(0..5, 1), (10..20, 1)]);
     assert_eq!(partition.store().batches, [StateBatch::new(5, 9, DeliveryState::Archived, 0)]);
     partition.acknowledge("a", 0..5, Accept).unwrap();

@@ -174,7 +174,11 @@ async fn an_open_transaction_holds_back_later_records_and_an_aborted_one_never_a
     append(1, 2);
     end(2, TransactionResult::Commit);
     fixture.sleep(SECOND).await;
-    assert_eq!([a.fetch(1000).await, a.fetch(1000).await], [[(200..210, 1)], [(210..214, 1)]]);
+    assert_eq!(
+        [a.fetch(1000).await, a.fetch(1000).await],
+        [[(200..210, 1)], [(211..213, 1)]],
+        "without the markers"
+    );
     assert_eq!(fixture.summary().await.start_offset, 200);
 }
 
