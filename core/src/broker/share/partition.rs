@@ -136,7 +136,8 @@ impl SharePartition {
         let state = &mut *guard;
         let records = state.records.as_mut()?;
         let (before, result, after) = (records.counts(), change(records), records.counts());
-        let has_more_room = after.unfinished() < before.unfinished()
+        let has_more_room = after.deliverable() < before.deliverable()
+            || after.archiving < before.archiving
             || after.completing < before.completing
             || after.complete < before.complete;
         if after.available > before.available || (state.is_full && has_more_room) {

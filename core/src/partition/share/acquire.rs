@@ -11,7 +11,7 @@ use super::{
 };
 use crate::runtime::Moment;
 
-/// Limits the records that are not complete, even within one batch: the acknowledgement of each may add a range.
+/// Limits the records that are deliverable or being written, even within one batch: the acknowledgement of each may add a range.
 const INCOMPLETE_MAX: i64 = RANGES_MAX as i64;
 
 /// Limits the offsets that one read passes between those that it acquires.
@@ -135,12 +135,12 @@ impl InFlightRecords {
 
     /// The number of offsets after the last range that the limits admit.
     fn room(&self, rules: &ShareRules) -> i64 {
-        let by_locks = rules.record_locks_max - self.counts().unfinished();
+        let by_locks = rules.record_locks_max - self.counts().deliverable();
         if self.ranges.len() < RANGES_MAX { by_locks.min(self.incomplete_room()).max(0) } else { 0 }
     }
 
     fn incomplete_room(&self) -> i64 {
-        INCOMPLETE_MAX - self.counts().unfinished() - self.counts().completing
+        INCOMPLETE_MAX - self.counts().deliverable() - self.counts().completing
     }
 
     /// Acquires from batches that are all skipped, or of which none is. Returns whether it has reached their end.

@@ -111,9 +111,9 @@ impl Model {
         let demand =
             Demand { mode, records_max: 1 + self.rng.below(20) as i64, batch_size: self.rng.below(9) as i64 };
         let lowest = self.cells.iter().position(|(cell, _)| *cell == Cell::Available).unwrap_or(OFFSETS);
-        let unfinished = self.records.counts().unfinished();
+        let deliverable = self.records.counts().deliverable();
         let Some(offsets) = self.records.next_offsets(demand, &self.rules) else {
-            assert!(unfinished >= self.rules.record_locks_max && lowest as i64 == self.records.end());
+            assert!(deliverable >= self.rules.record_locks_max && lowest as i64 == self.records.end());
             return Vec::new();
         };
         assert_eq!(offsets.start, lowest as i64);
@@ -127,11 +127,11 @@ impl Model {
             all.is_sorted() && (mode != AcquireMode::RecordLimit || all.len() as i64 <= demand.records_max)
         );
         if let Some(first_new) = all.iter().find(|offset| **offset as i64 >= end) {
-            let is_unfinished = |offset: &usize| match self.actual(*offset) {
+            let is_deliverable = |offset: &usize| match self.actual(*offset) {
                 (Cell::Writing(.., next), _) => !next.is_complete(),
-                (cell, _) => cell != Cell::Complete,
+                (cell, _) => !matches!(cell, Cell::Complete | Cell::Archiving { .. }),
             };
-            assert!(((0..*first_new).filter(is_unfinished).count() as i64) < self.rules.record_locks_max);
+            assert!(((0..*first_new).filter(is_deliverable).count() as i64) < self.rules.record_locks_max);
         }
         for range in &acquired {
             let is_last = range.delivery_count >= self.rules.delivery_count_limit.max(3);

@@ -71,9 +71,13 @@ pub(crate) struct Counts {
 }
 
 impl Counts {
-    /// The records that count against the lock limit.
+    /// The records that may be delivered again. They count against the lock limit.
+    pub(crate) fn deliverable(self) -> i64 {
+        self.available + self.acquired + self.returning
+    }
+
     pub(crate) fn unfinished(self) -> i64 {
-        self.available + self.acquired + self.returning + self.archiving
+        self.deliverable() + self.archiving
     }
 
     fn of(&mut self, phase: &Phase) -> &mut i64 {

@@ -326,6 +326,17 @@ fn a_dead_letter_is_due_once_stored_and_survives_retention() {
 }
 
 #[test]
+fn records_that_wait_for_their_dead_letters_do_not_stop_the_later_ones() {
+    let mut partition = Partition::new(30, 1000);
+    partition.rules = ShareRules { has_dead_letters: true, ..RULES };
+    for start in (0..30_000).step_by(1000) {
+        assert_eq!(partition.fetch("a", 1000), [(start..start + 1000, 1)]);
+        partition.acknowledge("a", start..start + 1000, Reject).unwrap();
+    }
+    assert_eq!(partition.records.counts().archiving, 30_000);
+}
+
+#[test]
 fn a_new_leader_delivers_the_holes_and_voids_the_state_beyond_its_log() {
     let accepted = |first, last| StateBatch::new(first, last, DeliveryState::Acknowledged, 1);
     let mut stored = StoredState::new(1, 10, vec![accepted(20, 29), accepted(40, 59)], Some(LeaderEpoch(1)));
