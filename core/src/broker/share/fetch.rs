@@ -27,6 +27,10 @@ use crate::{
 /// the start offset is stored before the first response, unless the share coordinator is unavailable.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A request with records waits this long for the loads and checks of its other partitions. They end at different times, also
+/// if they have begun together.
+const LOAD_TIMEOUT_WITH_RECORDS: Duration = Duration::from_millis(250);
+
 /// The limits of a request, for all its partitions together.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FetchLimits {
@@ -127,11 +131,17 @@ impl ShareFetch {
         let clock = self.cache.context.node.runtime.clock.clone();
         let begun = clock.now();
         let mut due: BTreeSet<usize> = (0..self.slots.len()).collect();
+        let mut first_records = None;
         while !self.is_complete() {
             self.attempt(due, true).await;
             let timeout = self.load_timeout();
-            let deadline =
-                timeout.map_or(self.limits.deadline, |timeout| begun.plus(timeout).max(self.limits.deadline));
+            let deadline = match timeout {
+                _ if self.records > 0 => {
+                    first_records.get_or_insert(clock.now()).plus(LOAD_TIMEOUT_WITH_RECORDS)
+                }
+                Some(timeout) => begun.plus(timeout).max(self.limits.deadline),
+                None => self.limits.deadline,
+            };
             if self.is_complete()
                 || clock.now() >= deadline
                 || (self.limits.bytes_min == 0 && timeout.is_none())
@@ -189,24 +199,29 @@ impl ShareFetch {
     }
 
     fn is_complete(&self) -> bool {
-        let is_empty = self.limits.demand.records_max <= 0 || self.limits.bytes_max == 0;
-        self.records > 0 || self.is_urgent || is_empty || !self.is_current()
+        let has_records = self.records > 0 && !self.slots.iter().any(|slot| slot.is_loading);
+        has_records || self.is_full() || self.is_urgent || !self.is_current()
+    }
+
+    fn is_full(&self) -> bool {
+        self.records >= self.limits.demand.records_max || self.bytes >= self.limits.bytes_max
     }
 
     async fn attempt(&mut self, mut due: BTreeSet<usize>, waits: bool) {
+        due.retain(|place| self.slots.get(*place).is_some_and(|slot| slot.delivery.is_none()));
         for place in due.iter().filter(|_| waits) {
             if let Some(Slot { source: Ok(source), .. }) = self.slots.get_mut(*place) {
                 source.wait(&self.woken, *place, self.limits.bytes_min);
             }
         }
-        if self.limits.bytes_min > 1 {
+        if self.limits.bytes_min > 1 && self.records == 0 {
             if !self.has_enough(&due).await {
                 return;
             }
             due = (0..self.slots.len()).collect();
         }
         for place in due {
-            if self.records >= self.limits.demand.records_max || self.bytes >= self.limits.bytes_max {
+            if self.is_full() {
                 return;
             }
             if let Err(error) = self.acquire_at(place).await {
@@ -256,7 +271,7 @@ impl ShareFetch {
 
     async fn acquire_at(&mut self, place: usize) -> Result<(), ErrorCode> {
         let Some(slot) = self.slots.get_mut(place) else { return Ok(()) };
-        let Ok(source) = &slot.source else { return Ok(()) };
+        let Ok(source) = &mut slot.source else { return Ok(()) };
         let read = ShareRead {
             replica: &source.replica,
             isolation: self.config.isolation,
@@ -277,7 +292,9 @@ impl ShareFetch {
                     .map(|range| range.offsets.end - range.offsets.start)
                     .sum::<i64>();
                 self.bytes += delivery.records.len();
-                slot.delivery = Some(delivery);
+                // The next request in line may have the remaining records.
+                source.stop_waiting();
+                (slot.delivery, slot.is_loading) = (Some(delivery), false);
             }
         }
         Ok(())

@@ -121,6 +121,22 @@ async fn partitions_take_turns() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_request_after_a_pause_gets_the_records_of_all_its_partitions() {
+    let fixture = Fixture::new().await;
+    let mut a = fixture.member("a").await;
+    let both = [a.topics(1, Vec::new()), a.topics(0, Vec::new())].concat();
+    a.fetch_with(|request| request.with_topics(both)).await;
+    for (start, min_bytes) in [(0, 0), (10, 1), (20, 2)] {
+        for index in 0..2 {
+            fixture.produce_to(index, 1, 10, 10).await;
+        }
+        fixture.sleep(2 * SECOND).await;
+        let response = a.fetch_with(|request| request.with_min_bytes(min_bytes).with_max_records(500)).await;
+        assert_eq!(acquired(&response), [(start..start + 10, 1), (start..start + 10, 1)], "{min_bytes}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn records_beyond_the_quota_stay_available_and_their_acknowledgements_succeed() {
     let fixture = Fixture::new().await;
     let mut a = fixture.member("a").await;
