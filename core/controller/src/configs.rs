@@ -82,6 +82,8 @@ impl ConfigPlanner<'_> {
                 (ConfigOperation::Set, Some(value)) if plan.resource_type == CLIENT_METRICS => {
                     changes.push(change(name, operation, client_metrics::read(name, value)?));
                 }
+                (ConfigOperation::Set, Some(value)) if self.is_value_of_all_brokers(&target, name, value) => {
+                }
                 (_, Some(value)) => {
                     let key = key(self, &target, name)?;
                     changes.extend(self.changes(&target, key, operation, value)?);
@@ -103,6 +105,15 @@ impl ConfigPlanner<'_> {
             cordons::check_changes(self.image, NodeId(node), &changes)?;
         }
         Ok(Command::SetConfigs(SetConfigs { target: Some(target), changes }))
+    }
+
+    /// Returns whether one broker is given the value that it has for a key of the whole cluster, as by a tool that writes the
+    /// described configs back. As in Kafka, `min.insync.replicas` is rejected even then.
+    fn is_value_of_all_brokers(self, target: &ConfigTarget, name: &str, value: &str) -> bool {
+        let (ConfigTarget::Broker(_), Ok(key)) = (target, broker_key(name)) else { return false };
+        key.scope == ConfigScope::ClusterOnly
+            && name != MIN_ISR
+            && key.read(value).is_ok_and(|value| Some(value) == self.effective_value(target, key))
     }
 
     /// Rejects connection limits that brokers could not apply.

@@ -23,9 +23,9 @@ use crate::{
     metadata::{
         Image,
         configs::{
-            ConfigScope, Key, Setting, Source, broker_key, broker_keys, broker_setting, broker_synonyms,
-            client_metrics_keys, group_keys, ignored_reason, is_internal_key, keys, listener_key,
-            request_scope,
+            ConfigScope, Key, Kind, Setting, Source, broker_key, broker_keys, broker_setting,
+            broker_synonyms, client_metrics_keys, group_keys, ignored_reason, is_internal_key, items, keys,
+            listener_key, request_scope,
             resource_type::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
             topic_keys, topic_setting,
         },
@@ -228,7 +228,16 @@ impl Describer<'_> {
             if key.scope == ConfigScope::GroupOnly {
                 synonyms.extend(default(key));
             }
-            let setting = synonyms.first()?.clone();
+            let mut setting = synonyms.first()?.clone();
+            // The broker config may be a list that is no valid value of the group's.
+            let is_inherited = setting.source != Source::Group;
+            match (key.kind, &mut setting.value) {
+                (Kind::OneOf([only]), Some(value)) if is_inherited => *value = (*only).to_owned(),
+                (Kind::List(_), Some(value)) => {
+                    *value = distinct(items(value), |item| *item).join(",")
+                }
+                _ => {}
+            }
             let is_shown = setting.source != Source::Default || !is_internal_key(key);
             is_shown.then(|| self.describe(key, &setting, synonyms, false))
         };

@@ -3,9 +3,18 @@
 use std::time::Duration;
 
 use quorate_consensus::runtime::Runtime;
-use quorate_core::protocol::{
-    bodies::{ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, text, topic_name},
-    client::Client,
+use quorate_core::{
+    metadata::configs::resource_type::{BROKER, GROUP},
+    protocol::{
+        bodies::{
+            ConsumerGroupHeartbeatRequest, DescribeConfigsRequest, FindCoordinatorRequest,
+            IncrementalAlterConfigsRequest,
+            describe_configs_request::DescribeConfigsResource,
+            incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+            text, topic_name,
+        },
+        client::Client,
+    },
 };
 use quorate_tests::{
     clients::kafka_tool,
@@ -82,4 +91,34 @@ fn kafkas_tool_configures_a_group_and_its_coordinator_applies_the_configs_at_onc
     succeed(&bootstrap, &["--alter", "--delete-config", delete]);
     assert_eq!(succeed(&bootstrap, &["--describe"]), "Dynamic configs for group billing are:\n");
     assert_eq!(interval(), Some(1_000), "the interval of a small group");
+}
+
+#[tokio::test]
+async fn every_described_value_can_be_written_back() {
+    let lists =
+        "group.streams.assignors=com.example.Other,sticky\ngroup.streams.rack.aware.assignment.tags=a,,a\n";
+    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, lists);
+    cluster.wait_ready();
+    let client =
+        Client::connect(&Runtime::real(), &cluster.bootstrap(), "test", TIMEOUT).await.expect("a connection");
+    for (kind, name) in [(GROUP, "billing"), (BROKER, "1")] {
+        let resource =
+            DescribeConfigsResource::default().with_resource_type(kind).with_resource_name(text(name));
+        let request =
+            DescribeConfigsRequest::default().with_resources(vec![resource.with_configuration_keys(None)]);
+        let described = client.call(&request, TIMEOUT).await.expect("a response").results.remove(0).configs;
+        let writable = described.into_iter().filter(|config| !config.read_only && config.value.is_some());
+        // Kafka describes this key for a broker too, and rejects it.
+        let writable = writable.filter(|config| *config.name != *"min.insync.replicas");
+        let configs = Vec::from_iter(
+            writable.map(|config| AlterableConfig::default().with_name(config.name).with_value(config.value)),
+        );
+        assert!(configs.len() > 10);
+        let resource =
+            AlterConfigsResource::default().with_resource_type(kind).with_resource_name(text(name));
+        let request =
+            IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(configs)]);
+        let result = client.call(&request, TIMEOUT).await.expect("a response").responses.remove(0);
+        assert_eq!(result.error_code, 0, "{:?}", result.error_message);
+    }
 }

@@ -20,6 +20,10 @@ pub fn invalid_group_text(name: &str, value: &str) -> Option<String> {
     if name == ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name && value.starts_with("__") {
         return Some(format!("{name}: DLQ topic name must not start with '__'"));
     }
+    let has_empty_tag = !value.is_empty() && value.split(',').any(|tag| tag.trim().is_empty());
+    if name == STREAMS_RACK_AWARE_ASSIGNMENT_TAGS.name && has_empty_tag {
+        return Some(format!("{name} must not contain empty tag keys."));
+    }
     let mut tags = BTreeSet::new();
     let is_repeated = |tag| !tags.insert(str::trim(tag));
     (name == STREAMS_RACK_AWARE_ASSIGNMENT_TAGS.name && value.split(',').any(is_repeated))
@@ -36,6 +40,7 @@ mod tests {
             (SHARE_AUTO_OFFSET_RESET, "by_duration:PT1H", "none"),
             (ERRORS_DEADLETTERQUEUE_TOPIC_NAME, "", "__consumer_offsets"),
             (STREAMS_RACK_AWARE_ASSIGNMENT_TAGS, "zone,rack", "zone, zone"),
+            (STREAMS_RACK_AWARE_ASSIGNMENT_TAGS, "", "zone,,rack"),
         ] {
             assert_eq!(invalid_group_text(key.name, valid), None);
             assert!(invalid_group_text(key.name, invalid).unwrap().contains(key.name));

@@ -129,7 +129,7 @@ impl Model {
         if let Some(first_new) = all.iter().find(|offset| **offset as i64 >= end) {
             let is_deliverable = |offset: &usize| match self.actual(*offset) {
                 (Cell::Writing(.., next), _) => !next.is_complete(),
-                (cell, _) => !matches!(cell, Cell::Complete | Cell::Archiving { .. }),
+                (cell, _) => !matches!(cell, Cell::Complete | Cell::Archiving),
             };
             assert!(((0..*first_new).filter(is_deliverable).count() as i64) < self.rules.record_locks_max);
         }
