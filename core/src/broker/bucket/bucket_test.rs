@@ -174,12 +174,13 @@ async fn create_tiered_topic(cluster: &SimulatedCluster) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_unconditional_requests_with_passing_faults_are_repeated() {
+async fn a_request_is_repeated_after_a_passing_fault_unless_it_could_fail_on_its_own_success() {
     for (kind, condition, attempts) in [
         (StoreErrorKind::Unavailable, Condition::None, 3),
         (StoreErrorKind::Throttled, Condition::None, 3),
         (StoreErrorKind::Rejected, Condition::None, 1),
         (StoreErrorKind::Unavailable, Condition::Absent, 1),
+        (StoreErrorKind::Throttled, Condition::Absent, 3),
     ] {
         let (bucket, _) = standalone(&FaultyStore::with(Fault::Fails(kind)));
         assert_eq!(bucket.put("k", "x".into(), condition).await.unwrap_err().kind, kind);
@@ -249,7 +250,11 @@ async fn a_node_starts_in_an_outage_and_reports_a_later_one_without_a_revocation
     settle().await;
     let before = requests(bucket);
     cluster.clock.sleep(Duration::from_secs(60)).await;
-    assert_eq!(requests(bucket), before, "an idle node");
+    assert_eq!(
+        requests(bucket) - before,
+        3 * 30,
+        "an idle node reads `owner`, and as the controller `owner` and `challenge`"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -274,7 +279,7 @@ async fn a_store_that_matches_versions_only_without_their_quotes_is_used() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_prefix_of_another_cluster_is_refused_and_not_written() {
+async fn the_prefix_of_another_cluster_is_refused_and_only_told_so() {
     let first = FaultyStore::with(Fault::None);
     let id = one_node(&first).await.broker(1).image().bootstrap.unwrap().cluster;
     for (marker, reason) in [
@@ -285,6 +290,7 @@ async fn the_prefix_of_another_cluster_is_refused_and_not_written() {
         let store = FaultyStore::with(Fault::None);
         store.memory.insert(keys::CLUSTER, marker.clone());
         assert_refused(&one_node(&store).await, 1, reason);
+        assert_eq!(store.memory.remove(keys::CHALLENGE).is_some(), reason != "cannot be read");
         assert_eq!(Vec::from_iter(store.memory.objects().into_values()), [marker]);
     }
 }

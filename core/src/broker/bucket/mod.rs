@@ -39,7 +39,7 @@ const LISTED_NAMES_MAX: usize = 2_000_000;
 const LISTED_PAGES_MAX: usize = 20_000;
 
 /// A bucket. Its methods are those of [`ObjectStore`], and return its errors. They send a request up to three times, except
-/// for a conditional write. A timeout is [`StoreErrorKind::Unavailable`].
+/// for a conditional write whose outcome is unknown. A timeout is [`StoreErrorKind::Unavailable`].
 pub struct Bucket {
     store: Arc<dyn ObjectStore>,
     requests: Requests,
@@ -98,7 +98,7 @@ impl Bucket {
         read.inspect(|bytes| self.requests.count_read(bytes.len()))
     }
 
-    /// Writes an object. A conditional write is sent once, because its repetition would fail on its own success.
+    /// Writes an object. A conditional write that may have succeeded is not repeated, because it would fail on its own success.
     pub async fn put(&self, key: &str, bytes: Bytes, condition: Condition) -> Result<Version, StoreError> {
         let condition = match condition {
             Condition::Matches(version) if self.needs_bare_versions.load(Relaxed) => {

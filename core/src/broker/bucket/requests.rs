@@ -15,8 +15,8 @@ use crate::{
 
 const ATTEMPTS: u32 = 3;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
-/// A store that throttles needs seconds to recover, so its pauses are eight times as long, up to their maximum.
-const THROTTLED_DOUBLINGS: u32 = 3;
+/// Added to the pause after a throttled attempt. Some stores accept one write a second for a key.
+const THROTTLED_PAUSE: Duration = Duration::from_secs(1);
 
 /// The timeout of a request without a body. A body adds the time that it takes at [`BYTES_PER_SECOND_MIN`].
 const TIMEOUT_MIN: Duration = Duration::from_secs(10);
@@ -52,12 +52,13 @@ pub(super) struct Request<'a> {
     key: &'a str,
     bytes_min: u64,
     bytes_max: u64,
-    attempts: u32,
+    /// It is also repeated if its outcome is unknown.
+    is_idempotent: bool,
 }
 
 impl<'a> Request<'a> {
     pub(super) fn new(operation: Operation, lane: Lane, key: &'a str) -> Self {
-        Self { operation, lane, key, bytes_min: 0, bytes_max: 0, attempts: ATTEMPTS }
+        Self { operation, lane, key, bytes_min: 0, bytes_max: 0, is_idempotent: true }
     }
 
     pub(super) fn of(self, bytes: u64) -> Self {
@@ -68,8 +69,9 @@ impl<'a> Request<'a> {
         Self { bytes_max, ..self }
     }
 
+    /// Repeats the request only after a throttled attempt, which has had no effect.
     pub(super) fn once(self) -> Self {
-        Self { attempts: 1, ..self }
+        Self { is_idempotent: false, ..self }
     }
 
     fn timeout(&self, timeouts: u32) -> Duration {
@@ -128,11 +130,13 @@ impl Requests {
             // Only a timeout suggests a large object.
             timeouts += u32::from(self.clock.now().since(sent_at) >= timeout);
             on_failure();
-            if error.kind == StoreErrorKind::Rejected || failures + 1 == request.attempts {
-                return Err(error);
-            }
-            let doublings = if error.kind == StoreErrorKind::Throttled { THROTTLED_DOUBLINGS } else { 0 };
-            self.clock.sleep(self.backoff.after(failures + doublings)).await;
+            let pause = match error.kind {
+                _ if failures + 1 == ATTEMPTS => return Err(error),
+                StoreErrorKind::Throttled => THROTTLED_PAUSE,
+                StoreErrorKind::Unavailable if request.is_idempotent => Duration::ZERO,
+                _ => return Err(error),
+            };
+            self.clock.sleep(pause + self.backoff.after(failures)).await;
             failures += 1;
         }
     }
