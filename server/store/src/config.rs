@@ -39,11 +39,19 @@ pub(crate) struct S3Config {
     pub(crate) origin: Origin,
     pub(crate) is_path_style: bool,
     pub(crate) ca_file: Option<String>,
+    pub(crate) proxy: Option<ProxyConfig>,
     /// The value of the header `x-amz-server-side-encryption`.
     pub(crate) encryption: Option<&'static str>,
     pub(crate) kms_key: Option<String>,
     pub(crate) source: Source,
     pub(crate) variables: BTreeMap<String, Secret>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ProxyConfig {
+    pub(crate) origin: Origin,
+    /// `USER:PASSWORD`.
+    pub(crate) login: Option<Secret>,
 }
 
 /// The only source of credentials.
@@ -160,12 +168,26 @@ impl Reader<'_> {
             origin,
             is_path_style,
             ca_file: self.text(keys::QUORATE_TIERED_S3_CA_FILE),
+            proxy: self.proxy()?,
             encryption: encryption.map(|_| if is_kms { "aws:kms" } else { "AES256" }),
             kms_key,
             source: self.source(&region)?,
             region,
             variables: variables.clone(),
         })
+    }
+
+    fn proxy(&self) -> Result<Option<ProxyConfig>, InvalidConfig> {
+        let (key, login_key) = (keys::QUORATE_TIERED_S3_PROXY, keys::QUORATE_TIERED_S3_PROXY_LOGIN);
+        let (url, login) = (self.text(key), self.text(login_key));
+        if login.as_ref().is_some_and(|login| url.is_none() || !login.contains(':')) {
+            return Err(invalid(login_key, format!("expected USER:PASSWORD, together with {}", key.name)));
+        }
+        let Some(url) = url else { return Ok(None) };
+        let problem = format!("expected http://HOST:PORT, with the user in {}", login_key.name);
+        let origin =
+            Origin::parse(&url).filter(|origin| !origin.has_tls).ok_or_else(|| invalid(key, problem))?;
+        Ok(Some(ProxyConfig { origin, login: login.map(Secret::new) }))
     }
 
     /// The default is the server of a service of AWS in the region.

@@ -80,6 +80,9 @@ fn remedy(status: StatusCode, code: &str, region: Option<String>) -> Option<Stri
             Some(region) => format!("the bucket is in another region: set {region_key}={region}"),
             None => format!("check {region_key} and {endpoint}; redirects are not followed"),
         },
+        _ if status == StatusCode::PROXY_AUTHENTICATION_REQUIRED => {
+            format!("set or correct {}", keys::QUORATE_TIERED_S3_PROXY_LOGIN.name)
+        }
         "NoSuchBucket" => format!("create the bucket, or correct {url}"),
         "InvalidAccessKeyId" => format!("correct the access key id, or {endpoint}"),
         "SignatureDoesNotMatch" => "correct the secret access key".to_owned(),

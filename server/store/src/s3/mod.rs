@@ -4,6 +4,7 @@ mod connections;
 mod credentials;
 mod errors;
 pub(crate) mod origin;
+mod proxy;
 mod transport;
 
 #[cfg(test)]
@@ -41,7 +42,7 @@ impl S3Store {
     pub(crate) fn open(config: &S3Config) -> Result<Self, String> {
         let (builder, issuer) = credentials::configure(config)?;
         let mut builder = builder
-            .with_http_connector(Transport::new(config.origin.clone(), issuer, config.ca_file.as_deref())?)
+            .with_http_connector(Transport::new(config, issuer)?)
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
             .with_bucket_name(&config.bucket)
             .with_region(&config.region)

@@ -272,6 +272,33 @@ async fn each_source_with_a_role_signs_with_the_keys_of_its_issuer() {
     }
 }
 
+#[tokio::test]
+async fn a_proxy_forwards_plain_requests_and_is_asked_for_a_tunnel_for_tls() {
+    let (proxy, store) = (
+        Server::start(&[response(200, "connection: close\r\n", "x"), response(407, "", "")], None).await,
+        Server::start(&[], None).await,
+    );
+    let get = async |endpoint: &str| {
+        let configs = format!("{STATIC} s3.endpoint={endpoint} s3.proxy={} s3.proxy.login=a:b", proxy.url);
+        S3Store::open(&config(&configs, &[])).unwrap().get("k", 1).await
+    };
+    assert_eq!(get(&store.url).await.unwrap().bytes, "x");
+    let error = get(&store.url.replace("http:", "https:")).await.unwrap_err();
+    assert!(
+        error.message.contains("s3.proxy has failed") && error.message.contains("authorization"),
+        "{error}"
+    );
+    let lines =
+        [format!("get {}/bucket/a/b/k ", store.url), format!("connect {} ", &store.url["http://".len()..])];
+    for (request, line) in proxy.requests().iter().zip(lines) {
+        assert!(
+            request.starts_with(&line) && request.contains("proxy-authorization: basic ytpi"),
+            "{request}"
+        );
+    }
+    assert_eq!((proxy.requests().len(), store.requests().len()), (2, 0));
+}
+
 #[test]
 fn an_incomplete_source_is_an_error_and_keys_have_no_issuer() {
     let issuer =
@@ -294,7 +321,8 @@ fn an_incomplete_source_is_an_error_and_keys_have_no_issuer() {
 async fn the_transport_refuses_every_other_server() {
     let responses = [response(200, "", "")];
     let (store, other) = (Server::start(&responses, None).await, Server::start(&responses, None).await);
-    let transport = Transport::new(Origin::parse(&store.url).unwrap(), None, None).unwrap();
+    let transport =
+        Transport::new(&config(&format!("{STATIC} s3.endpoint={}", store.url), &[]), None).unwrap();
     let is_sent = async |server: &Server, header| {
         let request = hyper::Request::get(&server.url).header(header, "0").body(HttpRequestBody::empty());
         transport.call(request.unwrap()).await.is_ok()
@@ -318,7 +346,8 @@ async fn an_address_that_does_not_answer_is_given_up_before_the_request_times_ou
     // A listener whose queue is full drops further attempts.
     let connect = || TcpStream::connect_timeout(&address, Duration::from_millis(50)).ok();
     let _queued = Vec::from_iter(std::iter::from_fn(connect).take(200));
-    let open = Connections::new(false, None).unwrap().oneshot(format!("http://{address}").parse().unwrap());
+    let open =
+        Connections::new(false, None, None).unwrap().oneshot(format!("http://{address}").parse().unwrap());
     assert!(matches!(Clock::system().timeout(Duration::from_secs(9), open).await, Ok(Err(_))));
 }
 

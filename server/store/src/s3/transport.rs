@@ -1,4 +1,4 @@
-//! Sends the requests of `object_store`, to the permitted servers only. It follows no redirect and uses no proxy.
+//! Sends the requests of `object_store`, to the permitted servers only. It follows no redirect, and uses only the configured proxy.
 //!
 //! Every failure leaves as a [`StoreError`] inside an [`HttpError`], because the library would drop S3's error code.
 
@@ -10,7 +10,7 @@ use http_body_util::BodyExt as _;
 use hyper::{
     Method,
     body::{Body as _, Incoming},
-    header::{CONTENT_LENGTH, HeaderValue, IF_MATCH, IF_NONE_MATCH, USER_AGENT},
+    header::{CONTENT_LENGTH, HeaderValue, IF_MATCH, IF_NONE_MATCH, PROXY_AUTHORIZATION, USER_AGENT},
 };
 use hyper_util::{
     client::legacy::Client,
@@ -29,7 +29,9 @@ use super::{
     connections::Connections,
     errors::{self, Purpose},
     origin::Origin,
+    proxy::Proxy,
 };
+use crate::config::S3Config;
 
 /// A page of a listing with the longest keys has 1.5 MB.
 const DOCUMENT_BYTES_MAX: u64 = 4 << 20;
@@ -46,17 +48,19 @@ pub(super) struct Transport {
     client: Client<Connections, HttpRequestBody>,
     store: Origin,
     issuer: Option<Origin>,
+    proxy: Option<Proxy>,
 }
 
 impl Transport {
     /// `issuer` is the server of the credentials, if they have one.
-    pub(super) fn new(store: Origin, issuer: Option<Origin>, ca_file: Option<&str>) -> Result<Self, String> {
+    pub(super) fn new(config: &S3Config, issuer: Option<Origin>) -> Result<Self, String> {
+        let (store, proxy) = (config.origin.clone(), Proxy::of(config)?);
         let has_tls = store.has_tls || issuer.as_ref().is_some_and(|issuer| issuer.has_tls);
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
-            .build(Connections::new(has_tls, ca_file)?);
-        Ok(Self { client, store, issuer })
+            .build(Connections::new(has_tls, config.ca_file.as_deref(), proxy.clone())?);
+        Ok(Self { client, store, issuer, proxy })
     }
 
     async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, StoreError> {
@@ -77,6 +81,11 @@ impl Transport {
             request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(AGENT));
+        // In a tunnel the header would reach the store.
+        let forwarder = self.proxy.as_ref().filter(|proxy| proxy.serves(origin) && !origin.has_tls);
+        if let Some(authorization) = forwarder.and_then(|proxy| proxy.authorization.clone()) {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, authorization);
+        }
         let bytes_max = request.extensions().get::<ObjectBytesMax>().map_or(DOCUMENT_BYTES_MAX, |max| max.0);
         let (head, body) =
             self.client.request(request).await.map_err(|error| broken(origin, &error))?.into_parts();

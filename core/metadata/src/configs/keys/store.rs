@@ -39,6 +39,12 @@ keys! {
     /// name of the bucket.
     QUORATE_TIERED_S3_PATH_STYLE: Option<bool> = key("quorate.tiered.s3.path.style", Boolean, None, ReadOnly);
 
+    /// URL of an HTTP proxy for the requests to the store and to the token service: http://HOST:PORT.
+    QUORATE_TIERED_S3_PROXY: Option<String> = key("quorate.tiered.s3.proxy", Text, None, ReadOnly);
+
+    /// USER:PASSWORD for the basic authentication of the proxy.
+    QUORATE_TIERED_S3_PROXY_LOGIN: Option<String> = key("quorate.tiered.s3.proxy.login", Password, None, ReadOnly);
+
     /// Region of the bucket.
     QUORATE_TIERED_S3_REGION: String = key("quorate.tiered.s3.region", Text, Some("us-east-1"), ReadOnly);
 
