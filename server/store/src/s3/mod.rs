@@ -5,18 +5,25 @@ mod credentials;
 mod errors;
 pub(crate) mod origin;
 mod proxy;
+mod renewal;
 mod transport;
 
 #[cfg(test)]
 mod s3_test;
 
-use std::ops::Range;
+use std::{
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use object_store::{
     GetOptions, ObjectStore as _, ObjectStoreExt as _, PutMode, RetryConfig, UpdateVersion,
-    aws::{AmazonS3, AmazonS3ConfigKey},
+    aws::{AmazonS3, AmazonS3ConfigKey, Checksum},
     list::{PaginatedListOptions, PaginatedListStore as _},
     multipart::{MultipartStore as _, PartId},
     path::Path,
@@ -25,7 +32,10 @@ use quorate_tiered::store::{
     Condition, Depth, Listing, Object, ObjectStore, StoreError, StoreErrorKind, Version,
 };
 
-use self::transport::{ObjectBytesMax, Transport};
+use self::{
+    renewal::Credentials,
+    transport::{ObjectBytesMax, Transport},
+};
 use crate::{config::S3Config, threads::Threads};
 
 /// S3's limit.
@@ -33,6 +43,10 @@ const PARTS_MAX: usize = 10_000;
 
 pub(crate) struct S3Store {
     s3: AmazonS3,
+    /// Used once the store needs checksums. Some other stores reject their header.
+    with_checksums: AmazonS3,
+    needs_checksums: Arc<AtomicBool>,
+    credentials: Arc<Credentials>,
     prefix: String,
     location: String,
     threads: Threads,
@@ -41,8 +55,10 @@ pub(crate) struct S3Store {
 impl S3Store {
     pub(crate) fn open(config: &S3Config) -> Result<Self, String> {
         let (builder, issuer) = credentials::configure(config)?;
+        let transport = Transport::new(config, issuer)?;
+        let needs_checksums = transport.needs_checksums.clone();
         let mut builder = builder
-            .with_http_connector(Transport::new(config, issuer)?)
+            .with_http_connector(transport)
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
             .with_bucket_name(&config.bucket)
             .with_region(&config.region)
@@ -58,8 +74,14 @@ impl S3Store {
                 builder = builder.with_config(name.parse::<AmazonS3ConfigKey>().map_err(text)?, value);
             }
         }
+        let credentials =
+            Arc::new(Credentials::new(builder.clone().build().map_err(text)?.credentials().clone()));
+        let builder = builder.with_credentials(credentials.clone());
         Ok(Self {
-            s3: builder.build().map_err(text)?,
+            s3: builder.clone().build().map_err(text)?,
+            with_checksums: builder.with_checksum_algorithm(Checksum::SHA256).build().map_err(text)?,
+            needs_checksums,
+            credentials,
             prefix: config.prefix.clone(),
             location: format!("s3://{}/{}", config.bucket, config.prefix).trim_end_matches('/').to_owned(),
             threads: Threads::for_network().map_err(text)?,
@@ -76,7 +98,8 @@ impl S3Store {
         let path = Path::parse(&name).ok().filter(|path| !key.is_empty() && path.as_ref() == name);
         let path =
             path.ok_or_else(|| StoreError::new(StoreErrorKind::Invalid, format!("{key:?} is no valid key")))?;
-        self.run(key, request(self.s3.clone(), path)).await
+        let s3 = if self.needs_checksums.load(Relaxed) { &self.with_checksums } else { &self.s3 };
+        self.run(key, request(s3.clone(), path)).await
     }
 
     async fn run<T: Send + 'static>(
@@ -86,7 +109,12 @@ impl S3Store {
     ) -> Result<T, StoreError> {
         let outcome =
             self.threads.run(async { request.await.map_err(|error| errors::of_library(&error)) }).await;
-        outcome.map_err(|error| StoreError::new(error.kind, format!("'{key}': {error}")))
+        outcome.map_err(|error| match self.credentials.failure() {
+            Some(cause) if error.kind == StoreErrorKind::Rejected => {
+                StoreError::new(cause.kind, format!("'{key}': {cause}; the last credentials get {error}"))
+            }
+            _ => StoreError::new(error.kind, format!("'{key}': {error}")),
+        })
     }
 
     /// Returns the bytes and the ETag.

@@ -273,6 +273,37 @@ async fn each_source_with_a_role_signs_with_the_keys_of_its_issuer() {
 }
 
 #[tokio::test]
+async fn credentials_that_are_not_renewed_serve_until_the_store_rejects_them() {
+    // The library renews such credentials for each request.
+    let keys = JSON_KEYS.replace("2999", "2001");
+    let issued = ["token", "role", &keys].map(|body| response(200, "", body));
+    let issuer =
+        Server::start(&[&issued[..], &[failure(500, "Down"), failure(500, "Down")]].concat(), None).await;
+    let server =
+        Server::start(&[response(200, "", "x"), response(200, "", "x"), failure(400, "ExpiredToken")], None)
+            .await;
+    let store =
+        server.store("credentials=instance", &[("AWS_EC2_METADATA_SERVICE_ENDPOINT", &issuer.url)]).unwrap();
+    for _ in 0..2 {
+        store.get("k", 1).await.unwrap();
+    }
+    let error = store.get("k", 1).await.unwrap_err();
+    assert!(error.message.contains("no credentials were issued: HTTP 500 Down"), "{error}");
+}
+
+#[tokio::test]
+async fn writes_have_checksums_once_the_store_has_refused_one_without() {
+    let refusal = failure(400, "InvalidRequest");
+    let server = Server::start(&[refusal.clone(), response(200, "", ""), refusal], None).await;
+    let store = server.store(STATIC, &[]).unwrap();
+    for expected in [Some(Throttled), None, Some(Rejected)] {
+        assert_eq!(store.put("k", "x".into(), Condition::None).await.err().map(|error| error.kind), expected);
+    }
+    let checksums = server.requests().into_iter().map(|request| request.contains("x-amz-checksum-sha256: "));
+    assert_eq!(Vec::from_iter(checksums), [false, true, true]);
+}
+
+#[tokio::test]
 async fn a_proxy_forwards_plain_requests_and_is_asked_for_a_tunnel_for_tls() {
     let (proxy, store) = (
         Server::start(&[response(200, "connection: close\r\n", "x"), response(407, "", "")], None).await,

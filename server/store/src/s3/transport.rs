@@ -2,7 +2,14 @@
 //!
 //! Every failure leaves as a [`StoreError`] inside an [`HttpError`], because the library would drop S3's error code.
 
-use std::{error::Error, time::Duration};
+use std::{
+    error::Error,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -49,6 +56,8 @@ pub(super) struct Transport {
     store: Origin,
     issuer: Option<Origin>,
     proxy: Option<Proxy>,
+    /// The store has refused a write without a checksum, as S3 does in a bucket with Object Lock.
+    pub(super) needs_checksums: Arc<AtomicBool>,
 }
 
 impl Transport {
@@ -60,7 +69,7 @@ impl Transport {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build(Connections::new(has_tls, config.ca_file.as_deref(), proxy.clone())?);
-        Ok(Self { client, store, issuer, proxy })
+        Ok(Self { client, store, issuer, proxy, needs_checksums: Arc::default() })
     }
 
     async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, StoreError> {
@@ -77,6 +86,9 @@ impl Transport {
         let is_listing = request.uri().query().is_some_and(|query| query.contains("list-type=2"));
         // CompleteMultipartUpload sends its status before it has a result.
         let is_post = request.method() == Method::POST;
+        let lacks_checksum = request.method() == Method::PUT
+            && purpose != Purpose::Credentials
+            && !request.headers().contains_key("x-amz-checksum-sha256");
         if (is_post || request.method() == Method::PUT) && request.body().content_length() == 0 {
             request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
@@ -92,7 +104,13 @@ impl Transport {
         let failure = |body: &[u8]| errors::of_response(purpose, head.status, &head.headers, body);
         if !head.status.is_success() {
             // Without its code, a 404 or a 400 could be taken for a lasting refusal.
-            return Err(failure(&collect(origin, body, DOCUMENT_BYTES_MAX).await?.unwrap_or_default()));
+            let body = collect(origin, body, DOCUMENT_BYTES_MAX).await?.unwrap_or_default();
+            if lacks_checksum && errors::contains(&body, "<Code>InvalidRequest</Code>") {
+                self.needs_checksums.store(true, Relaxed);
+                // It has had no effect, so a conditional write is repeated too.
+                return Err(StoreError::new(StoreErrorKind::Throttled, failure(&body).message));
+            }
+            return Err(failure(&body));
         }
         let too_long =
             || StoreError::new(StoreErrorKind::Invalid, format!("the response exceeds {bytes_max} bytes"));
