@@ -15,6 +15,8 @@ pub(crate) struct Retention {
     pub(crate) age_ms_max: Option<i64>,
     /// Segments of this size together are to be deleted.
     pub(crate) excess_bytes: u64,
+    /// The bucket keeps the records. So a timestamp in the future keeps no segment, whose age then counts from its last write.
+    pub(crate) is_local: bool,
 }
 
 /// The sync of the producer snapshot at the next local start: the batches from which it could be rebuilt are about to be deleted.
@@ -52,7 +54,10 @@ impl Log {
                 break;
             }
             if size > 0 && age_ms_max.is_some() {
-                let newest = self.newest_record_ms(at)?;
+                let newest = match self.newest_record_ms(at)? {
+                    future if retention.is_local && future > retention.now_ms => self.last_write_ms(at),
+                    newest => newest,
+                };
                 age_ms_max = age_ms_max.filter(|max| retention.now_ms.saturating_sub(newest) > *max);
             }
             excess = excess.and_then(|excess| excess.checked_sub(size));
@@ -125,6 +130,11 @@ impl Log {
     /// Converts the error of a [`SnapshotSync`].
     pub(crate) fn finish_snapshot_sync(&mut self, result: io::Result<()>) -> Result<(), DiskFailure> {
         result.map_err(|source| self.failure(source))
+    }
+
+    /// The time of the last write to the segment `at`.
+    pub(crate) fn last_write_ms(&self, at: usize) -> i64 {
+        self.segments.get(at).map_or(i64::MAX, |segment| segment.last_modified_ms)
     }
 
     fn newest_record_ms(&mut self, at: usize) -> Result<i64, ReadError> {

@@ -1,6 +1,6 @@
 //! Retention of a tiered replica.
 //!
-//! `retention.ms` and `retention.bytes` raise the log start offset on the leader, which has the sizes and ages of both tiers.
+//! `retention.ms` and `retention.bytes` raise the log start offset on the leader. Without the manifest it decides by its local segments.
 //! Followers and the manifest follow it. Each replica deletes segments from its disk by the local retention, or earlier if the
 //! disk is short of space. It does so only below the log start offset, or below a tiered end offset that its checkpoint has.
 
@@ -10,10 +10,14 @@ use parking_lot::MutexGuard;
 
 use super::{Replica, Role, State, tiers::store_tiers};
 use crate::{
-    ids::Offset,
+    ids::{LeaderEpoch, Offset},
     log::{DeletedSegments, PrefetchTarget, ReadError, ReadPace, Retention},
     partition::{settings::Settings, tier_settings::TierSettings},
+    tiered::manifest::RemoteLog,
 };
+
+/// A retention by age in ms, and by size in bytes.
+type Limits = (Option<i64>, Option<u64>);
 
 /// The cause of a retention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -221,7 +225,7 @@ impl State {
         }
         let TierSettings { local_retention_ms: age_ms_max, local_retention_bytes, .. } = tiers;
         let excess_bytes = local_retention_bytes.map_or(0, |max| self.log.size_bytes().saturating_sub(max));
-        let retention = Retention { now_ms, age_ms_max, excess_bytes };
+        let retention = Retention { now_ms, age_ms_max, excess_bytes, is_local: true };
         let end = self.log.expired_end(self.log.start_offset(), self.high_watermark, retention)?;
         let has_expired = end == self.log.end_offset() && self.first_pending() < end;
         let is_roll_due = (has_expired && trigger == Trigger::Interval) || self.is_roll_due(&tiers, now_ms);
@@ -234,28 +238,57 @@ impl State {
         Ok(end)
     }
 
-    /// Raises the log start offset of a leader that has the manifest. Records that both tiers have count in the bucket only.
+    /// Raises the log start offset of a leader.
     fn apply_total_retention(&mut self, settings: &Settings, now_ms: i64) -> Result<(), ReadError> {
         // The records of a copy expire in its source.
-        let applies = settings.log.deletes && !self.mirror.is_copy();
-        let Some(remote) = self.attached(self.leader_epoch()).filter(|_| applies).cloned() else {
+        if !settings.log.deletes || self.mirror.is_copy() || self.leading(LeaderEpoch::NONE).is_err() {
             return Ok(());
+        }
+        let limits = (settings.log.retention_ms, settings.log.retention_bytes);
+        let start = match self.attached(self.leader_epoch()).cloned() {
+            Some(remote) => self.retention_start(&remote, limits, now_ms)?,
+            None => self.retention_start_without_manifest(limits, now_ms)?,
         };
-        let (pending, age_ms_max) = (remote.end().max(self.log.log_start()), settings.log.retention_ms);
-        let excess_bytes = match settings.log.retention_bytes {
+        self.log.raise_log_start(start.min(self.high_watermark));
+        Ok(())
+    }
+
+    /// Returns the first offset within the limits. Records that both tiers have count in the bucket only.
+    pub(super) fn retention_start(
+        &mut self,
+        remote: &RemoteLog,
+        (age_ms_max, bytes_max): Limits,
+        now_ms: i64,
+    ) -> Result<Offset, ReadError> {
+        let pending = remote.end().max(self.log.log_start());
+        let excess_bytes = match bytes_max {
             Some(max) => (remote.size_bytes() + self.log.bytes_from(pending)?).saturating_sub(max),
             None => 0,
         };
-        let mut start = remote.retention_start(now_ms, age_ms_max, excess_bytes).max(self.log.log_start());
-        if start >= remote.end() {
-            let excess_bytes = excess_bytes.saturating_sub(remote.size_bytes());
-            start = self.log.expired_end(
-                pending,
-                self.high_watermark,
-                Retention { now_ms, age_ms_max, excess_bytes },
-            )?;
+        let start = remote.retention_start(now_ms, age_ms_max, excess_bytes).max(self.log.log_start());
+        if start < remote.end() {
+            return Ok(start);
         }
-        self.log.raise_log_start(start.min(self.high_watermark));
-        Ok(())
+        let excess_bytes = excess_bytes.saturating_sub(remote.size_bytes());
+        self.log.expired_end(
+            pending,
+            self.high_watermark,
+            Retention { now_ms, age_ms_max, excess_bytes, is_local: false },
+        )
+    }
+
+    /// The records in the bucket expire with the first local segment. Their timestamps are unknown, and may be later than those of
+    /// that segment, so the time of its last write must have expired too.
+    fn retention_start_without_manifest(
+        &mut self,
+        (age_ms_max, bytes_max): Limits,
+        now_ms: i64,
+    ) -> Result<Offset, ReadError> {
+        let age_ms_max = age_ms_max.filter(|max| now_ms.saturating_sub(self.log.last_write_ms(0)) > *max);
+        let excess_bytes = bytes_max.map_or(0, |max| self.log.size_bytes().saturating_sub(max));
+        let (local_start, retention) =
+            (self.log.start_offset(), Retention { now_ms, age_ms_max, excess_bytes, is_local: false });
+        let end = self.log.expired_end(local_start, self.high_watermark, retention)?;
+        Ok(if end > local_start { end } else { self.log.log_start() })
     }
 }
