@@ -13,6 +13,7 @@ use quorate_metadata::{
     },
     image::DurabilityLevel,
     settings::{self, MIN_ISR, cluster_durability, cluster_durability_with},
+    tiered::ownership,
     version::{self, MetadataVersion},
 };
 use quorate_protocol::errors::ErrorCode;
@@ -91,9 +92,11 @@ impl ConfigPlanner<'_> {
             }
         }
         if plan.deletes_others {
-            // The pause after a loss ends only by its name.
+            // The pause after a loss and a drill end only by their names.
+            let kept =
+                [keys::QUORATE_LOG_CLEANUP_PAUSED.name, keys::QUORATE_TIERED_DRILL.name, ownership::TOKENS];
             let set = self.overrides(&target).into_iter().flat_map(Configs::keys);
-            let set = set.filter(|name| *name != keys::QUORATE_LOG_CLEANUP_PAUSED.name);
+            let set = set.filter(|name| !kept.contains(&name.as_str()));
             let others = set.filter(|name| !plan.changes.iter().any(|(changed, ..)| changed == *name));
             let deleted: Vec<_> =
                 others.map(|name| change(name, ConfigOperation::Delete, String::new())).collect();

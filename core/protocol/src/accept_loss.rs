@@ -1,6 +1,6 @@
 //! AcceptLoss (key 32014): Quorate's API for a broker that waits because its lost logs were the last complete replicas.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use quorate_consensus::ids::NodeId;
 
 use super::{

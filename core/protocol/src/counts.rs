@@ -1,7 +1,7 @@
 //! DescribeCounts (key 32018): Quorate's API for the numbers of records. ListOffsets would list all partitions for them, and
 //! activate the dormant ones.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 use super::{
     errors::ErrorCode,

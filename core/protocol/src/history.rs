@@ -2,7 +2,7 @@
 //!
 //! The samples are in the encoding of the process that runs the node, as its status in DescribeStatus.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 use super::{
     errors::ErrorCode,

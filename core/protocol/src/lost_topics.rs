@@ -1,7 +1,7 @@
 //! ListLogs (key 32007) and AdoptTopics (key 32008): Quorate's APIs for logs that have survived a loss of metadata. Logs and
 //! commands are in the encodings of `quorate-metadata`.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use quorate_consensus::ids::NodeId;
 
 use super::{

@@ -1,7 +1,7 @@
 //! Quorate's APIs for mirrors (keys 32009 to 32012), and ImportUsers (key 32013). The byte arrays are in the encodings of
 //! `quorate-metadata`. No request has an address, a path or a login of a source.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 use super::{
     errors::ErrorCode,

@@ -23,7 +23,7 @@ pub(crate) trait Field: Sized {
 }
 
 /// Defines a `request` with its key and response, a `response`, which begins with an error code and a message, or a `struct`
-/// within them.
+/// within them. Tagged fields follow the others, as `0 => { name: Type },`, and are omitted if they have their default.
 macro_rules! message {
     ($(#[$doc:meta])* request $name:ident($key:ident) -> $response:ty { $($fields:tt)* }) => {
         message!(@body $(#[$doc])* $name, header 2, $($fields)*);
@@ -45,24 +45,37 @@ macro_rules! message {
 
         error_paths! { $name, [error] }
     };
-    ($(#[$doc:meta])* struct $name:ident { $($(#[$about:meta])* $field:ident: $type:ty,)* }) => {
+    (
+        $(#[$doc:meta])* struct $name:ident {
+            $($(#[$about:meta])* $field:ident: $type:ty,)*
+            $($tag:literal => { $(#[$tag_about:meta])* $tagged:ident: $tagged_type:ty },)*
+        }
+    ) => {
         $(#[$doc])*
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
         pub struct $name {
             $($(#[$about])* pub $field: $type,)*
+            $($(#[$tag_about])* pub $tagged: $tagged_type,)*
         }
 
         impl $crate::own_bodies::Field for $name {
             fn write(&self, buffer: &mut BytesMut) {
                 $($crate::own_bodies::Field::write(&self.$field, buffer);)*
-                // The number of tagged fields.
-                buffer.put_u8(0);
+                $crate::own_bodies::write_tags(buffer, &[$(($tag, $crate::own_bodies::unless_default(&self.$tagged)),)*]);
             }
 
             fn read(reader: &mut Reader<'_>, _body: &Bytes) -> Result<Self, Malformed> {
-                let fields = Self { $($field: $crate::own_bodies::Field::read(reader, _body)?,)* };
-                reader.skip_tags(true)?;
-                Ok(fields)
+                let mut _fields = Self {
+                    $($field: $crate::own_bodies::Field::read(reader, _body)?,)*
+                    $($tagged: Default::default(),)*
+                };
+                reader.tags(true, |_tag, mut _reader| {
+                    $(if _tag == $tag {
+                        _fields.$tagged = $crate::own_bodies::Field::read(&mut _reader, _body)?;
+                    })*
+                    Ok(())
+                })?;
+                Ok(_fields)
             }
         }
     };
@@ -108,6 +121,18 @@ macro_rules! message {
 }
 
 pub(crate) use message;
+
+pub(crate) fn unless_default<T: Field + Default + PartialEq>(value: &T) -> Option<BytesMut> {
+    let mut bytes = BytesMut::new();
+    value.write(&mut bytes);
+    (*value != T::default()).then_some(bytes)
+}
+
+pub(crate) fn write_tags(buffer: &mut BytesMut, fields: &[(u32, Option<BytesMut>)]) {
+    let present = fields.iter().filter_map(|(tag, bytes)| Some((*tag, bytes.as_ref()?)));
+    buffer.put_u8(present.clone().count() as u8);
+    present.for_each(|(tag, bytes)| buffer.tag(tag, bytes));
+}
 
 impl Field for bool {
     fn write(&self, buffer: &mut BytesMut) {

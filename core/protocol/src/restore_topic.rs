@@ -1,6 +1,6 @@
 //! RestoreTopic (key 32016): Quorate's API for deleted topics that are still in the bucket.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 use super::{
     errors::ErrorCode,

@@ -1,7 +1,7 @@
 //! DescribeStatus (key 32006): Quorate's API for views that refresh every few seconds. Kafka's APIs lack this data, or list
 //! all partitions to provide it.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 use super::{
     errors::ErrorCode,

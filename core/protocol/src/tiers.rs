@@ -1,7 +1,7 @@
 //! DescribeTiers (key 32015): Quorate's API for the sizes, the offsets and the upload lag of tiered topics. Each broker reports
 //! the partitions that it leads.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 use super::{
     errors::ErrorCode,
@@ -20,6 +20,10 @@ message! {
         topics: Vec<String>,
         /// The response also omits the partitions that the broker does not lead.
         partitions: Vec<PartitionName>,
+        0 => {
+            /// Requests [`TopicTiers::disable_conflict`].
+            checks_disabling: bool
+        },
     }
 }
 
@@ -65,6 +69,18 @@ message! {
         /// The time since the backups that this node writes were last current, or -1 if it writes none.
         backup_age_ms: i64,
         backup_problem: Option<String>,
+        0 => {
+            /// Describes another cluster that runs with the bucket of this one.
+            rival: Option<String>
+        },
+        1 => {
+            /// The cluster only reads the bucket.
+            is_drill: bool
+        },
+        2 => {
+            /// The first compacted topics that a restore would bring back empty.
+            without_backup: Vec<String>
+        },
     }
 }
 
@@ -75,6 +91,10 @@ message! {
         usage: TierUsage,
         /// The topic is restored, and its group offsets are not imported yet.
         is_restoring: bool,
+        0 => {
+            /// The reason why `remote.storage.enable=false` would delete records within the local retention.
+            disable_conflict: Option<String>
+        },
     }
 }
 
@@ -136,7 +156,12 @@ mod tests {
         let partition = PartitionName { topic: "c".into(), index: 7 };
         let name = [2, b'c', 0, 0, 0, 7, 0];
         let partitions = vec![partition.clone()];
-        let request = DescribeTiersRequest { include_node: true, topics: vec!["b".into()], partitions };
+        let request = DescribeTiersRequest {
+            include_node: true,
+            topics: vec!["b".into()],
+            partitions,
+            checks_disabling: false,
+        };
         assert_codec(&request, decode_request, &[&[1, 2, 2, b'b', 2][..], &name].concat());
 
         let node = NodeTiers {
@@ -147,7 +172,8 @@ mod tests {
             backup_age_ms: -1,
             ..NodeTiers::default()
         };
-        let topics = vec![TopicTiers { name: "b".into(), usage: usage(), is_restoring: true }];
+        let topics =
+            vec![TopicTiers { name: "b".into(), usage: usage(), is_restoring: true, disable_conflict: None }];
         let partitions =
             vec![PartitionTiers { partition, log_start: 1, local_start: 2, tiered_end: -1, usage: usage() }];
         let response = DescribeTiersResponse { node, topics, partitions, ..Default::default() };
@@ -157,6 +183,25 @@ mod tests {
             [&[1, 0][..], &usage, &numbers(&[8]), &[2, 2, b'r'], &numbers(&[-1]), &[0, 0]].concat(),
             [&[2, 2, b'b'][..], &usage, &[1, 0]].concat(),
             [&[2][..], &name, &numbers(&[1, 2, -1]), &usage, &[0]].concat(),
+        ];
+        assert_codec(&response, decode_response::<DescribeTiersRequest>, &fields.concat());
+    }
+
+    #[test]
+    fn later_fields_are_tagged() {
+        let node = NodeTiers { is_drill: true, without_backup: vec!["c".into()], ..NodeTiers::default() };
+        let response = DescribeTiersResponse { node, ..Default::default() };
+        let tags = [2, 1, 1, 1, 2, 3, 2, 2, b'c'];
+        let fields = [
+            &[0; 5][..],
+            &numbers(&[0; 7]),
+            &[0, 0],
+            &numbers(&[0]),
+            &[1],
+            &numbers(&[0]),
+            &[0],
+            &tags,
+            &[1, 1],
         ];
         assert_codec(&response, decode_response::<DescribeTiersRequest>, &fields.concat());
     }

@@ -1,8 +1,9 @@
-//! Reads from a bucket what the restore of a whole cluster needs. It loads no segment, and writes nothing.
+//! Reads from a bucket what the restore of a whole cluster needs, and repairs its manifests.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -11,7 +12,8 @@ use super::{
     bucket::{
         Bucket,
         backups::{self, BackupError},
-        load::{LoadError, load_head},
+        inspection::{Inspection, Purpose},
+        load::load_head,
     },
     metadata_log::commands::CommandError,
 };
@@ -20,22 +22,31 @@ use crate::{
     metadata::{
         Image,
         backup::{self, Backup},
-        configs::keys::QUORATE_TIERED_URL,
+        configs::keys::{QUORATE_TIERED_DRILL, QUORATE_TIERED_URL},
         generation::Generation,
+        image::BrokerRegistration,
         recovery::NewLog,
-        tiered::cluster_restore::{self, Found},
+        tiered::{
+            cluster_restore::{self, Found},
+            is_backed_up,
+        },
     },
+    runtime::Runtime,
     tiered::{
-        backup::{MetadataBackup, OffsetsBackup},
+        backup::{MetadataBackup, OffsetsBackup, PartitionBackup},
         keys,
-        manifest::Revision,
+        manifest::Owner,
         marker::{self, ClusterMarker},
+        ownership::Challenge,
         store::{Depth, StoreError},
     },
 };
 
 /// Limits the manifests in memory. The bucket limits the requests in flight.
 const CONCURRENT_READS_MAX: usize = 64;
+
+/// The same for backups of partitions.
+const CONCURRENT_BACKUPS_MAX: usize = 4;
 
 /// The state of a cluster in its bucket.
 #[derive(Clone, Debug)]
@@ -45,17 +56,21 @@ pub struct BucketBackup {
     pub metadata: Backup,
     /// The number of SCRAM users, delegation tokens and secret configs that the image lacks.
     pub omitted_credentials: u64,
-    /// The partitions of the tiered topics, as far as they have a manifest.
+    /// The partitions that have a manifest, segments or a backup.
     pub partitions: BTreeMap<PartitionId, UploadedLog>,
+    /// The partitions of the tiered topics.
+    pub inspections: Vec<Inspection>,
     /// The offsets of groups, by shard.
     pub offsets: BTreeMap<i32, OffsetsBackup>,
     /// The prefixes of topics and partitions that the image lacks, each with the name of its topic if a manifest has it.
     pub unknown: BTreeMap<String, Option<String>>,
     /// The losses and the index of the object `backup/metadata`, which may be later than `metadata`.
     position: (u64, u64),
+    /// Those of the object `owner`.
+    owner_losses: u64,
 }
 
-/// The head of a manifest.
+/// The head of a manifest, or of the backup of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UploadedLog {
@@ -63,15 +78,34 @@ pub struct UploadedLog {
     pub end: Offset,
     /// The time of the last uploaded record, in ms since the Unix epoch; `None` without segments.
     pub newest_ms: Option<i64>,
-    revision: Revision,
+    leader_epoch: LeaderEpoch,
 }
 
 impl BucketBackup {
-    /// Reads the backups and the heads of all manifests. The image of `file` replaces that in the bucket.
+    /// Reads the backups, and compares all manifests with their segments. The image of `file` replaces that in the bucket.
     ///
     /// # Errors
     /// If the bucket is unavailable or not that of the image, or an object is damaged.
     pub async fn read(bucket: &Bucket, file: Option<Backup>) -> Result<Self, CommandError> {
+        let mut backup = Self::read_backups(bucket, file).await?;
+        let Backup { image, created_ms, .. } = &backup.metadata;
+        backup.inspections = inspect(bucket, image, Purpose::Restore, *created_ms).await?;
+        for found in backup.inspections.iter().filter(|found| found.version.is_some() || found.needs_repair())
+        {
+            let Inspection { newest_ms, leader_epoch, .. } = *found;
+            backup.partitions.insert(
+                found.owner.partition,
+                UploadedLog { end: found.offsets.end, newest_ms, leader_epoch },
+            );
+        }
+        Ok(backup)
+    }
+
+    /// As [`BucketBackup::read`], without the tiered partitions.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn read_backups(bucket: &Bucket, file: Option<Backup>) -> Result<Self, CommandError> {
         let object = backups::find(bucket, keys::METADATA_BACKUP)
             .await
             .map_err(|error| unavailable(bucket, &error))?;
@@ -93,15 +127,45 @@ impl BucketBackup {
             BackupError::Unavailable(error) => unavailable(bucket, &error),
             BackupError::Unusable(message) => CommandError::Refused(message),
         })?;
-        let partitions = read_manifests(bucket, image).await?;
+        let partitions = read_partition_backups(bucket, image).await?.into_iter().collect();
+        let owner = bucket.read_owner().await.map_err(|error| unavailable(bucket, &error))?;
         let unknown = find_unknown(bucket, image).await.map_err(|error| unavailable(bucket, &error))?;
         Ok(Self {
             metadata,
             omitted_credentials,
             partitions,
+            inspections: Vec::new(),
             offsets,
             unknown,
             position: (head.losses, head.index),
+            owner_losses: owner.and_then(|owner| owner.content.ok()).map_or(0, |owner| owner.losses),
+        })
+    }
+
+    /// Makes the restored cluster a drill, which neither writes to the bucket nor connects to the brokers in the backup.
+    pub fn make_drill(&mut self) {
+        let image = Arc::make_mut(&mut self.metadata.image);
+        Arc::make_mut(&mut image.cluster_configs)
+            .insert(QUORATE_TIERED_DRILL.name.to_owned(), true.to_string());
+        let unreachable = |broker: &BrokerRegistration| BrokerRegistration {
+            endpoints: Default::default(),
+            ..broker.clone()
+        };
+        image.brokers =
+            image.brokers.iter().map(|(node, broker)| (*node, Arc::new(unreachable(broker)))).collect();
+        image.controller = None;
+    }
+
+    /// Replaces the manifests that differ from their segments.
+    ///
+    /// # Errors
+    /// If the bucket cannot be written, or a manifest has changed.
+    pub async fn repair(&self, bucket: &Bucket, runtime: &Runtime) -> Result<(), CommandError> {
+        let repairs = Vec::from_iter(self.inspections.iter().map(|found| found.repair(bucket, runtime)));
+        let repaired: Result<(), _> =
+            stream::iter(repairs).buffer_unordered(CONCURRENT_READS_MAX).try_collect().await;
+        repaired.map_err(|error| {
+            CommandError::Unavailable(format!("a manifest is not repaired: {error}. Repeat this command"))
         })
     }
 
@@ -116,9 +180,13 @@ impl BucketBackup {
         number: Option<u64>,
     ) -> Result<(Generation, Arc<Image>), CommandError> {
         let (image, mut found) = (&self.metadata.image, Found::default());
-        let head = |log: &UploadedLog| -> (Offset, LeaderEpoch) { (log.end, log.revision.leader_epoch) };
+        let head = |log: &UploadedLog| -> (Offset, LeaderEpoch) { (log.end, log.leader_epoch) };
         found.manifests = self.partitions.iter().map(|(id, log)| (*id, head(log))).collect();
-        found.losses = self.offsets.values().map(|shard| shard.writer.losses).fold(self.position.0, u64::max);
+        found.losses = self
+            .offsets
+            .values()
+            .map(|shard| shard.writer.losses)
+            .fold(self.position.0.max(self.owner_losses), u64::max);
         let restores = image.tiered.restores.values().map(|restore| restore.id);
         found.imported =
             restores.filter(|id| self.offsets.values().all(|shard| shard.restores.contains(id))).collect();
@@ -139,10 +207,33 @@ impl BucketBackup {
             return Some(keys::METADATA_BACKUP.to_owned());
         }
         let shard = self.offsets.iter().find(|(shard, now)| earlier.offsets.get(*shard) != Some(*now));
-        let partition = self.partitions.iter().find(|(id, now)| earlier.partitions.get(*id) != Some(*now));
-        let manifest =
-            |id: PartitionId| Some(keys::manifest(id, self.metadata.image.tiered.epoch(id.topic)?));
-        shard.map(|(shard, _)| keys::offsets_backup(*shard)).or_else(|| manifest(*partition?.0))
+        let mut manifests = self.inspections.iter().zip(&earlier.inspections);
+        let owner = manifests.find(|(now, earlier)| now.version != earlier.version).map(|(now, _)| now.owner);
+        let manifest = owner.map(|owner| keys::manifest(owner.partition, owner.tiered_epoch));
+        shard.map(|(shard, _)| keys::offsets_backup(*shard)).or(manifest)
+    }
+}
+
+/// Challenges the owner of a bucket, and waits for its timeout.
+///
+/// # Errors
+/// If the owner answers, or the bucket is unavailable.
+pub async fn check_owner_has_stopped(bucket: &Bucket, runtime: &Runtime) -> Result<(), CommandError> {
+    let is_running = async {
+        let Some(stored) = bucket.read_owner().await? else { return Ok(false) };
+        bucket.challenge(Challenge::default(), runtime).await?;
+        bucket.is_answered(&stored, Duration::ZERO, runtime).await
+    };
+    match is_running.await {
+        Ok(false) => Ok(()),
+        Ok(true) => Err(CommandError::Refused(format!(
+            "the cluster that owns {} is running. Stop all its nodes, or add --drill to rehearse the restore beside it",
+            bucket.location()
+        ))),
+        Err(error) => Err(CommandError::Unavailable(format!(
+            "the owner of {} is not known to be stopped: {error}",
+            bucket.location()
+        ))),
     }
 }
 
@@ -171,42 +262,64 @@ async fn check_claim(bucket: &Bucket, image: &Image) -> Result<(), CommandError>
     )))
 }
 
-async fn read_manifests(
+/// Inspects the partitions of the tiered topics of an image, in their order.
+///
+/// # Errors
+/// If the bucket is unavailable.
+pub async fn inspect(
     bucket: &Bucket,
     image: &Image,
-) -> Result<BTreeMap<PartitionId, UploadedLog>, CommandError> {
+    purpose: Purpose,
+    now_ms: i64,
+) -> Result<Vec<Inspection>, CommandError> {
+    let (cluster, mut inspections) = (image.bootstrap.map(|one| one.cluster).unwrap_or_default(), Vec::new());
+    for (id, tiered_epoch) in image.tiered.enabled() {
+        let Some(topic) = image.topics.get(&id) else { continue };
+        let owners = (0..)
+            .take(topic.partitions.len())
+            .map(|index| Owner::new(cluster, PartitionId { topic: id, index }, tiered_epoch));
+        inspections.extend(owners.map(|owner| Inspection::of(bucket, owner, &topic.name, purpose, now_ms)));
+    }
+    let inspected = stream::iter(inspections).buffered(CONCURRENT_READS_MAX).try_collect().await;
+    inspected.map_err(|error| unavailable(bucket, &error))
+}
+
+async fn read_partition_backups(
+    bucket: &Bucket,
+    image: &Image,
+) -> Result<Vec<(PartitionId, UploadedLog)>, CommandError> {
     let mut reads = Vec::new();
-    for (topic, tiered_epoch) in image.tiered.enabled() {
-        let count = image.topics.get(&topic).map_or(0, |topic| topic.partitions.len());
+    for topic in image.topics.values().filter(|topic| is_backed_up(image, topic)) {
         reads.extend(
             (0..)
-                .take(count)
-                .map(|index| read_manifest(bucket, image, PartitionId { topic, index }, tiered_epoch)),
+                .take(topic.partitions.len())
+                .map(|index| read_partition_backup(bucket, PartitionId { topic: topic.id, index })),
         );
     }
-    let logs: Vec<_> = stream::iter(reads).buffer_unordered(CONCURRENT_READS_MAX).try_collect().await?;
+    let logs: Vec<_> = stream::iter(reads).buffer_unordered(CONCURRENT_BACKUPS_MAX).try_collect().await?;
     Ok(logs.into_iter().flatten().collect())
 }
 
-async fn read_manifest(
+async fn read_partition_backup(
     bucket: &Bucket,
-    image: &Image,
     id: PartitionId,
-    tiered_epoch: u32,
 ) -> Result<Option<(PartitionId, UploadedLog)>, CommandError> {
-    let manifest = load_head(bucket, id, tiered_epoch).await.map_err(|error| match error {
-        LoadError::Store(error) => unavailable(bucket, &error),
-        error => CommandError::Refused(format!(
-            "{error}. Put an intact version back into {}, or move all objects below {} away to restore {}-{} empty",
-            bucket.location(),
-            keys::partition_prefix(id, tiered_epoch),
-            image.topics.get(&id.topic).map_or("", |topic| &*topic.name),
-            id.index
-        )),
+    let key = keys::partition_backup(id);
+    let Some(object) = backups::find(bucket, &key).await.map_err(|error| unavailable(bucket, &error))? else {
+        return Ok(None);
+    };
+    let PartitionBackup { end, created_ms, leader_epoch, .. } = PartitionBackup::from_object(&object.bytes)
+        .map_err(|error| {
+        CommandError::Refused(backups::unreadable_partition(bucket, &key, &error).to_string())
     })?;
-    Ok(manifest.map(|head| {
-        (id, UploadedLog { end: head.end(), newest_ms: head.newest_ms(), revision: head.revision() })
-    }))
+    Ok(Some((
+        id,
+        UploadedLog {
+            end: Offset(end),
+            newest_ms: Some(created_ms),
+            leader_epoch: LeaderEpoch(leader_epoch),
+        },
+    )))
 }
 
 async fn find_unknown(

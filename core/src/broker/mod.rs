@@ -36,6 +36,7 @@ pub(crate) mod share_state;
 pub mod start;
 pub mod storage;
 pub(crate) mod tiering;
+mod topic_backups;
 mod topic_creation;
 pub(crate) mod transactions;
 

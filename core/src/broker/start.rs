@@ -52,6 +52,7 @@ use crate::{
             start::{LogDirectoryError, OpenedDirectories},
         },
         tiering::Tiering,
+        topic_backups,
     },
     controller::MissingDirectories,
     ids::base64_id,
@@ -265,7 +266,7 @@ fn spawn(broker: &Broker, parts: &Parts, opened: OpenedDirectories) {
     parts.metadata_log.spawn();
     if let Some(bucket) = broker.bucket().cloned() {
         let node = broker.node.clone();
-        tasks.spawn(async move { bucket.verify(node.id(), &node.runtime).await });
+        tasks.spawn(async move { bucket.verify(&node).await });
     }
     tasks.spawn(roles::follow(parts.controller_server.clone()));
     if broker.config.roles.controller && broker.value(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE) {
@@ -277,6 +278,7 @@ fn spawn(broker: &Broker, parts: &Parts, opened: OpenedDirectories) {
         parts.replication.spawn(stored);
         parts.tiering.spawn();
         parts.remote_reads.spawn();
+        topic_backups::spawn(&parts.replication);
         tasks.spawn(lost_topics::adopt_internal_topics(parts.replication.clone()));
         tasks.spawn(producer_id_blocks::run(parts.controller_client.clone(), broker.producer_ids.clone()));
         parts.coordinators.spawn(broker.producer_ids.clone());

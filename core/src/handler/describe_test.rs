@@ -150,8 +150,8 @@ async fn configs_are_described_with_their_synonyms() {
         assert_eq!(errors, [0, 0, 0, 0, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, 42, 42], "v{version}");
         assert_eq!(
             response.results[0].configs.len(),
-            topic_keys().count() - 1,
-            "without internal.segment.bytes"
+            topic_keys().count() - 2,
+            "without internal.segment.bytes and quorate.tiered.backup.enable"
         );
         let has = |name| response.results[1].configs.iter().any(|config| config.name.as_str() == name);
         assert!(has("num.partitions") && !has("leader.replication.throttled.rate"));

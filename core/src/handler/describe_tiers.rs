@@ -18,6 +18,12 @@ use crate::{
     broker::{Broker, PartitionTiers},
     controller::distinct,
     ids::TopicId,
+    metadata::{
+        image::Topic,
+        internal_topics::is_internal,
+        tiered::{is_backed_up, ownership::is_drill},
+    },
+    partition::settings::Settings,
     security::authorizer::{Caller, Cluster, Operation},
 };
 
@@ -31,8 +37,8 @@ pub(super) const API: Declaration<Handler> = Declaration {
     handler: Handler::Deferred(begin),
 };
 
-/// Limits the names of restored topics in the part about the node.
-const RESTORING_MAX: usize = 20;
+/// Limits each list of topics in the part about the node.
+const NAMES_MAX: usize = 20;
 
 /// Describes the bucket, the uploads and the backups of a node, without the restored topics. It visits all tiered replicas.
 #[must_use]
@@ -42,9 +48,10 @@ pub fn node_tiers(broker: &Broker) -> NodeTiers {
     node.bucket_problem = broker.bucket_problem();
     node.usage = sum(broker.tiering_status().iter().filter(|partition| partition.leads));
     node.topics = image.tiered.enabled().count() as u64;
-    let age = backups.metadata_age.max(backups.offsets_age);
+    let age = backups.metadata_age.max(backups.offsets_age).max(backups.topics_age);
     node.backup_age_ms = age.map_or(-1, |age| i64::try_from(millis(age)).unwrap_or(i64::MAX));
     node.backup_problem = backups.problem;
+    (node.rival, node.is_drill) = (broker.bucket().and_then(|bucket| bucket.rival()), is_drill(&image));
     node
 }
 
@@ -74,11 +81,19 @@ fn describe(
     if requested.include_node {
         caller.check(Operation::Describe, Cluster)?;
         response.node = node_tiers(broker);
+        if response.node.has_bucket {
+            let is_compacted =
+                |topic: &Topic| Settings::of(&image, topic, broker.id(), &broker.config.file).compacted;
+            let topics = visible_topics(&image, caller, "").filter(|topic| {
+                !is_internal(&topic.name) && !is_backed_up(&image, topic) && is_compacted(topic)
+            });
+            response.node.without_backup =
+                topics.take(NAMES_MAX).map(|topic| topic.name.to_string()).collect();
+        }
         if !image.tiered.restores.is_empty() {
             let restoring = visible_topics(&image, caller, "")
                 .filter(|topic| image.tiered.restores.contains_key(&topic.id));
-            response.node.restoring =
-                restoring.take(RESTORING_MAX).map(|topic| topic.name.to_string()).collect();
+            response.node.restoring = restoring.take(NAMES_MAX).map(|topic| topic.name.to_string()).collect();
         }
     }
     let find_tiered = |name: &str| match find_named_topic(&image, caller, Operation::Describe, name) {
@@ -92,6 +107,8 @@ fn describe(
         let mut topic = TopicTiers::default();
         topic.usage = sum(partitions.map(|(_, partition)| partition));
         (topic.name, topic.is_restoring) = (name, image.tiered.restores.contains_key(&id));
+        topic.disable_conflict =
+            requested.checks_disabling.then(|| broker.disable_conflict(&image, id)).flatten();
         response.topics.push(topic);
     }
     for name in requested.partitions {

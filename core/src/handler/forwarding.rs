@@ -10,7 +10,7 @@ use quorate_protocol::{
 use super::{
     handlers::Handlers,
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
-    startup,
+    startup, tiering_off,
 };
 use crate::{
     broker::{
@@ -47,7 +47,7 @@ pub(super) fn begin(
     let needs_broker =
         wait == StartupWait::Unfenced && !context.purposes.intersects(ListenerPurposes::CONTROLLER);
     Ok(PendingResponse::later(async move {
-        if let Err(error) = check_lost_partitions(&broker, &request).await {
+        if let Err(error) = check_with_brokers(&broker, &request).await {
             return request.respond_up_to(&*body.failed(&error, request.version), body.newest_version());
         }
         let forwarded = async {
@@ -64,6 +64,14 @@ pub(super) fn begin(
             forwarded.await.unwrap_or_else(|error| body.failed(&request_error(&error), request.version));
         request.respond_up_to(&*response, body.newest_version())
     }))
+}
+
+/// The checks that need the logs of brokers.
+async fn check_with_brokers(broker: &Broker, request: &Request) -> Result<(), RequestError> {
+    if let Some(Ok(requested)) = (request.api.key == ApiKey::ALTER_CONFIGS).then(|| request.decode()) {
+        tiering_off::check_replacement(broker, &request.caller, &requested).await?;
+    }
+    check_lost_partitions(broker, request).await
 }
 
 /// Rejects CreatePartitions for a topic whose lost partitions have logs: they could not be adopted afterwards.

@@ -18,6 +18,7 @@ use super::{
     handlers::{Handler, Handlers},
     key_stores,
     request::{CloseReason, ConnectionContext, PendingResponse, Request},
+    tiering_off,
 };
 use crate::{
     broker::controller::{alter_configs, forwarded::Forwarded as _},
@@ -51,6 +52,12 @@ fn begin(
     Ok(PendingResponse::later(async move {
         if let Some(resource) = reloaded {
             responses.push(response(&resource, reload(&handlers, &request, body.validate_only).await));
+        }
+        for resource in std::mem::take(&mut body.resources) {
+            match tiering_off::check_changes(&broker, &request.caller, &resource).await {
+                Ok(()) => body.resources.push(resource),
+                Err(error) => responses.push(response(&resource, Err((error.code, error.message)))),
+            }
         }
         if !body.resources.is_empty() {
             let forwarded = broker.forward_for(&body, &client, deadline).await;

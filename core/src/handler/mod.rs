@@ -75,6 +75,7 @@ mod telemetry_receiver;
 #[cfg(test)]
 mod testing;
 mod throttling;
+mod tiering_off;
 mod transaction;
 mod turn;
 mod unregister_controller;

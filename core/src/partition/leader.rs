@@ -178,6 +178,15 @@ impl LeaderState {
         }
     }
 
+    /// The local start of each follower; `None` for one that is not in sync, or has not fetched from this leader.
+    pub(crate) fn local_starts(&self) -> impl Iterator<Item = (NodeId, Option<Offset>)> {
+        let is_known =
+            |follower: &Follower| follower.end.is_some() && self.in_sync.current().contains(&follower.node);
+        self.followers
+            .iter()
+            .map(move |follower| (follower.node, is_known(follower).then_some(follower.local_start)))
+    }
+
     /// Updates the brokers that may be in an ISR.
     pub fn brokers_changed(&mut self, active: impl Fn(NodeId) -> Option<BrokerEpoch>) {
         for follower in &mut self.followers {

@@ -1,4 +1,4 @@
-//! The objects below `backup/`, from which a cluster is restored: its metadata, and the offsets of its groups.
+//! The objects below `backup/`, from which a cluster is restored: its metadata, the offsets of its groups, and small compacted topics.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,6 +14,7 @@ use crate::envelope::{self, FormatError, Kind};
 
 const METADATA: Kind = *b"QUORIMAG";
 const OFFSETS: Kind = *b"QUOROFFS";
+const PARTITION: Kind = *b"QUORPART";
 
 /// The size of the largest object: that of a backup's file, or some million offsets of one shard.
 pub const BYTES_MAX: u64 = 256 << 20;
@@ -39,6 +40,27 @@ pub struct MetadataBackup {
     /// A file as `quorate consensus backup` writes it.
     #[prost(bytes = "bytes", tag = "6")]
     pub file: Bytes,
+}
+
+/// The object `backup/topics/<topic id>/<partition>`.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct PartitionBackup {
+    /// As [`MetadataBackup::losses`].
+    #[prost(uint64, tag = "1")]
+    pub losses: u64,
+    /// Of the writer.
+    #[prost(int32, tag = "2")]
+    pub leader_epoch: i32,
+    /// The time of the upload, in ms since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub created_ms: i64,
+    /// The offset after the last batch.
+    #[prost(int64, tag = "4")]
+    pub end: i64,
+    /// All batches below the high watermark.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub batches: Bytes,
 }
 
 /// The object `backup/offsets/<shard>`.
@@ -81,6 +103,8 @@ pub struct BackedUpOffset {
     /// -1 if it is unknown.
     pub leader_epoch: i32,
     pub metadata: Box<str>,
+    /// The shard has lost its log since the commit, so only the backup has the offset.
+    pub is_lost: bool,
 }
 
 #[derive(Message)]
@@ -122,6 +146,8 @@ struct StoredPartition {
     leader_epoch: i32,
     #[prost(string, tag = "4")]
     metadata: String,
+    #[prost(bool, tag = "5")]
+    is_lost: bool,
 }
 
 impl MetadataBackup {
@@ -146,6 +172,24 @@ impl MetadataBackup {
     }
 }
 
+impl PartitionBackup {
+    /// The size of the largest log that is backed up. Each upload has the whole log.
+    pub const LOG_BYTES_MAX: u64 = 64 << 20;
+
+    #[must_use]
+    pub fn to_object(&self) -> Bytes {
+        envelope::encode(PARTITION, self)
+    }
+
+    /// Reverses [`PartitionBackup::to_object`].
+    ///
+    /// # Errors
+    /// [`FormatError`].
+    pub fn from_object(object: &[u8]) -> Result<Self, FormatError> {
+        envelope::decode(PARTITION, object)
+    }
+}
+
 impl OffsetsBackup {
     #[must_use]
     pub fn to_object(&self) -> Bytes {
@@ -160,7 +204,13 @@ impl OffsetsBackup {
             if let Some(group) = groups.last_mut() {
                 let (offset, leader_epoch, metadata) =
                     (value.offset, value.leader_epoch, value.metadata.to_string());
-                group.partitions.push(StoredPartition { index, offset, leader_epoch, metadata });
+                group.partitions.push(StoredPartition {
+                    index,
+                    offset,
+                    leader_epoch,
+                    metadata,
+                    is_lost: value.is_lost,
+                });
             }
         }
         let stored = StoredOffsets {
@@ -186,9 +236,10 @@ impl OffsetsBackup {
         let mut offsets = BTreeMap::new();
         for StoredGroup { topic, group, is_share, partitions } in stored.groups {
             let (topic, group) = (TopicId(id(&topic)?), Arc::<str>::from(group));
-            for StoredPartition { index, offset, leader_epoch, metadata } in partitions {
+            for StoredPartition { index, offset, leader_epoch, metadata, is_lost } in partitions {
                 let key = OffsetKey { topic, group: group.clone(), is_share, partition: index };
-                offsets.insert(key, BackedUpOffset::new(offset, leader_epoch, metadata.into()));
+                offsets
+                    .insert(key, BackedUpOffset { offset, leader_epoch, metadata: metadata.into(), is_lost });
             }
         }
         Ok(Self {
@@ -234,7 +285,7 @@ impl OffsetKey {
 impl BackedUpOffset {
     #[must_use]
     pub fn new(offset: i64, leader_epoch: i32, metadata: Box<str>) -> Self {
-        Self { offset, leader_epoch, metadata }
+        Self { offset, leader_epoch, metadata, is_lost: false }
     }
 }
 

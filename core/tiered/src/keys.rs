@@ -1,9 +1,11 @@
 //! The keys of the objects.
 //!
 //! ```text
-//!  cluster                                    the owner of the prefix
+//!  cluster                                    the cluster id and the claim
+//!  owner, challenge                           the one of several copies of that cluster that may write
 //!  probes/<node id>                           for the test of conditional writes
 //!  backup/metadata, backup/offsets/<shard>    for a restore
+//!  backup/topics/<topic id>/<partition>       the same
 //!  topics/<topic id>/<tiered epoch>/<partition>/manifest, *.log, *.meta, *.page
 //! ```
 
@@ -11,6 +13,9 @@ use quorate_consensus::ids::{NodeId, PartitionId, TopicId};
 use uuid::Uuid;
 
 pub const CLUSTER: &str = "cluster";
+pub const OWNER: &str = "owner";
+pub const CHALLENGE: &str = "challenge";
+pub const TOPIC_BACKUPS: &str = "backup/topics/";
 pub const METADATA_BACKUP: &str = "backup/metadata";
 pub const OFFSETS_BACKUPS: &str = "backup/offsets/";
 pub const TOPICS: &str = "topics/";
@@ -24,6 +29,20 @@ pub fn probe(node: NodeId) -> String {
 #[must_use]
 pub fn offsets_backup(shard: i32) -> String {
     format!("{OFFSETS_BACKUPS}{shard}")
+}
+
+/// The records of a partition of a compacted topic.
+#[must_use]
+pub fn partition_backup(partition: PartitionId) -> String {
+    format!("{TOPIC_BACKUPS}{}/{}", partition.topic.0.simple(), partition.index)
+}
+
+/// Reverses [`partition_backup`].
+#[must_use]
+pub fn parse_partition_backup(key: &str) -> Option<PartitionId> {
+    let (topic, index) = key.strip_prefix(TOPIC_BACKUPS)?.split_once('/')?;
+    let partition = PartitionId { topic: TopicId(Uuid::try_parse(topic).ok()?), index: index.parse().ok()? };
+    (partition_backup(partition) == key).then_some(partition)
 }
 
 /// The prefix of all objects that a topic writes in one tiered epoch.

@@ -7,5 +7,6 @@ pub mod keys;
 pub mod manifest;
 pub mod marker;
 pub mod memory;
+pub mod ownership;
 pub mod segment;
 pub mod store;

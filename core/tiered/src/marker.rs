@@ -1,4 +1,4 @@
-//! The object `cluster`, which names the owner of a prefix. It is written once.
+//! The object `cluster`, which names the cluster of a prefix. It is written once.
 
 use bytes::Bytes;
 use uuid::Uuid;

@@ -6,6 +6,7 @@ use clap::{Args, Parser, Subcommand};
 use quorate_client::commands::args::{ClientCommand, ConfigCommand, DumpLogArgs, ProfileArgs, TokenCommand};
 
 use super::{
+    bucket::BucketCommand,
     consensus::args::ConsensusCommand,
     secure::args::{CertificateCommand, SecureArgs},
 };
@@ -41,6 +42,9 @@ pub(crate) enum Command {
     /// Manage the controller quorum and the metadata log.
     #[command(subcommand)]
     Consensus(ConsensusCommand),
+    /// Verify the bucket of tiered storage, and rebuild its manifests.
+    #[command(subcommand)]
+    Bucket(BucketCommand),
     /// Manage the log directories of a node that is not running.
     #[command(subcommand)]
     LogDirs(LogDirsCommand),

@@ -1,6 +1,7 @@
 //! The commands of the binary, each in a module.
 
 mod args;
+mod bucket;
 #[cfg(feature = "conformance")]
 mod conformance;
 mod consensus;
@@ -34,6 +35,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Token(command) => quorate_client::commands::run_token(&command).map_err(Failure::Failed),
         Command::Profile(args) => quorate_client::commands::run_profile(&args).map_err(Failure::Failed),
         Command::Consensus(command) => consensus::run(&command),
+        Command::Bucket(command) => bucket::run(&command),
         Command::LogDirs(command) => log_dirs::run(&command),
         Command::DumpLog(args) => quorate_client::commands::dump_log(&args).map_err(Failure::Failed),
         Command::Health { caught_up, json } => with_json(json, || health::run(caught_up)),

@@ -36,10 +36,7 @@ fn enable(draft: &mut Image, id: TopicId) -> Result<(), Rejection> {
     if state.retired.len() >= RETIRED_MAX {
         return Err(Rejection::Limit { max: RETIRED_MAX, unit: "deleted topics in the bucket" });
     }
-    // An adopted topic has lost its entry.
-    let retired = state.retired.range((id, 0)..=(id, u32::MAX)).map(|((_, epoch), _)| *epoch);
-    let last = retired.chain(state.topics.get(&id).map(|topic| topic.epoch)).max().unwrap_or(0);
-    let epoch = last.checked_add(1).ok_or(Rejection::Exhausted)?;
+    let epoch = state.last_epoch(id).checked_add(1).ok_or(Rejection::Exhausted)?;
     state.topics.insert(id, TieredTopic { epoch, is_enabled: true });
     mirror_draft::forget_common_ends(draft, id);
     Ok(())

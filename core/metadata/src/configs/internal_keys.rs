@@ -20,6 +20,7 @@ const BROKER_KEYS: &[&str] = &[
     keys::GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS.key.name,
     keys::LEADER_REPLICATION_THROTTLED_RATE.key.name,
     "producer.id.expiration.check.interval.ms",
+    keys::QUORATE_TIERED_DRILL_IMPORTS.key.name,
     "remote.log.index.file.cache.ttl.ms",
     "remote.log.manager.task.retry.backoff.max.ms",
     "remote.log.manager.task.retry.backoff.ms",
@@ -45,5 +46,7 @@ const GROUP_KEYS: &[&str] = &[
 /// Returns whether DescribeConfigs contains a key only if a value is set.
 #[must_use]
 pub fn is_internal_key(key: &Key) -> bool {
-    key.name.starts_with("internal.") || BROKER_KEYS.contains(&key.name) || GROUP_KEYS.contains(&key.name)
+    let is_of_topics =
+        key.name.starts_with("internal.") || key.name == keys::topic::QUORATE_TIERED_BACKUP_ENABLE.name;
+    is_of_topics || BROKER_KEYS.contains(&key.name) || GROUP_KEYS.contains(&key.name)
 }

@@ -9,7 +9,7 @@ use quorate_consensus::ids::{LeaderEpoch, NodeId, Offset, PartitionId};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
-use super::PendingRestore;
+use super::{PendingRestore, is_backed_up, ownership};
 use crate::{
     configs::{Configs, Key, broker_key, listener_key},
     diff::{self, TopicChange},
@@ -27,7 +27,7 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Found {
-    /// The tiered end offset and the leader epoch of each manifest.
+    /// The end offset and the leader epoch of each manifest, and of each backup of a partition.
     pub manifests: BTreeMap<PartitionId, (Offset, LeaderEpoch)>,
     /// The most losses in the history of a backup's writer.
     pub losses: u64,
@@ -69,7 +69,7 @@ pub fn without_credentials(image: &Image) -> (Image, usize) {
     let mut omitted = users.names().len() + tokens.len();
     let mut public = |configs: &Configs| {
         let mut kept = configs.clone();
-        kept.retain(|name, _| !is_secret(name));
+        kept.retain(|name, _| name == ownership::TOKENS || !is_secret(name));
         omitted += configs.len() - kept.len();
         Arc::new(kept)
     };
@@ -127,10 +127,10 @@ impl Found {
         generation::next_number(backup).max(losses.saturating_add(2))
     }
 
-    /// Returns the offsets that limit those of the topic's groups; none for a topic that is not tiered.
+    /// Returns the offsets that limit those of the topic's groups; none for a topic that returns empty.
     #[must_use]
     pub fn ends(&self, backup: &Image, topic: &Topic) -> Vec<Offset> {
-        if backup.tiered.epoch(topic.id).is_none() {
+        if backup.tiered.epoch(topic.id).is_none() && !is_backed_up(backup, topic) {
             return Vec::new();
         }
         // Some backed-up offsets may still count records that the earlier restore has lost.

@@ -34,6 +34,15 @@ pub fn is_requested(name: &str, configs: &Configs) -> bool {
     Values::of(configs).is(topic::REMOTE_STORAGE_ENABLE, true) && !is_internal(name)
 }
 
+/// Returns whether the leaders of a topic keep a copy of it below `backup/`.
+#[must_use]
+pub fn is_backed_up(image: &Image, topic: &Topic) -> bool {
+    Values::of(&topic.configs).is(topic::QUORATE_TIERED_BACKUP_ENABLE, true)
+        && !is_internal(&topic.name)
+        && image.tiered.epoch(topic.id).is_none()
+        && image.mirrors.state(topic.id).is_none_or(|state| !state.is_copy())
+}
+
 /// Returns the reason why a topic cannot have the configs `after` in place of `before`, on a node with the config file `file`.
 #[must_use]
 pub fn topic_conflict(
@@ -44,6 +53,17 @@ pub fn topic_conflict(
     let is_enabled = |configs| Values::of(configs).is(topic::REMOTE_STORAGE_ENABLE, true);
     let changed = plain_topic(after);
     let values = Values::of_topic(image, &changed, node, file).trimmed();
+    let is_selected = |configs| Values::of(configs).is(topic::QUORATE_TIERED_BACKUP_ENABLE, true);
+    if is_selected(after)
+        && !(items(&values.get(topic::CLEANUP_POLICY)).contains(&"compact")
+            && (is_configured(file) || is_selected(before)))
+    {
+        return Some(format!(
+            "{} needs cleanup.policy=compact, and {} on every node. Other topics are tiered instead.",
+            topic::QUORATE_TIERED_BACKUP_ENABLE.name,
+            keys::QUORATE_TIERED_URL.name
+        ));
+    }
     if !is_enabled(after) {
         return (is_enabled(before) && !values.get(topic::REMOTE_LOG_DELETE_ON_DISABLE)).then(|| {
             "It is invalid to disable remote storage without deleting remote data. To stop uploads and keep the records, set \

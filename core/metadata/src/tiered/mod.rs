@@ -9,6 +9,7 @@
 pub mod cluster_restore;
 pub(crate) mod command;
 mod configs;
+pub mod ownership;
 #[cfg(test)]
 mod tiered_test;
 
@@ -20,7 +21,7 @@ use uuid::Uuid;
 
 pub use self::{
     command::{Prefix, RestoreTopic, TieredAction},
-    configs::{broker_conflict, is_configured, is_requested, topic_conflict},
+    configs::{broker_conflict, is_backed_up, is_configured, is_requested, topic_conflict},
 };
 use super::image::Configs;
 
@@ -92,6 +93,14 @@ impl TieredMetadata {
     #[must_use]
     pub fn epoch(&self, topic: TopicId) -> Option<u32> {
         self.topics.get(&topic).filter(|topic| topic.is_enabled).map(|topic| topic.epoch)
+    }
+
+    /// Returns the highest tiered epoch that a topic has had; 0 if it has had none.
+    #[must_use]
+    pub fn last_epoch(&self, topic: TopicId) -> u32 {
+        // An adopted topic has lost its entry.
+        let retired = self.retired.range((topic, 0)..=(topic, u32::MAX)).map(|((_, epoch), _)| *epoch);
+        retired.chain(self.topics.get(&topic).map(|topic| topic.epoch)).max().unwrap_or(0)
     }
 
     /// Iterates over the tiered topics with their tiered epochs.

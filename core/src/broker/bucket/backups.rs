@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use super::Bucket;
 use crate::{
-    metadata::{Image, internal_topics::CONSUMER_OFFSETS},
+    metadata::{Image, generation, internal_topics::CONSUMER_OFFSETS},
     runtime::{Backoff, Moment},
     tiered::{
         backup::{BYTES_MAX, OffsetsBackup},
@@ -31,6 +31,8 @@ pub struct BackupStatus {
     pub metadata_age: Option<Duration>,
     /// The largest age among the node's group coordinators; `None` if it has none.
     pub offsets_age: Option<Duration>,
+    /// The same for the partitions with `quorate.tiered.backup.enable` that the node leads.
+    pub topics_age: Option<Duration>,
     /// The reason why a backup needs the operator. A problem of the whole bucket is not repeated here.
     pub problem: Option<String>,
 }
@@ -76,7 +78,9 @@ impl Duty {
 
     /// Returns `None` for a missing object.
     pub(in crate::broker) async fn read(&self) -> Result<Option<Object>, BackupError> {
-        self.bucket.check().map_err(BackupError::Unavailable)?;
+        if !self.bucket.is_readable() {
+            self.bucket.check().map_err(BackupError::Unavailable)?;
+        }
         Ok(find(&self.bucket, &self.key).await?)
     }
 
@@ -104,19 +108,25 @@ impl Duty {
 
     /// The error for an object of a later writer.
     pub(in crate::broker) fn superseded(&self) -> BackupError {
-        self.unusable(
-            "a successor of this node has written it. If this lasts, that is a cluster of another recovery or restore: stop one \
-             of the two, and if this one stays, delete the object",
-        )
+        self.unusable("a successor of this node has written it. If this lasts, delete the object")
     }
 
-    fn unusable(&self, reason: &str) -> BackupError {
+    pub(in crate::broker) fn unusable(&self, reason: &str) -> BackupError {
         BackupError::Unusable(format!("{} in {} is not replaced: {reason}", self.key, self.bucket.location()))
     }
 
     /// Records the time from which the object may lack changes; `None` if it has all.
     pub(in crate::broker) fn record_success(&self, outdated_since: Option<Moment>) {
-        self.bucket.duties.0.lock().insert(self.key.clone(), DutyState { outdated_since, problem: None });
+        self.record(outdated_since, None);
+    }
+
+    /// As [`Self::record_success`], for an object that needs the operator nevertheless.
+    pub(in crate::broker) fn record(&self, outdated_since: Option<Moment>, problem: Option<String>) {
+        let state = DutyState { outdated_since, problem: problem.clone() };
+        let before = self.bucket.duties.0.lock().insert(self.key.clone(), state);
+        if let Some(problem) = problem.filter(|_| before.is_none_or(|before| before.problem.is_none())) {
+            tracing::warn!("{problem}");
+        }
     }
 
     /// Logs an error, unless it repeats the last one.
@@ -140,11 +150,19 @@ impl Drop for Duty {
 }
 
 impl Bucket {
+    /// The losses by which this cluster's backups supersede those of every earlier owner.
+    pub(in crate::broker) fn losses(&self, image: &Image) -> u64 {
+        generation::losses(image).max(self.ownership().losses)
+    }
+
     pub(in crate::broker) fn backup_status(&self, now: Moment) -> BackupStatus {
         let mut status = BackupStatus::default();
         for (key, state) in &*self.duties.0.lock() {
-            let age =
-                if key == keys::METADATA_BACKUP { &mut status.metadata_age } else { &mut status.offsets_age };
+            let age = match key.as_str() {
+                keys::METADATA_BACKUP => &mut status.metadata_age,
+                key if key.starts_with(keys::TOPIC_BACKUPS) => &mut status.topics_age,
+                _ => &mut status.offsets_age,
+            };
             *age = (*age).max(Some(now.since(state.outdated_since.unwrap_or(now))));
             status.problem = status.problem.or_else(|| state.problem.clone());
         }
@@ -196,6 +214,18 @@ pub(in crate::broker) fn unreadable_offsets(bucket: &Bucket, shard: i32, error: 
         "{} in {} cannot be read: {error}. Put an intact version back, or delete it to restore without the offsets of the groups \
          in {CONSUMER_OFFSETS}-{shard}",
         keys::offsets_backup(shard),
+        bucket.location()
+    ))
+}
+
+/// The error for the backup of a partition that a restore needs.
+pub(in crate::broker) fn unreadable_partition(
+    bucket: &Bucket,
+    key: &str,
+    error: &FormatError,
+) -> BackupError {
+    BackupError::Unusable(format!(
+        "{key} in {} cannot be read: {error}. Put an intact version back, or delete it to continue without its records",
         bucket.location()
     ))
 }

@@ -1,4 +1,4 @@
-//! Compares the object `cluster` with the metadata, and words the reasons for which a bucket is not used. Pure.
+//! Compares the objects `cluster` and `owner` with the metadata, and words the reasons for which a bucket is not used. Pure.
 
 use std::time::Duration;
 
@@ -6,20 +6,29 @@ use uuid::Uuid;
 
 use crate::{
     ids::base64_id,
-    metadata::{Image, configs::keys::QUORATE_TIERED_URL, tiered::BucketClaim},
+    metadata::{
+        Image,
+        configs::keys::{QUORATE_TIERED_TAKE_OVER, QUORATE_TIERED_URL},
+        generation,
+        tiered::{BucketClaim, ownership},
+    },
     tiered::{
         envelope::FormatError,
         marker::ClusterMarker,
+        ownership::Ownership,
         store::{StoreError, StoreErrorKind},
     },
 };
 
 /// The part of the image that a verification depends on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Owner {
     pub(super) cluster: Uuid,
     pub(super) claim: Option<BucketClaim>,
     is_in_use: bool,
+    pub(super) losses: u64,
+    pub(super) is_drill: bool,
+    tokens: Vec<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +37,10 @@ pub(super) enum Finding {
     Unclaimed,
     /// The store is unsuitable, or not this cluster's.
     Wrong(String),
+    /// The active controller has yet to write the object `owner`.
+    Unproven,
+    /// A copy of this cluster owns the bucket, with this token.
+    Rival(u64),
     /// A request has failed, which does not revoke an earlier verification.
     Outage(StoreError),
 }
@@ -39,7 +52,14 @@ impl Owner {
     /// `None` until the cluster is bootstrapped.
     pub(super) fn of(image: &Image) -> Option<Self> {
         let (cluster, tiered) = (image.bootstrap?.cluster, &image.tiered);
-        Some(Self { cluster, claim: tiered.bucket, is_in_use: tiered.is_in_use() })
+        Some(Self {
+            cluster,
+            claim: tiered.bucket,
+            is_in_use: tiered.is_in_use(),
+            losses: generation::losses(image),
+            is_drill: ownership::is_drill(image),
+            tokens: ownership::tokens(image),
+        })
     }
 
     /// The object that a verified bucket has.
@@ -54,10 +74,21 @@ impl Owner {
     /// Returns whether the active controller may claim this bucket, or complete its claim.
     pub(super) fn can_claim(&self, found: &Found) -> bool {
         match found {
+            _ if self.is_drill => false,
             None => !self.is_confirmed() || !self.is_in_use,
             Some(found) => {
                 !self.is_confirmed() && found.as_ref().is_ok_and(|found| Some(*found) == self.marker())
             }
+        }
+    }
+
+    /// Succeeds if this cluster may write. A copy of its disks has its tokens too, so `is_proven` must show that `stored` is not
+    /// from before the copy.
+    pub(super) fn compare_owner(&self, stored: &Ownership, is_proven: bool) -> Result<(), Finding> {
+        match self.tokens.contains(&stored.token) {
+            true if is_proven => Ok(()),
+            false if self.losses <= stored.losses => Err(Finding::Rival(stored.token)),
+            _ => Err(Finding::Unproven),
         }
     }
 
@@ -105,7 +136,7 @@ impl Finding {
 
     /// The time for which a finding must last before it is reported. This node's image may be older than the bucket.
     pub(super) fn report_delay(&self) -> Duration {
-        Duration::from_secs(if *self == Self::Unclaimed { 15 } else { 2 })
+        Duration::from_secs(if matches!(self, Self::Unclaimed | Self::Unproven) { 15 } else { 2 })
     }
 
     pub(super) fn message(&self, location: &str) -> String {
@@ -114,6 +145,16 @@ impl Finding {
                 "the active controller has not claimed {location} yet: set {} on every controller, and complete the upgrade \
                  of the cluster",
                 QUORATE_TIERED_URL.name
+            ),
+            Self::Unproven => format!(
+                "the active controller has not confirmed yet that this cluster owns {location}: check that a controller is active, \
+                 and that it can write to the bucket"
+            ),
+            Self::Rival(token) => format!(
+                "{location} is owned by a restore or a copy of this cluster, so this one only reads it. To make this one the \
+                 owner, stop the other one, and run 'quorate config set {}={}' here",
+                QUORATE_TIERED_TAKE_OVER.name,
+                ownership::token_text(*token)
             ),
             Self::Wrong(message) => message.clone(),
             Self::Outage(error) if error.kind == StoreErrorKind::Rejected => {

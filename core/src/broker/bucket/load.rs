@@ -9,8 +9,8 @@ use crate::{
     tiered::{
         envelope::FormatError,
         keys,
-        manifest::{Manifest, OBJECT_BYTES_MAX, RemoteLog},
-        store::{Object, StoreError, StoreErrorKind, Version},
+        manifest::{Manifest, OBJECT_BYTES_MAX, ObjectName, Owner, RemoteLog},
+        store::{Depth, Object, StoreError, StoreErrorKind, Version},
     },
 };
 
@@ -65,6 +65,13 @@ pub(crate) async fn load_versioned(
         Err(error) => error,
     };
     Err(LoadError::Format { key, error })
+}
+
+/// Returns whether the prefix of a partition has a segment.
+pub(crate) async fn has_segments(bucket: &Bucket, owner: Owner) -> Result<bool, StoreError> {
+    let prefix = keys::partition_prefix(owner.partition, owner.tiered_epoch);
+    let listed = bucket.list_all(&prefix, Depth::All).await?.keys;
+    Ok(listed.iter().any(|key| key.strip_prefix(&prefix).and_then(ObjectName::parse).is_some()))
 }
 
 pub(crate) async fn load_pages(bucket: &Bucket, manifest: Manifest) -> Result<RemoteLog, LoadError> {

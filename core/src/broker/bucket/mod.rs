@@ -2,14 +2,21 @@
 
 pub(super) mod backups;
 mod finding;
+pub mod inspection;
 pub(crate) mod load;
 mod metrics;
+pub(crate) mod ownership;
 mod probe;
 mod requests;
+mod stored_segments;
 mod verification;
 
 #[cfg(test)]
 mod bucket_test;
+#[cfg(test)]
+mod inspection_test;
+#[cfg(test)]
+mod ownership_test;
 
 use std::{
     ops::Range,
@@ -44,6 +51,8 @@ pub struct Bucket {
     store: Arc<dyn ObjectStore>,
     requests: Requests,
     verification: Verification,
+    /// Set once the store has passed the probe.
+    probed: tokio::sync::OnceCell<()>,
     /// The probe has found that `If-Match` needs an ETag without its quotes.
     needs_bare_versions: AtomicBool,
     duties: backups::Duties,
@@ -56,6 +65,7 @@ impl Bucket {
             store,
             requests: Requests::new(runtime),
             verification: Verification::pending(),
+            probed: tokio::sync::OnceCell::new(),
             needs_bare_versions: AtomicBool::new(false),
             duties: backups::Duties::default(),
         }

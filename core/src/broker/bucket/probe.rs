@@ -10,8 +10,13 @@ use crate::{
     tiered::store::{Condition, Depth, StoreErrorKind, Version},
 };
 
+/// Runs the test unless it has passed before.
+pub(super) async fn run_once(bucket: &Bucket, key: &str, rng: &Rng) -> Result<(), Finding> {
+    bucket.probed.get_or_try_init(|| run(bucket, key, rng)).await.copied()
+}
+
 /// Uses every permission that tiering needs. A late request of an earlier probe can fail it, but cannot make it pass.
-pub(super) async fn run(bucket: &Bucket, key: &str, rng: &Rng) -> Result<(), Finding> {
+async fn run(bucket: &Bucket, key: &str, rng: &Rng) -> Result<(), Finding> {
     // Equal bytes would have equal versions.
     let put = |condition| put(bucket, key, Bytes::from(rng.uuid().to_string()), condition);
     let faulty = |fault| Finding::faulty_conditions(bucket.location(), fault);

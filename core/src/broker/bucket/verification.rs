@@ -1,7 +1,9 @@
-//! Verifies the bucket at the start, after a failed request, and once an hour. It alone logs the problems of the bucket.
+//! Verifies the bucket at the start, after a failed request, and once an hour, and its owner every few seconds. It alone logs the
+//! problems of the bucket.
 
 use std::{
     mem::{Discriminant, discriminant},
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -10,17 +12,19 @@ use tokio::sync::Notify;
 use super::{
     Bucket,
     finding::{Finding, Found, Owner},
+    ownership::READS_PER_TIMEOUT,
     probe,
     requests::{Lane, Operation, Request},
 };
 use crate::{
-    ids::NodeId,
-    metadata::{Image, tiered::BucketClaim},
-    runtime::{Backoff, Moment, Runtime, watch},
+    broker::node::NodeContext,
+    metadata::{Image, configs::keys::QUORATE_TIERED_OWNER_TIMEOUT_MS, tiered::BucketClaim},
+    runtime::{Backoff, Moment, watch},
     tiered::{
         envelope::FormatError,
         keys, marker,
-        store::{Condition, StoreErrorKind},
+        ownership::Ownership,
+        store::{Condition, Object, StoreErrorKind},
     },
 };
 
@@ -31,7 +35,9 @@ const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 
 pub(super) struct Verification {
     state: watch::Sender<State>,
-    suspicion: Notify,
+    is_suspected: AtomicBool,
+    /// Ends the pause before the next read of `owner`.
+    owner_changed: Notify,
 }
 
 #[derive(Default)]
@@ -42,12 +48,22 @@ struct State {
     is_verified: bool,
     /// The store has passed the probe, and [`Owner::can_claim`] it.
     is_claimable: bool,
+    /// The bucket has the claim of another cluster.
+    is_foreign: bool,
+    /// This process has seen an active controller of its history become the owner. So its tokens are not those of a copy.
+    is_proven: bool,
+    /// The last content of `owner` that has permitted writes.
+    ownership: Ownership,
     problem: Option<String>,
 }
 
 impl Verification {
     pub(super) fn pending() -> Self {
-        Self { state: watch::Sender::default(), suspicion: Notify::new() }
+        Self {
+            state: watch::Sender::default(),
+            is_suspected: AtomicBool::new(false),
+            owner_changed: Notify::new(),
+        }
     }
 
     pub(super) fn skipped() -> Self {
@@ -56,18 +72,19 @@ impl Verification {
     }
 
     pub(super) fn suspect(&self) {
-        self.suspicion.notify_one();
+        self.is_suspected.store(true, Relaxed);
     }
 
     /// Discards a result if the image has changed since its verification began.
-    fn update(&self, owner: Owner, update: impl FnOnce(&mut State)) {
-        self.state.send_if_modified(|state| (state.owner == Some(owner)).then(|| update(state)).is_some());
+    fn update(&self, owner: &Owner, update: impl FnOnce(&mut State)) {
+        self.state
+            .send_if_modified(|state| (state.owner.as_ref() == Some(owner)).then(|| update(state)).is_some());
     }
 }
 
 impl Bucket {
-    /// Succeeds once the store has passed the test of conditional writes, and has this cluster's claim. An outage does not
-    /// change that. Call it, or `is_readable` for a read, before each use of the bucket.
+    /// Succeeds once the store has passed the test of conditional writes, has this cluster's claim, and is owned by
+    /// it. An outage does not change that. Call it, or `is_readable` for a read, before each use of the bucket.
     ///
     /// # Errors
     /// The reason, which is logged already.
@@ -106,41 +123,93 @@ impl Bucket {
         let _ = self.verification.state.subscribe().wait_for(is_available).await;
     }
 
+    /// As [`Self::available`]. In a drill it suffices that the bucket is readable.
+    pub(in crate::broker) async fn available_or_drill(&self) {
+        let is_available = |state: &State| {
+            (state.is_verified || (state.is_readable && state.is_drill())) && state.problem.is_none()
+        };
+        let _ = self.verification.state.subscribe().wait_for(is_available).await;
+    }
+
     /// Waits until the active controller may claim the bucket. Returns the claim that the image had then.
     pub(in crate::broker) async fn claimable(&self) -> Option<BucketClaim> {
         let mut states = self.verification.state.subscribe();
-        states.wait_for(|state| state.is_claimable).await.ok()?.owner?.claim
+        states.wait_for(|state| state.is_claimable).await.ok()?.owner.as_ref()?.claim
     }
 
-    /// Takes the claim from an image, before any task sees that image.
+    /// Returns whether the bucket has the claim of another cluster.
+    pub(in crate::broker) fn is_foreign(&self) -> bool {
+        self.verification.state.borrow().is_foreign
+    }
+
+    /// Returns whether this process was running when its cluster has last become the owner.
+    pub(in crate::broker) fn is_proven(&self) -> bool {
+        self.verification.state.borrow().is_proven
+    }
+
+    /// The object `owner` as it has last permitted writes.
+    pub(in crate::broker) fn ownership(&self) -> Ownership {
+        self.verification.state.borrow().ownership
+    }
+
+    /// Reports that another cluster is configured with this bucket, which this one owns.
+    #[must_use]
+    pub fn rival(&self) -> Option<String> {
+        let state = self.verification.state.borrow();
+        (state.is_verified && state.ownership.has_rival).then(|| {
+            format!(
+                "another cluster runs with {} too. It writes nothing there, because this cluster is the owner: stop it, or give \
+                 it a prefix of its own",
+                self.location()
+            )
+        })
+    }
+
+    /// Makes the verification read `owner` at once.
+    pub(in crate::broker) fn owner_changed(&self) {
+        self.verification.owner_changed.notify_one();
+    }
+
+    /// Takes the claim and the tokens from an image, before any task sees that image.
     pub(in crate::broker) fn follow(&self, image: &Image) {
         let owner = Owner::of(image);
         self.verification.state.send_if_modified(|state| {
-            let former = std::mem::replace(&mut state.owner, owner);
-            let claim = |owner: Option<Owner>| owner.map(|owner| (owner.cluster, owner.claim));
-            state.is_readable &= claim(former) == claim(owner);
-            state.is_verified &= claim(former) == claim(owner);
+            let former = std::mem::replace(&mut state.owner, owner.clone());
+            let claim = |owner: &Option<Owner>| owner.as_ref().map(|owner| (owner.cluster, owner.claim));
+            // After a loss, the cluster from before it may still run.
+            let history = |owner: &Option<Owner>| owner.as_ref().map(|owner| (owner.losses, owner.is_drill));
+            let is_same = claim(&former) == claim(&owner) && history(&former) == history(&owner);
+            state.is_readable &= claim(&former) == claim(&owner);
+            state.is_verified &= is_same;
+            state.is_proven &= is_same;
             state.is_claimable &= former == owner;
             former != owner
         });
     }
 
     /// Runs until the node stops.
-    pub(in crate::broker) async fn verify(&self, node: NodeId, runtime: &Runtime) {
+    pub(in crate::broker) async fn verify(&self, node: &NodeContext) {
         let verifier =
-            Verifier { bucket: self, runtime, key: keys::probe(node), is_probed: false, lasting: None };
+            Verifier { bucket: self, node, key: keys::probe(node.id()), verified_at: None, lasting: None };
         tokio::select! { biased;
-            () = runtime.tasks.stopping() => {}
+            () = node.runtime.tasks.stopping() => {}
             () = verifier.run() => {}
         }
     }
 }
 
+impl State {
+    fn is_drill(&self) -> bool {
+        self.owner.as_ref().is_some_and(|owner| owner.is_drill)
+    }
+}
+
 struct Verifier<'a> {
     bucket: &'a Bucket,
-    runtime: &'a Runtime,
+    node: &'a NodeContext,
     key: String,
-    is_probed: bool,
+    /// The time of the last verification of all objects, unless one has failed since or the image has changed.
+    verified_at: Option<Moment>,
     lasting: Option<Lasting>,
 }
 
@@ -154,59 +223,106 @@ struct Lasting {
 
 impl Verifier<'_> {
     async fn run(mut self) {
-        let (verification, runtime) = (&self.bucket.verification, self.runtime);
-        let (mut states, clock) = (verification.state.subscribe(), &runtime.clock);
-        let backoff = BACKOFF.with_jitter(runtime.rng.clone());
+        let (verification, runtime) = (&self.bucket.verification, &self.node.runtime);
+        let (mut states, backoff) =
+            (verification.state.subscribe(), BACKOFF.with_jitter(runtime.rng.clone()));
         loop {
-            let owner =
-                states.wait_for(|state| state.owner.is_some()).await.ok().and_then(|state| state.owner);
+            let owner = states
+                .wait_for(|state| state.owner.is_some())
+                .await
+                .ok()
+                .and_then(|state| state.owner.clone());
             let Some(owner) = owner else { return };
-            match self.examine(owner).await {
-                Ok(()) => self.record_success(owner),
-                Err(finding) => self.record(owner, &finding),
+            match self.examine(&owner).await {
+                Ok(()) => self.record_success(&owner),
+                Err(finding) => self.record(&owner, &finding),
             }
-            let retry = self.lasting.as_ref().map(|lasting| backoff.after(lasting.repetitions));
-            let pause = async {
-                clock.sleep(retry.unwrap_or(INTERVAL_MIN)).await;
-                if retry.is_none() {
-                    let _ = clock.timeout(INTERVAL_MAX, verification.suspicion.notified()).await;
-                }
-            };
+            let interval = self.node.value(QUORATE_TIERED_OWNER_TIMEOUT_MS) / READS_PER_TIMEOUT;
+            let pause = self
+                .lasting
+                .as_ref()
+                .map_or(interval, |lasting| backoff.after(lasting.repetitions).min(interval));
             tokio::select! { biased;
-                _ = states.wait_for(|state| state.owner != Some(owner)) => {}
-                () = pause => {}
+                _ = states.wait_for(|state| state.owner.as_ref() != Some(&owner)) => self.verified_at = None,
+                _ = runtime.clock.timeout(pause, verification.owner_changed.notified()) => {}
             }
         }
     }
 
-    /// Writes nothing into a bucket that is not this cluster's, and cannot become it.
-    async fn examine(&mut self, owner: Owner) -> Result<(), Finding> {
-        let bucket = self.bucket;
-        let found = self.read_marker().await?;
-        let compared = owner.compare(&found, bucket.location(), &self.key);
-        let is_claimable = owner.can_claim(&found);
-        bucket.verification.update(owner, |state| state.is_readable = compared.is_ok());
-        if !self.is_probed && (compared.is_ok() || is_claimable) {
-            probe::run(bucket, &self.key, &self.runtime.rng).await?;
-            self.is_probed = true;
+    /// Writes nothing into a bucket that this cluster does not own, and cannot claim.
+    async fn examine(&mut self, owner: &Owner) -> Result<(), Finding> {
+        let (bucket, now) = (self.bucket, self.node.runtime.clock.now());
+        let interval =
+            if bucket.verification.is_suspected.load(Relaxed) { INTERVAL_MIN } else { INTERVAL_MAX };
+        let recent = self.verified_at.take().filter(|verified_at| now.since(*verified_at) < interval);
+        if recent.is_none() {
+            bucket.verification.is_suspected.store(false, Relaxed);
+            self.examine_claim(owner).await?;
         }
-        bucket.verification.update(owner, |state| {
-            (state.is_verified, state.is_claimable) = (compared.is_ok(), is_claimable);
-        });
-        compared?;
-        // This tests writes, and leaves a copy from which an operator can repair the object.
-        let copy = owner.marker().ok_or(Finding::Unclaimed)?.encode();
-        let put = || bucket.store.put(&self.key, copy.clone(), Condition::None);
-        let request = Request::new(Operation::Put, Lane::Verification, &self.key).once();
-        bucket.requests.send(request, put, || {}).await?;
+        if !owner.is_drill {
+            self.examine_ownership(owner).await?;
+        }
+        if !owner.is_drill && recent.is_none() {
+            // This tests writes, and leaves a copy from which an operator can repair the object.
+            let copy = owner.marker().ok_or(Finding::Unclaimed)?.encode();
+            let put = || bucket.store.put(&self.key, copy.clone(), Condition::None);
+            let request = Request::new(Operation::Put, Lane::Verification, &self.key).once();
+            bucket.requests.send(request, put, || {}).await?;
+        }
+        self.verified_at = recent.or(Some(now));
         Ok(())
     }
 
-    async fn read_marker(&self) -> Result<Found, Finding> {
-        let get = || self.bucket.store.get(keys::CLUSTER, marker::BYTES_MAX);
-        let request = Request::new(Operation::Get, Lane::Verification, keys::CLUSTER).once();
+    async fn examine_claim(&self, owner: &Owner) -> Result<(), Finding> {
+        let bucket = self.bucket;
+        let found: Found = self.read(keys::CLUSTER).await?.map(|object| marker::decode(&object?.bytes));
+        let (compared, is_claimable) =
+            (owner.compare(&found, bucket.location(), &self.key), owner.can_claim(&found));
+        bucket.verification.update(owner, |state| {
+            (state.is_readable, state.is_verified) =
+                (compared.is_ok(), state.is_verified && compared.is_ok());
+            state.is_foreign = matches!((&found, &compared), (Some(Ok(_)), Err(Finding::Wrong(_))));
+        });
+        if is_claimable {
+            probe::run_once(bucket, &self.key, &self.node.runtime.rng).await?;
+        }
+        bucket.verification.update(owner, |state| state.is_claimable = is_claimable);
+        compared
+    }
+
+    async fn examine_ownership(&self, owner: &Owner) -> Result<(), Finding> {
+        let (bucket, node) = (self.bucket, self.node);
+        let stored = match self.read(keys::OWNER).await?.map(|object| Ownership::from_object(&object?.bytes))
+        {
+            // The controllers of an earlier release write none.
+            None => None,
+            Some(Ok(stored)) => Some(stored),
+            // The damage may be that of one response. The active controller replaces the object otherwise.
+            Some(Err(_)) => return Err(Finding::Unproven),
+        };
+        // An image from the disk may have the epoch in which the disk was copied.
+        let is_current = |stored: Ownership| node.has_current_image() && stored.epoch == node.image().epoch.0;
+        let is_proven = stored.is_some_and(|stored| bucket.is_proven() || is_current(stored));
+        if let Some(Err(finding)) = stored.map(|stored| owner.compare_owner(&stored, is_proven)) {
+            bucket.verification.update(owner, |state| state.is_verified = false);
+            return Err(finding);
+        }
+        probe::run_once(bucket, &self.key, &node.runtime.rng).await?;
+        let had_rival = bucket.rival().is_some();
+        bucket.verification.update(owner, |state| {
+            (state.is_verified, state.is_proven) = (true, state.is_proven || is_proven);
+            state.ownership = stored.unwrap_or(state.ownership);
+        });
+        bucket.rival().filter(|_| !had_rival).inspect(|rival| tracing::warn!("{rival}"));
+        Ok(())
+    }
+
+    /// Returns `None` for a missing object.
+    async fn read(&self, key: &str) -> Result<Option<Result<Object, FormatError>>, Finding> {
+        let get = || self.bucket.store.get(key, marker::BYTES_MAX);
+        let request = Request::new(Operation::Get, Lane::Verification, key).once();
         match self.bucket.requests.send(request, get, || {}).await {
-            Ok(object) => Ok(Some(marker::decode(&object.bytes))),
+            Ok(object) => Ok(Some(Ok(object))),
             Err(error) if error.kind == StoreErrorKind::NotFound => Ok(None),
             Err(error) if error.kind == StoreErrorKind::Invalid => {
                 Ok(Some(Err(FormatError::Invalid("it is too large"))))
@@ -215,7 +331,7 @@ impl Verifier<'_> {
         }
     }
 
-    fn record_success(&mut self, owner: Owner) {
+    fn record_success(&mut self, owner: &Owner) {
         self.lasting = None;
         let mut had_problem = false;
         self.bucket.verification.update(owner, |state| had_problem = state.problem.take().is_some());
@@ -224,8 +340,8 @@ impl Verifier<'_> {
         }
     }
 
-    fn record(&mut self, owner: Owner, finding: &Finding) {
-        let (kind, now) = (discriminant(finding), self.runtime.clock.now());
+    fn record(&mut self, owner: &Owner, finding: &Finding) {
+        let (kind, now) = (discriminant(finding), self.node.runtime.clock.now());
         self.lasting.take_if(|lasting| lasting.kind != kind);
         let lasting =
             self.lasting.get_or_insert(Lasting { kind, since: now, repetitions: 0, is_logged: false });

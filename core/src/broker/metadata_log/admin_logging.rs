@@ -12,7 +12,7 @@ use crate::{
         reassignment::TargetAssignment,
         security::QuotaEntity,
         switch,
-        tiered::TieredAction,
+        tiered::{TieredAction, ownership},
     },
 };
 
@@ -116,7 +116,11 @@ fn reassignment(image: &Image, partition: &TargetAssignment) -> String {
 
 /// Describes the result, as a request to append to a list may have several steps.
 fn configs(after: &Image, set: &SetConfigs) -> Option<String> {
-    let (resource, configs) = match set.target.as_ref().filter(|_| !set.changes.is_empty())? {
+    let (resource, configs) = match set
+        .target
+        .as_ref()
+        .filter(|_| set.changes.iter().any(|change| change.name != ownership::TOKENS))?
+    {
         ConfigTarget::Topic(id) => {
             let topic = after.topics.get(&TopicId((*id).into()))?;
             (format!("topic {}", topic.name), Some(&topic.configs))

@@ -78,16 +78,20 @@ async fn keep_for_restores(shard: Shard<'_>, mut former: Offsets, imported: &BTr
     let (node, mut drops_topic) = (&shard.backups.node, false);
     let image = node.image_arc();
     let is_paused = is_cleanup_paused(&image);
-    let mut is_needed = |topic: TopicId| {
+    let mut is_needed = |topic: TopicId, is_lost: bool| {
         if image.topics.contains_key(&topic) {
-            return image.tiered.restores.get(&topic).is_some_and(|restore| !imported.contains(&restore.id));
+            return image
+                .tiered
+                .restores
+                .get(&topic)
+                .map_or(is_lost, |restore| !imported.contains(&restore.id));
         }
         // During a pause the topic may be a lost one.
         let may_return = is_paused || image.tiered.is_restorable(topic);
         drops_topic |= !may_return;
         may_return
     };
-    former.retain(|key, _| is_needed(key.topic));
+    former.retain(|key, offset| is_needed(key.topic, offset.is_lost));
     if drops_topic {
         node.durable_metadata.wait_for(image.index).await;
     }

@@ -5,6 +5,7 @@
 //! ```
 //! The object is the only record of an import. So a coordinator that fails before the last step leaves the import to the next.
 
+pub(super) mod drill;
 mod export;
 mod import;
 #[cfg(test)]
@@ -36,7 +37,7 @@ pub(super) fn spawn(
     let Some(bucket) = replication.node.bucket() else { return };
     let backups = Backups {
         node: replication.node.clone(),
-        partitions: replication.partitions.clone(),
+        replication: replication.clone(),
         bucket: bucket.clone(),
         groups: groups.clone(),
         share_state: share_state.clone(),

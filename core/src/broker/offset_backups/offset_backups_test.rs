@@ -198,6 +198,6 @@ async fn only_changes_are_uploaded_and_a_later_history_is_never_replaced() {
     let status = setup.cluster.broker(controller).backup_status();
     assert!(
         status.metadata_age > Some(Duration::from_mins(1))
-            && status.problem.unwrap().contains("another recovery")
+            && status.problem.unwrap().contains("a successor of this node")
     );
 }

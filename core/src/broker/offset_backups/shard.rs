@@ -10,20 +10,20 @@ use crate::{
         bucket::{Bucket, backups::BackupError},
         coordinator::groups::GroupShards,
         node::NodeContext,
-        replication::partitions::Partitions,
+        replication::Replication,
         share_state::ShareStateClient,
     },
     coordinator::{Call, group::GroupShard},
     ids::{LeaderEpoch, PartitionId},
     metadata::Image,
-    tiered::backup::{BackedUpOffset, OffsetKey},
+    tiered::backup::{BackedUpOffset, OffsetKey, OffsetsWriter},
 };
 
 pub(super) type Offsets = BTreeMap<OffsetKey, BackedUpOffset>;
 
 pub(super) struct Backups {
     pub(super) node: Arc<NodeContext>,
-    pub(super) partitions: Arc<Partitions>,
+    pub(super) replication: Arc<Replication>,
     pub(super) bucket: Arc<Bucket>,
     pub(super) groups: Arc<GroupShards>,
     pub(super) share_state: Arc<ShareStateClient>,
@@ -50,8 +50,22 @@ impl Shard<'_> {
         self.check_epoch().map(|()| response)
     }
 
+    /// Returns whether the log lacks all records from the leadership of `writer` and before.
+    pub(super) fn has_lost_log_of(&self, writer: OffsetsWriter) -> Result<bool, ErrorCode> {
+        let epochs = self
+            .backups
+            .replication
+            .partitions
+            .get(self.id)
+            .map(|replica| replica.epochs())
+            .unwrap_or_default();
+        self.check_epoch()?;
+        Ok(writer.topic != self.id.topic
+            || epochs.first().is_none_or(|first| first.epoch > writer.leader_epoch))
+    }
+
     fn check_epoch(&self) -> Result<(), ErrorCode> {
-        let progress = self.backups.partitions.get(self.id).map(|replica| replica.progress());
+        let progress = self.backups.replication.partitions.get(self.id).map(|replica| replica.progress());
         let leads = progress.is_some_and(|now| now.leads && now.leader_epoch == self.leader_epoch);
         if leads { Ok(()) } else { Err(ErrorCode::NOT_COORDINATOR) }
     }

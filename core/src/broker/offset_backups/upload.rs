@@ -4,11 +4,18 @@ use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
-use super::{export, import::import, shard::Shard};
+use super::{
+    drill, export,
+    import::import,
+    shard::{Offsets, Shard},
+};
 use crate::{
     broker::bucket::backups::{BACKOFF, BackupError, Duty, unreadable_offsets},
     coordinator::group::request::ConfirmRestores,
-    metadata::{Image, configs::keys::QUORATE_TIERED_BACKUP_INTERVAL_MS, generation},
+    metadata::{
+        Image, configs::keys::QUORATE_TIERED_BACKUP_INTERVAL_MS, internal_topics::CONSUMER_OFFSETS,
+        tiered::ownership::is_drill,
+    },
     runtime::Moment,
     tiered::{
         backup::{OffsetsBackup, OffsetsWriter},
@@ -62,26 +69,30 @@ impl Uploader<'_> {
     async fn round(&mut self, image: &Image, begun: Moment) -> Result<(), BackupError> {
         let shard = self.shard;
         let pending: BTreeSet<Uuid> = image.tiered.restores.values().map(|restore| restore.id).collect();
+        if is_drill(image) {
+            return self.import_in_drill(image, pending).await;
+        }
+        // The last owner may still replace the object.
+        shard.backups.bucket.check().map_err(BackupError::Unavailable)?;
         let mut object = match self.known.take() {
             Some(known) => known,
             None => self.duty.read().await?,
         };
-        let writer = OffsetsWriter::new(generation::losses(image), shard.id.topic, shard.leader_epoch);
-        let stored = self.decode(object.as_ref(), writer, !pending.is_empty())?;
+        let writer =
+            OffsetsWriter::new(shard.backups.bucket.losses(image), shard.id.topic, shard.leader_epoch);
+        let mut stored = self.decode(object.as_ref(), writer, !pending.is_empty())?;
+        if stored.writer != writer && shard.has_lost_log_of(stored.writer)? {
+            stored.offsets.values_mut().for_each(|offset| offset.is_lost = true);
+        }
         self.imported.extend(&stored.restores);
         self.imported.retain(|id| pending.contains(id));
         self.confirm(&stored.restores & &pending).await?;
-        let missing = &pending - &self.imported;
-        if !missing.is_empty() {
-            let before = export::collect(shard, &stored.offsets, &self.imported).await?;
-            before.share_error.map_or(Ok(()), Err)?;
-            import(shard, before.offsets, &missing).await?;
-            self.imported.extend(missing);
-        }
+        self.import(&stored.offsets, &pending).await?;
         let export = export::collect(shard, &stored.offsets, &pending).await?;
         let has_new_restore = !pending.is_subset(&stored.restores);
         // The start offsets in the object are not lowered yet.
         export.share_error.filter(|_| has_new_restore).map_or(Ok(()), Err)?;
+        let problem = self.describe_lost(image, &export.offsets);
         // A new leader writes once in any case, which fences the former one.
         if has_new_restore || stored.writer != writer || stored.offsets != export.offsets {
             let mut next = OffsetsBackup::default();
@@ -92,11 +103,55 @@ impl Uploader<'_> {
             object = Some(Object::new(bytes, version));
             self.confirm(pending).await?;
         }
-        self.known = Some(object);
+        // The operator may delete an object with lost offsets.
+        self.known = problem.is_none().then_some(object);
         if export.share_error.is_none() {
-            self.duty.record_success(Some(begun));
+            self.duty.record(Some(begun), problem);
         }
         Ok(())
+    }
+
+    async fn import(&mut self, stored: &Offsets, pending: &BTreeSet<Uuid>) -> Result<(), BackupError> {
+        let missing = pending - &self.imported;
+        if !missing.is_empty() {
+            let before = export::collect(self.shard, stored, &self.imported).await?;
+            before.share_error.map_or(Ok(()), Err)?;
+            import(self.shard, before.offsets, &missing).await?;
+            self.imported.extend(missing);
+        }
+        Ok(())
+    }
+
+    async fn import_in_drill(&mut self, image: &Image, pending: BTreeSet<Uuid>) -> Result<(), BackupError> {
+        let (shard, index) = (self.shard, self.shard.id.index);
+        self.duty.record_success(None);
+        let (recorded, missing): (BTreeSet<_>, _) =
+            pending.iter().partition(|id| drill::has_imported(image, **id, index));
+        self.imported.extend(recorded);
+        if !missing.is_empty() {
+            let stored =
+                self.duty.read().await?.map(|object| OffsetsBackup::decode(&object.bytes)).transpose();
+            let stored = stored.map_err(|error| unreadable_offsets(&shard.backups.bucket, index, &error))?;
+            self.import(&stored.unwrap_or_default().offsets, &pending).await?;
+        }
+        for id in missing {
+            drill::record_import(shard, id).await?;
+        }
+        self.confirm(pending).await
+    }
+
+    fn describe_lost(&self, image: &Image, offsets: &Offsets) -> Option<String> {
+        let lost =
+            offsets.iter().filter(|(key, offset)| offset.is_lost && image.topics.contains_key(&key.topic));
+        let (groups, index) = (BTreeSet::from_iter(lost.map(|(key, _)| &key.group)), self.shard.id.index);
+        Some(format!(
+            "{CONSUMER_OFFSETS}-{index} has lost its log, and only {} in {} has the offsets of {} of its groups, such as {:?}. To \
+             get them back, stop all nodes and run 'quorate consensus restore --from-bucket'. To give them up, delete that object",
+            keys::offsets_backup(index),
+            self.shard.backups.bucket.location(),
+            groups.len(),
+            groups.first()?
+        ))
     }
 
     /// A missing object counts as an empty one of `writer`, so that a shard without offsets writes none.

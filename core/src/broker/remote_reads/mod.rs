@@ -168,8 +168,8 @@ impl RemoteReads {
         let now = node.runtime.clock.now();
         let has_offsets = |log: &Arc<RemoteLog>| log.log_start() <= from && local_start <= log.end();
         let log = replica.remote_log().filter(has_offsets).or_else(|| {
-            // A leader attaches its manifest in a moment, unless the bucket refuses its fence.
-            let may_load = !replica.progress().leads || bucket.problem().is_some();
+            // A leader attaches its manifest in a moment, unless it may not write its fence, or the bucket refuses that.
+            let may_load = !replica.progress().leads || bucket.check().is_err() || bucket.problem().is_some();
             let tiered_epoch = node.image().tiered.epoch(partition.topic)?;
             self.manifests.get((partition, tiered_epoch), has_offsets, may_load, now)
         });

@@ -25,7 +25,7 @@ use crate::{
     partition::{
         replica::{MirrorPosition, PartitionMirror, Replica},
         settings::Settings,
-        tier_settings::TierSettings,
+        tier_settings::BucketUse,
     },
 };
 
@@ -94,7 +94,7 @@ impl DormantReplicas {
         let settings = self.settings.entry(topic.id).or_insert_with(of_topic).clone();
         let load = Load { partition, topic: topic.name.clone(), settings };
         let replica = loader::create_in(replication, &directory, &load)?;
-        replica.set_tiering(TierSettings::of(
+        replica.set_tiering(BucketUse::of(
             image,
             topic,
             replication.node.id(),

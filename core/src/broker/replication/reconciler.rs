@@ -38,7 +38,7 @@ use crate::{
     partition::{
         replica::{PartitionMirror, Replica},
         settings::Settings,
-        tier_settings::TierSettings,
+        tier_settings::BucketUse,
     },
 };
 
@@ -431,7 +431,7 @@ impl Reconciler {
     }
 
     fn add(&mut self, replica: &Arc<Replica>, placed: Placement<'_>) {
-        replica.set_tiering(self.tier_settings(placed.topic));
+        replica.set_tiering(self.bucket_use(placed.topic));
         self.replication.partitions.insert(replica.clone());
         self.apply_state(replica, placed);
     }
@@ -483,20 +483,20 @@ impl Reconciler {
 
     fn reconfigure(&mut self, topic: &Topic) {
         self.settings.remove(&topic.id);
-        let tier_settings = self.tier_settings(topic);
+        let bucket_use = self.bucket_use(topic);
         for (partition, wanted) in partitions(topic) {
-            if tier_settings.is_some() && self.replication.partitions.is_dormant(partition) {
+            if bucket_use.is_any() && self.replication.partitions.is_dormant(partition) {
                 drop(self.replication.replica(partition));
             }
             if let Some(replica) = self.replication.partitions.get(partition) {
                 replica.reconfigure(self.settings(topic), wanted.partition_epoch);
-                replica.set_tiering(tier_settings);
+                replica.set_tiering(bucket_use);
             }
         }
     }
 
-    fn tier_settings(&self, topic: &Topic) -> Option<TierSettings> {
-        TierSettings::of(&self.applied, topic, self.node.id(), &self.node.config.file)
+    fn bucket_use(&self, topic: &Topic) -> BucketUse {
+        BucketUse::of(&self.applied, topic, self.node.id(), &self.node.config.file)
     }
 
     fn apply_durable_configs(&mut self) {

@@ -25,6 +25,7 @@ use crate::{
         Image,
         image::{Partition, Topic},
         internal_topics::is_internal,
+        tiered::is_backed_up,
         version::{self, MetadataVersion},
     },
 };
@@ -208,11 +209,12 @@ impl<'a> Placement<'a> {
     }
 
     /// Leaders of older releases announce nothing, and coordinators hold the replicas of their topics. The bucket may have
-    /// records of an empty tiered replica.
+    /// records of an empty replica.
     pub(super) fn may_be_dormant(&self) -> bool {
         version::of(self.image) >= MetadataVersion::DormantReplicas
             && !is_internal(&self.topic.name)
             && self.image.tiered.epoch(self.topic.id).is_none()
+            && !is_backed_up(self.image, self.topic)
     }
 
     fn priority(&self) -> Priority {

@@ -108,6 +108,6 @@ async fn read_revision(bucket: &Bucket, owner: Owner) -> Result<Option<(Revision
 fn replaced(own: Revision, found: Revision) -> Problem {
     match found.leader_epoch > own.leader_epoch {
         true => Problem::Deposed(found.leader_epoch),
-        false => Problem::Replaced(found.leader_epoch),
+        false => Problem::Replaced,
     }
 }

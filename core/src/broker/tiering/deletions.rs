@@ -1,4 +1,4 @@
-//! Deletes the objects that no manifest will refer to again, after `quorate.tiered.delete.delay.ms`.
+//! Deletes the objects that no manifest will refer to again, after `quorate.tiered.delete.delay.ms` and the pause of the cleanup.
 //!
 //! The delay lets reads of an expired segment complete, and a PUT of a failed upload arrive. The queue outlives a leadership,
 //! but not the process: the next leader's sweep finds the rest.
@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use super::status::UploadCounters;
 use crate::{
     broker::{bucket::Bucket, node::NodeContext},
-    metadata::configs::keys,
+    metadata::{configs::keys, settings::is_cleanup_paused},
     runtime::{Backoff, Moment},
     tiered::{
         manifest::{ObjectName, Owner},
@@ -104,6 +104,8 @@ impl Deletions {
         let mut failures = 0;
         loop {
             self.wait_until_due().await;
+            // The sender is a field of the node, so that the channel stays open.
+            let _ = self.node.applied().wait_for(|_| !is_cleanup_paused(&self.node.image())).await;
             self.bucket.available().await;
             let Some(error) = self.delete_due().await else {
                 failures = 0;

@@ -10,6 +10,7 @@
 
 mod commit;
 mod deletions;
+pub(super) mod disabling;
 mod leadership;
 mod limits;
 mod problem;

@@ -11,16 +11,16 @@ use crate::{
 const START_AGAIN: &str = "or give up the topic's records in the bucket: set remote.storage.enable=false with \
                            remote.log.delete.on.disable=true, and enable it again";
 
+const REPAIR: &str = "'quorate bucket verify --repair FILE' rebuilds a manifest. Restore other objects from the bucket's versions \
+                      or a copy";
+
 #[derive(Clone, Debug, Error)]
 pub(super) enum Problem {
     #[error("requests to the bucket fail: {0}. Check the permissions and the quota of the credentials")]
     Store(#[from] StoreError),
-    #[error(
-        "{key} is missing from the bucket. Restore it from the bucket's versions or a copy, and check that no lifecycle rule \
-         expires objects; {START_AGAIN}"
-    )]
+    #[error("{key} is missing from the bucket. Check that no lifecycle rule expires objects. {REPAIR}")]
     Missing { key: String },
-    #[error("{key} cannot be read: {error}. Restore it from the bucket's versions or a copy; {START_AGAIN}")]
+    #[error("{key} cannot be read: {error}. {REPAIR}")]
     Damaged { key: String, error: FormatError },
     #[error(
         "{key} has format {format} of a newer release. Upgrade this broker, or move the leadership to an upgraded one"
@@ -32,16 +32,15 @@ pub(super) enum Problem {
     Foreign { cluster: String },
     #[error(
         "the manifest has the higher leader epoch {0}, so another broker leads. If this lasts, check this broker's connection \
-         to the controller, and that no copy of this cluster uses the same quorate.tiered.url"
+         to the controller"
     )]
     Deposed(LeaderEpoch),
+    /// The writer fences it again.
+    #[error("the manifest was replaced")]
+    Replaced,
     #[error(
-        "the manifest was replaced by one of leader epoch {0} that this leader has not written. Stop the program or the copy of \
-         this cluster that writes to the bucket, then restart this broker"
-    )]
-    Replaced(LeaderEpoch),
-    #[error(
-        "the log does not continue the records in the bucket: {0}. Move the leadership to another replica; {START_AGAIN}"
+        "the log does not continue the records in the bucket: {0}. Run 'quorate bucket verify --repair FILE', or move the \
+         leadership to another replica; {START_AGAIN}"
     )]
     Diverged(String),
     #[error("{0}. Lower retention.ms or retention.bytes, and raise segment.bytes")]
@@ -60,7 +59,7 @@ pub(super) enum Problem {
 impl Problem {
     /// Returns whether the leader stops for the rest of its epoch.
     pub(super) fn is_final(&self) -> bool {
-        matches!(self, Self::Foreign { .. } | Self::Deposed(_) | Self::Replaced(_))
+        matches!(self, Self::Foreign { .. } | Self::Deposed(_))
     }
 }
 

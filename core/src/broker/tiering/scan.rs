@@ -197,7 +197,9 @@ impl Led {
     }
 
     fn sweep_if_due(&mut self, context: &Arc<Context>, inspected: &Inspected, interval: Duration) {
-        let Some(remote) = &inspected.remote else { return };
+        let Some(remote) = inspected.remote.as_ref().filter(|_| context.bucket.check().is_ok()) else {
+            return;
+        };
         let has_predecessor = !self.has_swept && remote.revision().writer > 1;
         let is_early = has_predecessor || self.leadership.has_orphans.load(Relaxed);
         let (delay, now) =

@@ -5,7 +5,7 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 use super::leadership::{Context, Leadership};
 use crate::tiered::{
     keys,
-    manifest::{ObjectName, RemoteLog},
+    manifest::ObjectName,
     store::{Depth, StoreError},
 };
 
@@ -48,7 +48,7 @@ async fn sweep(context: &Context, leadership: &Leadership) -> Result<(), StoreEr
     for _ in 0..PAGES_MAX {
         let page = context.bucket.list(&prefix, Depth::All, token.as_deref()).await?;
         let names = page.keys.iter().filter_map(|key| ObjectName::parse(key.strip_prefix(&prefix)?));
-        if !context.deletions.add(owner, names.filter(|name| is_orphan(&log, name))) {
+        if !context.deletions.add(owner, names.filter(|name| log.supersedes(name))) {
             leadership.has_orphans.store(true, Relaxed);
             break;
         }
@@ -60,19 +60,11 @@ async fn sweep(context: &Context, leadership: &Leadership) -> Result<(), StoreEr
     Ok(())
 }
 
-/// Returns whether neither a committed manifest nor any of its successors refers to an object. Earlier writers are fenced, and
-/// the manifest's own writer has given up the attempts before its last committed one.
-fn is_orphan(log: &RemoteLog, name: &ObjectName) -> bool {
-    let is_settled = (name.writer, name.attempt) < (log.revision().writer, log.settled_attempts());
-    is_settled && !log.references(name)
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::{
         ids::{LeaderEpoch, Offset, PartitionId},
-        tiered::manifest::{ObjectKind, Owner, RemoteSegment},
+        tiered::manifest::{ObjectKind, Owner, RemoteLog, RemoteSegment},
     };
 
     #[test]
@@ -88,11 +80,12 @@ mod tests {
             ("committed", segment(10, 2, 1), false),
             ("of the deposed writer", segment(10, 1, 1), true),
             ("abandoned", segment(10, 2, 0), true),
+            ("of the deposed writer, and beyond the end", segment(20, 1, 2), false),
             ("being uploaded", segment(20, 2, 2), false),
             ("of the next writer", segment(20, 3, 0), false),
         ];
         for (case, segment, expected) in cases {
-            assert_eq!(is_orphan(&log, &segment.name(ObjectKind::Log)), expected, "{case}");
+            assert_eq!(log.supersedes(&segment.name(ObjectKind::Log)), expected, "{case}");
         }
     }
 }

@@ -204,6 +204,8 @@ impl TieredCluster {
         cluster.configure = |config| {
             let file = [
                 ("quorate.tiered.url", "file:///bucket".to_owned()),
+                ("quorate.tiered.owner.timeout.ms", "1000".to_owned()),
+                ("quorate.tiered.backup.interval.ms", "1000".to_owned()),
                 ("quorate.tiered.segment.ms", "1000".to_owned()),
                 ("quorate.tiered.delete.delay.ms", DELETE_DELAY.as_millis().to_string()),
                 ("log.retention.check.interval.ms", "1000".to_owned()),

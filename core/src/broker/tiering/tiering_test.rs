@@ -47,7 +47,7 @@ async fn write_two_parts(cluster: &TieredCluster) {
 async fn a_segment_costs_three_puts_and_an_idle_partition_one_listing_for_each_interval() {
     let cluster = TieredCluster::new(3, 1, &[]).await;
     let (node, _) = cluster.leader().await;
-    assert_eq!(cluster.bucket.take_requests(), ["get manifest", "put manifest"]);
+    assert_eq!(cluster.bucket.take_requests(), ["get manifest", "list", "put manifest"]);
     let index = cluster.broker(node).image().index;
     for value in ["a", "b"] {
         cluster.upload(value).await;
@@ -104,7 +104,11 @@ async fn a_commit_with_an_unknown_outcome_is_applied_once_and_keeps_its_segment(
     let (log, end) = (cluster.manifest(), cluster.replica(1).unwrap().progress().log_end.0);
     assert_eq!((remote_offsets(&cluster), cluster.unreferenced()), (Vec::from_iter(0..end), 0));
     assert_eq!((log.revision().writer, log.revision().sequence), (1, 1 + end as u64));
-    assert_eq!(i64::from(log.settled_attempts()), end, "no segment was sent twice");
+    assert_eq!(
+        i64::from(log.settled_attempts() - log.segments()[0].attempt),
+        end,
+        "no segment was sent twice"
+    );
     assert_eq!(cluster.status(1).problem, None);
 }
 

@@ -118,13 +118,13 @@ async fn store_verified(
     if (meta.base() < base && !log.segments().is_empty()) || meta.end() > end {
         return Err(unreadable(format!("its batches are not within the offsets {base} to {end}")));
     }
-    let encoded = meta.encode();
+    segment.max_timestamp = meta.max_timestamp();
+    let encoded = meta.ending_at(end).encode();
     if encoded.len() as u64 > META_BYTES_MAX {
         return Err(unreadable("its producer states and aborted transactions exceed 256 MiB"));
     }
     objects.put(segment.name(ObjectKind::Meta), encoded).await?;
 
-    segment.max_timestamp = meta.max_timestamp();
     let next = log.with_segment(segment, &upload.epochs)?;
     if let Some((name, page)) = next.new_page() {
         objects.put(name, page).await?;

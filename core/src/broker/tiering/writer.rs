@@ -13,13 +13,15 @@ use super::{
 };
 use crate::{
     broker::bucket::load::{self, LoadError},
-    ids::base64_id,
+    ids::{LeaderEpoch, base64_id},
+    metadata::tiered::ownership::is_drill,
     partition::replica::{AttachError, Tiers, UploadError},
     runtime::Moment,
     tiered::{
         keys,
-        manifest::RemoteLog,
+        manifest::{Rebuild, RemoteLog},
         segment::{META_BYTES_MAX, SegmentMeta},
+        store::{Condition, Version},
     },
 };
 
@@ -37,9 +39,11 @@ pub(super) struct Writer {
     /// `None` before the fence.
     committed: Option<Committed>,
     proposal: Option<Proposal>,
-    /// The number of uploads that this writer has begun.
+    /// The number of the next upload.
     attempts: u32,
     is_stopped: bool,
+    /// The takeover of the bucket that the last fence has applied.
+    takeover: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +66,15 @@ struct Failures {
 
 impl Writer {
     pub(super) fn new(context: Arc<Context>, leadership: Arc<Leadership>) -> Self {
-        Self { context, leadership, committed: None, proposal: None, attempts: 0, is_stopped: false }
+        Self {
+            context,
+            leadership,
+            committed: None,
+            proposal: None,
+            attempts: 0,
+            is_stopped: false,
+            takeover: 0,
+        }
     }
 
     pub(super) fn has_work(&self, tiers: &Tiers, attached: Option<&RemoteLog>) -> bool {
@@ -94,10 +106,12 @@ impl Writer {
 
     fn next_step(&self, tiers: &Tiers, attached: Option<&RemoteLog>) -> Option<Step> {
         match &self.committed {
+            _ if self.takeover != self.context.bucket.ownership().takeover => Some(Step::Fence),
             _ if self.is_stopped => None,
             _ if self.proposal.is_some() => Some(Step::Commit),
             None => Some(Step::Fence),
             Some(committed) if !committed.is(attached) => Some(Step::Attach),
+            Some(_) if is_drill(&self.context.node.image()) => None,
             Some(_) if self.leadership.is_reload_requested.load(Relaxed) => Some(Step::Reload),
             Some(committed) if tiers.log_start > committed.log.log_start() => Some(Step::FollowLogStart),
             Some(_) => tiers.is_upload_due.then_some(Step::Upload),
@@ -113,9 +127,10 @@ impl Writer {
         };
         let _turn = turns.acquire().await;
         // During an outage all partitions wait here, without a timer, and read no disk.
-        context.bucket.available().await;
+        context.bucket.available_or_drill().await;
         let tiers = self.leadership.tiers().ok_or(Problem::Ended)?;
         match step {
+            Step::Fence if is_drill(&context.node.image()) => self.load(&tiers).await,
             Step::Commit => self.commit().await,
             Step::Fence => self.fence(&tiers).await,
             Step::Attach => self.attach(&tiers).await,
@@ -159,25 +174,48 @@ impl Writer {
     }
 
     async fn fence(&mut self, tiers: &Tiers) -> Result<(), Problem> {
-        let (bucket, owner) = (&self.context.bucket, self.leadership.owner);
-        let (log, previous) = match load::load_versioned(bucket, owner.partition, owner.tiered_epoch).await? {
-            Some((found, _)) if found.owner() != owner => {
-                return Err(Problem::Foreign { cluster: base64_id(found.owner().cluster) });
+        let (context, epoch) = (self.context.clone(), self.leadership.epoch);
+        (self.committed, self.proposal, self.is_stopped) = (None, None, false);
+        self.takeover = context.bucket.ownership().takeover;
+        let (log, version) = self.stored(tiers).await?;
+        let (writer_id, previous) =
+            (context.node.runtime.rng.next_u64(), version.map(|version| (log.revision(), version)));
+        let fenced = if self.takeover == 0 || self.takeover == log.takeover() {
+            log.fenced(epoch, writer_id)?
+        } else {
+            let (rebuilt, pages) = log.rebuilt(&own_part(&log, tiers, epoch), writer_id)?;
+            for (name, page) in pages {
+                context.bucket.put(&name.key(log.owner()), page, Condition::None).await?;
             }
-            Some((found, version)) => {
-                let previous = (found.revision(), version);
-                (load::load_pages(bucket, found).await?, Some(previous))
-            }
-            None if may_create_manifest(tiers) => {
-                (RemoteLog::empty(owner, &self.leadership.replica.topic, tiers.log_start), None)
-            }
-            None => {
-                return Err(Problem::Missing { key: keys::manifest(owner.partition, owner.tiered_epoch) });
-            }
+            rebuilt.with_takeover(self.takeover)
         };
-        let fenced = log.fenced(self.leadership.epoch, self.context.node.runtime.rng.next_u64())?;
+        // The number of a writer returns if an older manifest is put back. Its keys must not.
+        self.attempts = fenced.settled_attempts() + context.node.runtime.rng.below(1 << 30) as u32;
         self.proposal = Some(Proposal::new(fenced, previous));
         self.commit().await
+    }
+
+    /// Takes the manifest without a fence, for a drill.
+    async fn load(&mut self, tiers: &Tiers) -> Result<(), Problem> {
+        self.takeover = self.context.bucket.ownership().takeover;
+        let (log, version) = self.stored(tiers).await?;
+        self.committed = Some(Committed { log: Arc::new(log), version: version.unwrap_or_default() });
+        Ok(())
+    }
+
+    /// Returns the manifest, without a version if the partition has never had one.
+    async fn stored(&self, tiers: &Tiers) -> Result<(RemoteLog, Option<Version>), Problem> {
+        let (bucket, owner) = (&self.context.bucket, self.leadership.owner);
+        match load::load_versioned(bucket, owner.partition, owner.tiered_epoch).await? {
+            Some((found, _)) if found.owner() != owner => {
+                Err(Problem::Foreign { cluster: base64_id(found.owner().cluster) })
+            }
+            Some((found, version)) => Ok((load::load_pages(bucket, found).await?, Some(version))),
+            None if may_create_manifest(tiers) && !load::has_segments(bucket, owner).await? => {
+                Ok((RemoteLog::empty(owner, &self.leadership.replica.topic, tiers.log_start), None))
+            }
+            None => Err(Problem::Missing { key: keys::manifest(owner.partition, owner.tiered_epoch) }),
+        }
     }
 
     async fn commit(&mut self) -> Result<(), Problem> {
@@ -189,8 +227,8 @@ impl Writer {
         let Some(proposal) = &mut self.proposal else { return Ok(()) };
         match proposal.send(&self.context.bucket).await {
             Ok(committed) => self.complete(committed),
-            // The previous leader has committed once more. The next step fences that manifest.
-            Err(Problem::Replaced(_)) if self.committed.is_none() => self.proposal = None,
+            // The previous leader has committed once more, or the manifest was repaired. The next step fences it.
+            Err(Problem::Replaced) => (self.committed, self.proposal) = (None, None),
             Err(unknown) => return Err(unknown),
         }
         Ok(())
@@ -238,8 +276,11 @@ impl Writer {
         }
     }
 
-    async fn reload(&self) -> Result<(), Problem> {
-        self.committed()?.verify(&self.context.bucket).await?;
+    async fn reload(&mut self) -> Result<(), Problem> {
+        match self.committed()?.verify(&self.context.bucket).await {
+            Err(Problem::Replaced) => self.committed = None,
+            verified => verified?,
+        }
         self.leadership.is_reload_requested.store(false, Relaxed);
         Ok(())
     }
@@ -277,4 +318,18 @@ impl Writer {
 /// A manifest that lacked records of the bucket would make them orphans, and consumers would skip them.
 fn may_create_manifest(tiers: &Tiers) -> bool {
     !tiers.has_remote_only_records && tiers.tiered_end.is_none_or(|end| end <= tiers.log_start)
+}
+
+/// Returns the manifest without what another owner has done to it, as far as this log can replace that. A held leader may lack
+/// records of its own cluster, and takes the manifest as it is.
+fn own_part(log: &RemoteLog, tiers: &Tiers, epoch: LeaderEpoch) -> Rebuild {
+    let mut own = Rebuild::of(log);
+    own.leader_epoch = epoch;
+    if !tiers.is_recovering {
+        let end =
+            tiers.tiered_end.filter(|_| log.log_start() <= tiers.local_start).unwrap_or(tiers.local_start);
+        own.log_start = own.log_start.min(end);
+        own.segments.retain(|segment| segment.base < end && log.log_start() < end);
+    }
+    own
 }

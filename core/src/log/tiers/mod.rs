@@ -122,6 +122,11 @@ impl Log {
         self.tiers.is_some()
     }
 
+    /// The tiered epoch in which the bucket has records that the disk lacks.
+    pub(crate) fn remote_only_epoch(&self) -> Option<u32> {
+        self.tiers.as_ref().filter(|_| self.has_remote_only_records()).map(|tiers| tiers.tiered_epoch)
+    }
+
     /// `None` until the log is confirmed.
     pub(crate) fn tiered_end(&self) -> Option<Offset> {
         self.tiers.as_ref()?.tiered_end

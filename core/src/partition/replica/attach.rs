@@ -187,7 +187,7 @@ impl State {
         let may_have_existed = self.log.has_dir() || is_loss_between(LeaderEpoch(0), wanted.leader_epoch);
         let may_be_lost =
             wanted.replicas.len() == 1 && self.log.end_offset() == Offset(0) && may_have_existed;
-        self.tiers.is_some() && (wanted.recovering || may_be_lost)
+        self.tiers.as_ref().is_some_and(|tiers| !tiers.is_frozen) && (wanted.recovering || may_be_lost)
     }
 
     /// Returns whether the leader is held, or the reason why it cannot attach this manifest.

@@ -2,6 +2,7 @@
 //! progress. A replica has no task: the node's tasks take long work from the [`WorkQueues`].
 
 mod attach;
+mod backup;
 mod clean;
 mod close;
 mod committed;
@@ -158,6 +159,8 @@ struct State {
     reserve: ReserveUse,
     mirror: ReplicaMirror,
     tiers: Option<Box<ReplicaTiers>>,
+    /// See [`backup`].
+    is_backed_up: bool,
     /// The partition epoch in the image of the settings, see [`Replica::reconfigure`].
     settings_epoch: PartitionEpoch,
     /// See [`offset_order`].
@@ -217,6 +220,7 @@ impl Replica {
             reserve: ReserveUse::of(&topic),
             mirror: ReplicaMirror::default(),
             tiers: None,
+            is_backed_up: false,
             settings_epoch: PartitionEpoch(0),
             has_unordered_offsets: false,
         };
@@ -337,7 +341,7 @@ impl Replica {
                 state.log.assign_epoch_start_offset(wanted.leader_epoch);
                 let limits = self.settings.load().leader;
                 let mut leader = LeaderState::begin(self.node, wanted, start, limits, now, active);
-                if state.awaits_manifest(wanted) {
+                if state.awaits_manifest(wanted) || state.awaits_backup(wanted, &self.settings.load()) {
                     leader.hold();
                 }
                 tracing::debug!(

@@ -14,7 +14,7 @@ use super::{Replica, Role, State};
 use crate::{
     ids::{LeaderEpoch, Offset},
     log::DiskFailure,
-    partition::tier_settings::TierSettings,
+    partition::tier_settings::{BucketUse, TierSettings},
     tiered::manifest::RemoteLog,
 };
 
@@ -51,6 +51,8 @@ pub(crate) struct Tiers {
 #[derive(Clone)]
 pub(super) struct ReplicaTiers {
     pub(super) settings: TierSettings,
+    /// See [`TierSettings::frozen`].
+    pub(super) is_frozen: bool,
     /// No upload was due here before this time.
     pub(super) since_ms: i64,
     /// The manifest, on a leader that has attached it in its epoch.
@@ -77,22 +79,34 @@ impl ReplicaTiers {
 }
 
 impl Replica {
-    /// Applies the settings of a tiered topic, or `None`. It precedes the first role.
-    pub(crate) fn set_tiering(self: &Arc<Self>, settings: Option<TierSettings>) {
+    /// Applies the settings of the topic. It precedes the first role.
+    pub(crate) fn set_tiering(self: &Arc<Self>, usage: BucketUse) {
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        if state.is_stopped() || (settings.is_none() && state.tiers.is_none() && !state.log.is_tiered()) {
+        let was_backed_up = std::mem::replace(&mut state.is_backed_up, usage.is_backed_up);
+        let unknown_epoch = state.log.remote_only_epoch().filter(|epoch| *epoch > usage.last_epoch);
+        let settings = unknown_epoch.map(TierSettings::frozen).or(usage.tiers);
+        if let Role::Leader(leader) = &mut state.role
+            && was_backed_up
+            && !usage.is_any()
+        {
+            leader.release();
+        } else if state.is_stopped()
+            || (settings.is_none() && state.tiers.is_none() && !state.log.is_tiered())
+        {
             return;
         }
         state.log.set_tiered_epoch(settings.map(|settings| settings.tiered_epoch));
         state.high_watermark = state.high_watermark.max(state.log.start_offset());
         match (&mut state.tiers, settings) {
             (Some(tiers), Some(settings)) if tiers.settings.tiered_epoch == settings.tiered_epoch => {
-                (tiers.settings, tiers.requested_retention) = (settings, None);
+                (tiers.settings, tiers.is_frozen, tiers.requested_retention) =
+                    (settings, unknown_epoch.is_some(), None);
             }
             (tiers, _) => {
                 *tiers = settings.map(|settings| {
                     Box::new(ReplicaTiers {
+                        is_frozen: unknown_epoch.is_some(),
                         settings,
                         since_ms: self.clock.wall_ms(),
                         remote: None,
@@ -145,6 +159,36 @@ impl Replica {
     pub(crate) fn leader_epoch_of(&self, offset: Offset) -> LeaderEpoch {
         let epoch = self.inspect_log(|log, _| log.epochs().epoch_for_offset(offset));
         epoch.ok().flatten().unwrap_or(LeaderEpoch::NONE)
+    }
+
+    /// Returns the reason why the end of tiering would delete records within the local retention: a replica that has started from
+    /// the bucket, or was short of space, lacks them. Blocks.
+    pub(crate) fn disable_conflict(&self) -> Option<String> {
+        let mut state = self.state.lock();
+        let ReplicaTiers { settings, remote, .. } = *state.tiers.clone()?;
+        let Ok(leader) = state.leading(LeaderEpoch::NONE) else {
+            return Some("it has no leader that serves".to_owned());
+        };
+        let starts =
+            Vec::from_iter(leader.local_starts().chain([(self.node, Some(state.log.start_offset()))]));
+        let kept = match &remote {
+            Some(remote) => {
+                let limits = (settings.local_retention_ms, settings.local_retention_bytes);
+                let start = state
+                    .retention_start(remote, limits, self.clock.wall_ms())
+                    .unwrap_or(state.log.log_start());
+                // Each replica deletes its own segments, which may end inside of this one.
+                remote.segment_of(start).map_or(start, |segment| segment.end.plus(-1).max(start))
+            }
+            None => starts.iter().filter_map(|(_, start)| *start).min()?,
+        };
+        let has_uploads = state.log.tiered_end().is_none_or(|end| end > kept);
+        starts.into_iter().find_map(|(node, start)| match start {
+            None => has_uploads.then(|| format!("its replica on broker {node} is not in sync, and may lack records")),
+            Some(start) => (start > kept).then(|| {
+                format!("its replica on broker {node} lacks the records below offset {start}, which the local retention keeps")
+            }),
+        })
     }
 
     /// Makes the log start offset and the tiered end offset of a tiered replica durable. Blocks.

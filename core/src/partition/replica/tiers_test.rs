@@ -68,7 +68,7 @@ impl Tiered {
         change(&mut self.bench.settings, &mut self.tiering);
         for replica in &self.replicas {
             replica.reconfigure(self.settings, PartitionEpoch(0));
-            replica.set_tiering(Some(self.tiering));
+            replica.set_tiering(usage(Some(self.tiering), self.tiering.tiered_epoch));
         }
     }
 
@@ -190,7 +190,7 @@ impl Tiered {
         self.disks[index(node)].crash(Crash::PowerLossDuringWriteback);
         change(&self.disks[index(node)]);
         self.bench.replicas[index(node)] = self.open(node, PageCache::Lost);
-        self.at(node).set_tiering(Some(self.tiering));
+        self.at(node).set_tiering(usage(Some(self.tiering), self.tiering.tiered_epoch));
         self.at(node).apply_partition_state(&self.state, broker_epoch_of);
         assert!(!self.at(node).progress().is_out_of_service);
     }
@@ -449,7 +449,9 @@ async fn delete_records_in_the_bucket_reaches_the_followers_and_survives_a_resta
 #[tokio::test(start_paused = true)]
 async fn another_tiered_epoch_or_none_starts_at_the_local_start() {
     let mut tiered = Tiered::with_two_epochs().await;
-    tiered.at(NODES[2]).set_tiering(None);
+    tiered.at(NODES[2]).set_tiering(usage(None, 0));
+    assert_eq!(tiered.at(NODES[2]).progress().log_start, Offset(0), "the image has lost the tiered epoch");
+    tiered.at(NODES[2]).set_tiering(usage(None, 1));
     assert_eq!((tiered.at(NODES[2]).progress().log_start, tiered.at(NODES[2]).tiers()), (Offset(4), None));
     tiered.segment(&["e"]).await;
     tiered.store();
@@ -494,4 +496,8 @@ async fn a_rejected_log_start_deletes_nothing_and_reaches_no_follower() {
     let log_start = fetched.log_start;
     leader.exchange_tiers(NODES[1], &FetchPartition::new(topic, 0, Offset(2), 0), &mut fetched);
     assert_eq!((fetched.log_start, fetched.tiers), (log_start, None));
+}
+
+fn usage(tiers: Option<TierSettings>, last_epoch: u32) -> crate::partition::tier_settings::BucketUse {
+    crate::partition::tier_settings::BucketUse { tiers, last_epoch, is_backed_up: false }
 }

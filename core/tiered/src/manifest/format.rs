@@ -53,6 +53,10 @@ pub(super) struct StoredHead {
     pub(super) pages: Vec<StoredPageName>,
     #[prost(message, repeated, tag = "17")]
     pub(super) tail: Vec<StoredSegment>,
+    #[prost(uint32, tag = "18")]
+    pub(super) kept_writers: u32,
+    #[prost(fixed64, tag = "19")]
+    pub(super) takeover: u64,
 }
 
 #[derive(Message)]
@@ -126,6 +130,8 @@ impl Manifest {
                 sequence: stored.sequence,
             },
             settled_attempts: stored.settled_attempts,
+            kept_writers: stored.kept_writers,
+            takeover: stored.takeover,
             log_start: Offset(stored.log_start),
             end: Offset(stored.end),
             epochs: stored
@@ -186,6 +192,8 @@ impl RemoteLog {
             writer_id: revision.writer_id,
             sequence: revision.sequence,
             settled_attempts: self.settled_attempts(),
+            kept_writers: self.head.kept_writers,
+            takeover: self.head.takeover,
             log_start: self.log_start().0,
             end: self.end().0,
             size_bytes: self.size_bytes(),
@@ -201,13 +209,22 @@ impl RemoteLog {
     #[must_use]
     pub fn new_page(&self) -> Option<(ObjectName, Bytes)> {
         let page = self.head.pages.last().filter(|page| page.end == self.end())?;
-        let segments =
-            self.segments().last_chunk::<PAGE_SEGMENTS>()?.iter().map(StoredSegment::from).collect();
-        Some((page.name, envelope::encode(PAGE, &StoredPage { key: page.name.key(self.owner()), segments })))
+        Some((page.name, encode_page(page.name, self.owner(), self.segments().last_chunk()?)))
     }
 }
 
-fn check_head(head: &Head, tail: &[RemoteSegment]) -> Result<(), FormatError> {
+pub(super) fn encode_page(
+    name: ObjectName,
+    owner: Owner,
+    segments: &[RemoteSegment; PAGE_SEGMENTS],
+) -> Bytes {
+    envelope::encode(
+        PAGE,
+        &StoredPage { key: name.key(owner), segments: segments.iter().map(StoredSegment::from).collect() },
+    )
+}
+
+pub(super) fn check_head(head: &Head, tail: &[RemoteSegment]) -> Result<(), FormatError> {
     let is_within_limits =
         tail.len() < PAGE_SEGMENTS && head.pages.len() <= PAGES_MAX && head.epochs.len() <= EPOCHS_MAX;
     require(is_within_limits, "it exceeds the limits of a manifest")?;
@@ -237,7 +254,7 @@ fn check_head(head: &Head, tail: &[RemoteSegment]) -> Result<(), FormatError> {
 }
 
 /// Returns the end of ranges that are not empty, and follow each other from `start`.
-fn chain_end(start: Offset, mut ranges: impl Iterator<Item = (Offset, Offset)>) -> Option<Offset> {
+pub(super) fn chain_end(start: Offset, mut ranges: impl Iterator<Item = (Offset, Offset)>) -> Option<Offset> {
     ranges.try_fold(start, |expected, (base, end)| (base == expected && base < end).then_some(end))
 }
 

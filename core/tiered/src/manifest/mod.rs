@@ -10,6 +10,7 @@
 
 mod format;
 mod names;
+mod rebuild;
 mod remote_log;
 mod transitions;
 
@@ -23,6 +24,7 @@ use uuid::Uuid;
 
 pub use self::{
     names::{ObjectKind, ObjectName},
+    rebuild::Rebuild,
     remote_log::RemoteLog,
     transitions::TransitionError,
 };
@@ -78,7 +80,7 @@ pub struct RemoteSegment {
     /// The time that `retention.ms` counts from.
     pub newest_ms: i64,
     pub writer: u32,
-    /// The number of uploads that its writer has begun before.
+    /// Rises with each upload of its writer.
     pub attempt: u32,
 }
 
@@ -117,13 +119,17 @@ struct Head {
     topic_name: Arc<str>,
     revision: Revision,
     settled_attempts: u32,
+    /// See [`RemoteLog::supersedes`].
+    kept_writers: u32,
+    /// See [`RemoteLog::takeover`].
+    takeover: u64,
     log_start: Offset,
     end: Offset,
     epochs: Vec<(LeaderEpoch, Offset)>,
     pages: Vec<Page>,
 }
 
-/// A reference to a page, which has the writer and the attempt of its last segment.
+/// A reference to a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Page {
     name: ObjectName,

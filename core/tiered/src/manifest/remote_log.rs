@@ -108,6 +108,30 @@ impl RemoteLog {
         self.segments.get(self.count_below(name.base)).is_some_and(|segment| segment.name(name.kind) == *name)
     }
 
+    /// Returns whether an object is of no use: no successor of this manifest can refer to it, and its first offset is in another
+    /// segment or has expired. That is unknown for the objects from before a [rebuild](Self::rebuilt), which may be the only copy
+    /// of other records.
+    #[must_use]
+    pub fn supersedes(&self, name: &ObjectName) -> bool {
+        // Earlier writers are fenced, and the manifest's own has given up the attempts before its last committed one.
+        let is_settled = (name.writer, name.attempt) < (self.revision().writer, self.settled_attempts());
+        let is_covered = name.writer > self.head.kept_writers && name.base < self.end();
+        is_settled && is_covered && !self.references(name)
+    }
+
+    /// The [`Ownership::takeover`](crate::ownership::Ownership::takeover) that a leader has applied to the manifest.
+    #[must_use]
+    pub fn takeover(&self) -> u64 {
+        self.head.takeover
+    }
+
+    /// Records a takeover in a manifest that is not committed yet.
+    #[must_use]
+    pub fn with_takeover(mut self, takeover: u64) -> Self {
+        self.head.takeover = takeover;
+        self
+    }
+
     /// The objects that the manifest no longer needs once its log start offset is `offset`.
     pub fn objects_below(&self, offset: Offset) -> impl Iterator<Item = ObjectName> {
         let segments = self.segments.iter().take(self.count_below(offset));

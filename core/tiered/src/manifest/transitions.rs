@@ -28,6 +28,8 @@ impl RemoteLog {
             topic_name: topic_name.into(),
             revision: Revision::default(),
             settled_attempts: 0,
+            kept_writers: 0,
+            takeover: 0,
             log_start,
             end: log_start,
             epochs: Vec::new(),
@@ -93,14 +95,14 @@ impl RemoteLog {
         Self::new(head, self.segments().get(self.count_below(log_start)..).unwrap_or_default().to_vec())
     }
 
-    fn next_head(&self) -> Head {
+    pub(super) fn next_head(&self) -> Head {
         let revision = Revision { sequence: self.revision().sequence.saturating_add(1), ..self.revision() };
         Head { revision, ..self.head.clone() }
     }
 }
 
 /// The epochs that have offsets in `start..end`, each with the first of them.
-fn within(
+pub(super) fn within(
     epochs: &[(LeaderEpoch, Offset)],
     start: Offset,
     end: Offset,
@@ -111,7 +113,7 @@ fn within(
     })
 }
 
-fn extend_epochs(
+pub(super) fn extend_epochs(
     epochs: &mut Vec<(LeaderEpoch, Offset)>,
     later: impl Iterator<Item = (LeaderEpoch, Offset)>,
 ) -> Result<(), TransitionError> {

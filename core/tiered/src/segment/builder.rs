@@ -103,7 +103,11 @@ impl SegmentMetaBuilder {
             return Err(SegmentError::Aborted { first: entry.first, last: entry.last });
         }
         self.close_block();
-        Ok(SegmentMeta { index: SegmentIndex::new(self.base, self.ends, aborted), producer_snapshot })
+        Ok(SegmentMeta {
+            index: SegmentIndex::new(self.base, self.ends, aborted),
+            producer_snapshot,
+            final_gap: 0,
+        })
     }
 
     fn push_header(&mut self, part: &[u8]) -> Result<(), SegmentError> {

@@ -34,13 +34,15 @@ pub(super) struct Stored {
     pub(super) aborted_lengths: Vec<i64>,
     #[prost(bytes = "bytes", tag = "9")]
     pub(super) producer_snapshot: Bytes,
+    #[prost(uint64, tag = "10")]
+    pub(super) final_gap: u64,
 }
 
 impl SegmentMeta {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let (base, producer_snapshot) = (self.base().0, self.producer_snapshot.clone());
-        let mut stored = Stored { base, producer_snapshot, ..Stored::default() };
+        let mut stored = Stored { base, producer_snapshot, final_gap: self.final_gap, ..Stored::default() };
         let mut previous = before_first_block(base);
         for end in &self.index.ends {
             stored.block_bytes.push(end.position - previous.position);
@@ -68,7 +70,7 @@ impl SegmentMeta {
         let ends = stored.block_ends().ok_or(FormatError::Invalid("its blocks are inconsistent"))?;
         let aborted = stored.aborted().ok_or(FormatError::Invalid("its transactions are inconsistent"))?;
         let index = SegmentIndex::new(Offset(stored.base), ends, aborted);
-        Ok(Self { index, producer_snapshot: stored.producer_snapshot })
+        Ok(Self { index, producer_snapshot: stored.producer_snapshot, final_gap: stored.final_gap })
     }
 }
 

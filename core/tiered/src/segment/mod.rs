@@ -44,6 +44,8 @@ impl AbortedEntry {
 pub struct SegmentMeta {
     index: SegmentIndex,
     producer_snapshot: Bytes,
+    /// The offsets between the last batch and the next segment.
+    final_gap: u64,
 }
 
 impl SegmentMeta {
@@ -57,6 +59,18 @@ impl SegmentMeta {
     #[must_use]
     pub fn end(&self) -> Offset {
         self.index.end()
+    }
+
+    /// The end in the manifest. An earlier release has not stored it: then it is [`SegmentMeta::end`].
+    #[must_use]
+    pub fn segment_end(&self) -> Offset {
+        Offset(self.end().0.saturating_add_unsigned(self.final_gap))
+    }
+
+    /// Sets [`SegmentMeta::segment_end`].
+    #[must_use]
+    pub fn ending_at(self, end: Offset) -> Self {
+        Self { final_gap: end.0.saturating_sub(self.end().0).try_into().unwrap_or(0), ..self }
     }
 
     /// The size of the `.log`.

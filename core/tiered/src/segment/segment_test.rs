@@ -107,7 +107,7 @@ proptest! {
         blocks in vec((prop_oneof![0..999_u32, any::<u32>()], prop_oneof![0..9_i64, any::<i64>()], any::<i64>()), 0..3),
         aborted in vec((prop_oneof![0..9_i64, any::<i64>()], prop_oneof![0..3_i64, any::<i64>()]), 0..3),
     ) {
-        let stored = Stored {
+        let stored = Stored { final_gap: 0,
             base,
             block_bytes: blocks.iter().map(|block| block.0).collect(),
             block_offsets: blocks.iter().map(|block| block.1).collect(),
@@ -152,7 +152,7 @@ fn the_index_of_a_gibibyte_is_small() {
     };
     let index = SegmentIndex::new(Offset(0), (1..=4096).map(end).collect(), Vec::new());
     assert_eq!((index.bytes(), index.heap_bytes()), (1 << 30, 96 << 10));
-    assert!(SegmentMeta { index, producer_snapshot: Bytes::new() }.encode().len() < 50_000);
+    assert!(SegmentMeta { final_gap: 0, index, producer_snapshot: Bytes::new() }.encode().len() < 50_000);
 }
 
 #[test]

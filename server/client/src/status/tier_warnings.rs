@@ -48,7 +48,8 @@ pub fn tier_warnings(node: &NodeTiers) -> Vec<Warning> {
     let stale =
         is_stale.then(|| format!("the backup in the bucket is older than {}", duration(BACKUP_AGE_MAX)));
     let stale = node.backup_problem.clone().or(stale).map(|text| warning(TierRunbook::BackupStale, text));
-    [stopped, lagging, stale].into_iter().flatten().collect()
+    let rival = node.rival.clone().map(|text| warning(TierRunbook::BucketUnavailable, text));
+    [rival, stopped, lagging, stale].into_iter().flatten().collect()
 }
 
 #[cfg(test)]

@@ -66,6 +66,9 @@ pub(crate) struct RestoreArgs {
     /// then FILE; with two, BACKUP replaces the metadata in the bucket
     #[arg(long)]
     pub(crate) from_bucket: bool,
+    /// Rehearse the restore beside the running cluster: the new one reads the bucket, and never writes to it
+    #[arg(long, requires = "from_bucket")]
+    pub(crate) drill: bool,
     /// The number of the new generation, above every one that the cluster has had [default: 10 above the backup's]
     #[arg(long, value_name = "N")]
     pub(crate) generation: Option<u64>,

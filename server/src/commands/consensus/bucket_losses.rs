@@ -8,7 +8,7 @@ use std::{
 use chrono::DateTime;
 use quorate_client::terminal::{json, plural::plural, units};
 use quorate_core::{
-    broker::bucket_restore::BucketBackup,
+    broker::{bucket::inspection::Inspection, bucket_restore::BucketBackup},
     ids::PartitionId,
     metadata::{
         Image,
@@ -17,12 +17,13 @@ use quorate_core::{
         },
         image::Topic,
         internal_topics::is_internal,
+        tiered::is_backed_up,
     },
 };
 use serde_json::{Value, json};
 
 use super::summary::{LISTED_MAX, print_list};
-use crate::config::ServerConfig;
+use crate::{commands::bucket, config::ServerConfig};
 
 /// The partitions of a topic whose ends are listed.
 const ENDS_MAX: usize = 8;
@@ -30,13 +31,22 @@ const ENDS_MAX: usize = 8;
 const RECENT_WRITE_MS: i64 = 600_000;
 
 /// `image` is the origin of the restored generation.
-pub(super) fn print(backup: &BucketBackup, image: &Image, config: &ServerConfig, now_ms: i64) {
+pub(super) fn print(
+    backup: &BucketBackup,
+    image: &Image,
+    config: &ServerConfig,
+    is_drill: bool,
+    now_ms: i64,
+) {
     outputln!("The metadata is from {}.", time(backup.metadata.created_ms, now_ms));
     let topics = image.names.keys().filter(|name| !is_internal(name)).filter_map(|name| image.topic(name));
     let (tiered, local): (Vec<_>, Vec<_>) = topics.partition(|topic| image.tiered.epoch(topic.id).is_some());
+    let (backed_up, local): (Vec<_>, Vec<_>) =
+        local.into_iter().partition(|topic| is_backed_up(image, topic));
     json::print(json!({
         "metadata_created_ms": backup.metadata.created_ms,
         "tiered_topics": Value::from_iter(tiered.iter().map(|topic| topic_json(backup, topic))),
+        "backed_up_topics": Value::from_iter(backed_up.iter().map(|topic| topic_json(backup, topic))),
         "empty_topics": Vec::from_iter(local.iter().map(|topic| topic.name.to_string())),
         "lost_credential_count": backup.omitted_credentials,
         "unknown_prefixes": Value::from_iter(backup.unknown.iter().map(|(prefix, name)| json!({ "prefix": prefix, "topic": name }))),
@@ -48,6 +58,21 @@ pub(super) fn print(backup: &BucketBackup, image: &Image, config: &ServerConfig,
     if tiered.len() > LISTED_MAX {
         outputln!("  and {}", plural(tiered.len() - LISTED_MAX, "more topic"));
     }
+    bucket::print_faults(&backup.inspections, image);
+    if backup.inspections.iter().any(Inspection::needs_repair) {
+        outputln!(
+            "{}",
+            match is_drill {
+                true =>
+                    "A drill repairs no manifest, so these partitions may not serve: run 'quorate bucket verify --repair'.",
+                false => "The restore rebuilds these manifests from the segments that exist.",
+            }
+        );
+    }
+    print_list(
+        "Compacted topics return from their backups",
+        backed_up.iter().map(|topic| describe_topic(backup, topic, now_ms)),
+    );
     print_list("Topics that are not tiered return empty", local.iter().map(|topic| &topic.name));
     print_offsets(backup, image, now_ms);
     outputln!(
@@ -64,7 +89,7 @@ pub(super) fn print(backup: &BucketBackup, image: &Image, config: &ServerConfig,
         None => prefix.clone(),
     });
     print_list("Prefixes that the metadata lacks, which are neither restored nor deleted", unknown);
-    warn_of_recent_writes(backup, now_ms);
+    warn_of_recent_writes(backup, is_drill, now_ms);
 }
 
 fn topic_json(backup: &BucketBackup, topic: &Topic) -> Value {
@@ -147,12 +172,14 @@ fn print_credentials(backup: &BucketBackup, config: &ServerConfig) {
     );
 }
 
-fn warn_of_recent_writes(backup: &BucketBackup, now_ms: i64) {
+fn warn_of_recent_writes(backup: &BucketBackup, is_drill: bool, now_ms: i64) {
     let offsets = backup.offsets.values().map(|shard| shard.created_ms);
     let records = backup.partitions.values().filter_map(|log| log.newest_ms);
     let latest = offsets.chain(records).fold(backup.metadata.created_ms, i64::max);
     json::print(json!({ "last_write_ms": latest }));
-    if now_ms.saturating_sub(latest) < RECENT_WRITE_MS {
+    if is_drill {
+        outputln!("This is a drill: the new cluster reads the bucket, and never writes to it.");
+    } else if now_ms.saturating_sub(latest) < RECENT_WRITE_MS {
         outputln!(
             "Warning: the cluster was still running at {}. Make sure that all its nodes are stopped: the restored cluster takes \
              over the bucket.",

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use quorate_consensus::runtime::{Clock, Runtime};
+use quorate_consensus::runtime::Clock;
 use quorate_core::{
-    broker::{bucket::Bucket, bucket_restore::BucketBackup},
-    metadata::{backup::Backup, configs::keys::QUORATE_TIERED_URL},
+    broker::bucket_restore::{BucketBackup, check_owner_has_stopped},
+    metadata::backup::Backup,
 };
 
 use super::{
@@ -14,7 +14,11 @@ use super::{
     local_node::{LocalNode, configured_log},
     restore, summary,
 };
-use crate::{config::ServerConfig, node, process::exit::Failure};
+use crate::{
+    commands::bucket::{open, with_bucket},
+    config::ServerConfig,
+    process::exit::Failure,
+};
 
 /// Runs the command. A single path is the configuration, and of two the first is a backup of the metadata.
 ///
@@ -27,51 +31,50 @@ pub(super) fn run(args: &RestoreArgs) -> Result<(), Failure> {
         (config, _) => (None, config.as_deref()),
     };
     let config = restore::controller_config(config, args)?;
-    let backup = read(&config, file.clone())?;
+    let mut backup = read(&config, file.clone())?;
+    if args.drill {
+        backup.make_drill();
+    }
     let (generation, image) =
         backup.plan(configured_log(&config)?, restore::absent(args), args.generation)?;
     summary::print_plan(&generation, &image)?;
-    bucket_losses::print(&backup, &image, &config, Clock::system().wall_ms());
+    bucket_losses::print(&backup, &image, &config, args.drill, Clock::system().wall_ms());
     if args.loss.dry_run {
         return restore::end_dry_run(&config, &image);
     }
     LocalNode::run(config, async |local| {
         let plan = restore::check(&local, generation, image, args).await?;
-        // Even on empty disks the restore takes the bucket from a cluster that this node may not reach.
-        summary::confirm(&args.loss)?;
-        let again = BucketBackup::read(&open(&local.config, &local.runtime)?, file).await?;
-        if let Some(key) = again.changed_since(&backup) {
-            return Err(Failure::new(format!(
-                "the cluster still writes to the bucket: {key} has just changed. Stop all its nodes, and repeat this command"
-            )));
+        if !args.drill {
+            take_bucket(&local, args, &backup, file).await?;
         }
         restore::prepare(&local, &plan).await
     })
 }
 
+/// Even on empty disks the restore takes the bucket from a cluster that this node may not reach.
+async fn take_bucket(
+    local: &LocalNode,
+    args: &RestoreArgs,
+    backup: &BucketBackup,
+    file: Option<Backup>,
+) -> Result<(), Failure> {
+    summary::confirm(&args.loss)?;
+    let bucket = open(&local.config, &local.runtime)?;
+    check_owner_has_stopped(&bucket, &local.runtime).await?;
+    // Brokers upload without a controller, and an earlier release answers no challenge.
+    if let Some(key) = BucketBackup::read(&bucket, file).await?.changed_since(backup) {
+        return Err(Failure::new(format!(
+            "the cluster still writes to the bucket: {key} has just changed. Stop all its nodes, and repeat this command"
+        )));
+    }
+    Ok(backup.repair(&bucket, &local.runtime).await?)
+}
+
 /// Locks no directory, because the node may be running during a dry run.
 fn read(config: &ServerConfig, file: Option<Backup>) -> Result<BucketBackup, Failure> {
-    let executor =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
-    let backup = executor.block_on(async {
-        let bucket = open(config, &Runtime::real())?;
-        Ok::<_, Failure>(BucketBackup::read(&bucket, file.clone()).await?)
-    });
-    // A read of a hanging volume would block the drop.
-    executor.shutdown_background();
-    let backup = backup?;
+    let backup = with_bucket(config, async |bucket, _| Ok(BucketBackup::read(bucket, file.clone()).await?))?;
     if file.is_none() {
         restore::print_content(&backup.metadata.image);
     }
     Ok(backup)
-}
-
-fn open(config: &ServerConfig, runtime: &Runtime) -> Result<Bucket, Failure> {
-    let store = node::object_store(config).map_err(Failure::Config)?.ok_or_else(|| {
-        Failure::config(format!(
-            "--from-bucket needs {}: set it as in the lost cluster",
-            QUORATE_TIERED_URL.name
-        ))
-    })?;
-    Ok(Bucket::standalone(store, runtime))
 }

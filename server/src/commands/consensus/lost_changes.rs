@@ -8,6 +8,7 @@ use quorate_core::metadata::{
     configs::keys::QUORATE_LOG_CLEANUP_PAUSED,
     generation::Generation,
     image::{Configs, Topic},
+    tiered::ownership,
 };
 use serde_json::{Value, json};
 
@@ -105,18 +106,21 @@ fn of_configs(subject: Subject<'_>, own: &Configs, current: Option<&Configs>) ->
         (_, None) => "all brokers".to_owned(),
     };
     let keys: BTreeSet<&String> = own.keys().chain(current.into_iter().flat_map(Configs::keys)).collect();
-    let changes = keys.into_iter().filter(|key| *key != QUORATE_LOG_CLEANUP_PAUSED.name).filter_map(|key| {
-        let values = [own.get(key), current.and_then(|current| current.get(key))];
-        let [here, there] = values.map(|value| match value {
-            None => "not set".to_owned(),
-            Some(_) if is_secret(key) => "set".to_owned(),
-            Some(value) => value.escape_debug().to_string(),
+    let changes = keys
+        .into_iter()
+        .filter(|key| ![QUORATE_LOG_CLEANUP_PAUSED.name, ownership::TOKENS].contains(&key.as_str()))
+        .filter_map(|key| {
+            let values = [own.get(key), current.and_then(|current| current.get(key))];
+            let [here, there] = values.map(|value| match value {
+                None => "not set".to_owned(),
+                Some(_) if is_secret(key) => "set".to_owned(),
+                Some(value) => value.escape_debug().to_string(),
+            });
+            (here != there).then(|| {
+                let line = format!("{title}: {} is {here} here, {there} in the cluster", key.escape_debug());
+                let values = values.map(|value| json!(value.filter(|_| !is_secret(key))));
+                Change::new(line, "config", Some(subject), Some(key), values)
+            })
         });
-        (here != there).then(|| {
-            let line = format!("{title}: {} is {here} here, {there} in the cluster", key.escape_debug());
-            let values = values.map(|value| json!(value.filter(|_| !is_secret(key))));
-            Change::new(line, "config", Some(subject), Some(key), values)
-        })
-    });
     changes.collect()
 }

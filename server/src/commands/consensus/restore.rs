@@ -38,8 +38,7 @@ pub(super) fn run(path: &Path, args: &RestoreArgs) -> Result<(), Failure> {
     summary::print_plan(&generation, &image)?;
     if image.tiered.bucket.is_some() {
         outputln!(
-            "If the disks are lost, add --from-bucket: otherwise the cluster starts without the offsets of groups, and replaces \
-             their backups in the bucket."
+            "If the disks are lost, add --from-bucket: otherwise the cluster starts without the offsets of groups."
         );
     }
     if args.loss.dry_run {

@@ -101,7 +101,8 @@ fn the_prefix_of_another_cluster() {
     wait_for_backups(&owner);
     owner.ids().into_iter().for_each(|id| owner.node(id).kill());
     let contents = || {
-        let keys = server.objects().into_keys().filter(|key| !key.starts_with("probes/"));
+        let keys =
+            server.objects().into_keys().filter(|key| !key.starts_with("probes/") && key != "challenge");
         Vec::from_iter(keys.map(|key| (server.get(&key), key)))
     };
     let before = contents();

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{
-    ConfigScope::{ClusterWide, ReadOnly},
-    Kind::{Boolean, Int, Long, Text},
+    ConfigScope::{ClusterOnly, ClusterWide, ReadOnly},
+    Kind::{Boolean, Int, List, Long, Text},
     MAX, key,
 };
 
@@ -38,7 +38,7 @@ keys! {
     /// a restored cluster has no SCRAM users.
     QUORATE_TIERED_BACKUP_CREDENTIALS: bool = key("quorate.tiered.backup.credentials", Boolean, Some("false"), ReadOnly);
 
-    /// Interval at which changed offsets of groups are uploaded, in milliseconds.
+    /// Interval at which changed offsets of groups, and topics with quorate.tiered.backup.enable, are uploaded, in milliseconds.
     QUORATE_TIERED_BACKUP_INTERVAL_MS: Duration =
         key("quorate.tiered.backup.interval.ms", Long(100, MAX), Some("300000"), ClusterWide);
 
@@ -51,6 +51,17 @@ keys! {
     QUORATE_TIERED_DELETE_DELAY_MS: Duration =
         key("quorate.tiered.delete.delay.ms", Long(0, i64::MAX), Some("300000"), ClusterWide);
 
+    /// Makes the cluster read its bucket, and never write to it. 'quorate consensus restore --from-bucket --drill' sets it.
+    QUORATE_TIERED_DRILL: bool = key("quorate.tiered.drill", Boolean, Some("false"), ClusterOnly);
+
+    /// The group coordinators that have imported their offsets in a drill. They set it themselves.
+    QUORATE_TIERED_DRILL_IMPORTS: String = key("quorate.tiered.drill.imports", List(&[]), Some(""), ClusterOnly);
+
+    /// Time within which the cluster that owns the bucket answers another one, in milliseconds. A restore waits that long, and so do
+    /// the uploads after all nodes have restarted. Each node reads the bucket four times in this time.
+    QUORATE_TIERED_OWNER_TIMEOUT_MS: Duration =
+        key("quorate.tiered.owner.timeout.ms", Long(100, 600_000), Some("8000"), ClusterWide);
+
     /// Age of its first record at which a segment of a tiered topic is rolled, and so uploaded, in milliseconds. It limits the
     /// records that a restore loses.
     QUORATE_TIERED_SEGMENT_MS: Duration =
@@ -59,6 +70,9 @@ keys! {
     /// Interval at which a leader lists its partition's objects, and deletes those that failed uploads have left, in milliseconds.
     QUORATE_TIERED_SWEEP_INTERVAL_MS: Duration =
         key("quorate.tiered.sweep.interval.ms", Long(100, i64::MAX), Some("86400000"), ClusterWide);
+
+    /// Takes the bucket from a stopped copy of this cluster. The value is the token in the warning about that copy.
+    QUORATE_TIERED_TAKE_OVER: String = key("quorate.tiered.take.over", Text, Some(""), ClusterOnly);
 
     /// Time for which a deleted topic stays in the bucket, and can be restored, in milliseconds.
     QUORATE_TIERED_TOPIC_DELETE_DELAY_MS: Duration =

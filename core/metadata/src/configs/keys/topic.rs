@@ -89,6 +89,9 @@ keys! {
     /// Minimum size of the ISR for writes with acks=all.
     MIN_INSYNC_REPLICAS: usize = topic_override("min.insync.replicas", super::MIN_INSYNC_REPLICAS);
 
+    /// Keeps a copy of a compacted topic in the bucket, from which a restore brings it back. A partition may have 64 MiB.
+    QUORATE_TIERED_BACKUP_ENABLE: bool = key("quorate.tiered.backup.enable", Boolean, Some("false"), TopicOnly);
+
     /// Size of the later local records at which a closed segment is uploaded, unless remote.copy.lag.ms comes first; -1 is the
     /// local retention.
     REMOTE_COPY_LAG_BYTES: i64 = topic_override("remote.copy.lag.bytes", super::LOG_REMOTE_COPY_LAG_BYTES);

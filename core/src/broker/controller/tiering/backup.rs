@@ -6,12 +6,15 @@ use uuid::Uuid;
 
 use super::context::Context;
 use crate::{
-    broker::bucket::backups::{self, BACKOFF, BackupError, Duty},
+    broker::{
+        bucket::backups::{self, BACKOFF, BackupError, Duty},
+        offset_backups::drill,
+    },
     metadata::{
         Image, backup,
         configs::keys::QUORATE_TIERED_BACKUP_CREDENTIALS,
-        generation, snapshot,
-        tiered::{TieredAction, cluster_restore},
+        snapshot,
+        tiered::{TieredAction, cluster_restore, ownership::is_drill},
     },
     tiered::{backup::MetadataBackup, keys, store::Version},
 };
@@ -28,6 +31,7 @@ pub(super) async fn run(context: &Context<'_>) {
 /// The first upload in an epoch fences the former controller, and removes credentials that are not wanted any more.
 async fn back_up(context: &Context<'_>) {
     let (node, clock) = (context.node, &context.node.runtime.clock);
+    let _ = node.applied().wait_for(|_| !is_drill(&node.image())).await;
     let duty = Duty::new(context.bucket, keys::METADATA_BACKUP.to_owned(), clock.now());
     let (mut applied, mut version) = (node.applied(), None);
     loop {
@@ -65,7 +69,7 @@ async fn upload(
     version: &mut Option<Version>,
 ) -> Result<u64, BackupError> {
     let (node, mut own) = (context.node, MetadataBackup::default());
-    (own.losses, own.epoch, own.index) = (generation::losses(image), context.epoch.0, image.index.0);
+    (own.losses, own.epoch, own.index) = (context.bucket.losses(image), context.epoch.0, image.index.0);
     own.generation = image.bootstrap.map_or(0, |bootstrap| bootstrap.generation);
     let read = match version.take() {
         Some(written) => Some(written),
@@ -109,7 +113,7 @@ async fn finish_restores(context: &Context<'_>) {
         let Some(id) = first_pending() else { continue };
         let (mut imported, mut failures) = (BTreeSet::new(), 0_u32);
         while first_pending() == Some(id) {
-            context.bucket.checked().await;
+            context.bucket.readable().await;
             let before = imported.len();
             if is_imported(context, id, &mut imported).await == Ok(true)
                 && context.propose(TieredAction::FinishRestore(id.into())).await
@@ -131,7 +135,7 @@ async fn is_imported(
     imported: &mut BTreeSet<i32>,
 ) -> Result<bool, BackupError> {
     for shard in backups::shards(context.bucket, &context.node.image_arc()).await? {
-        if imported.contains(&shard) {
+        if imported.contains(&shard) || drill::has_imported(&context.node.image(), id, shard) {
             continue;
         }
         if !backups::load_offsets(context.bucket, shard)

@@ -7,7 +7,7 @@ use quorate_consensus::activation::ApplyProgress;
 use crate::{
     broker::{bucket::Bucket, controller::ControllerServer, node::NodeContext},
     ids::Epoch,
-    metadata::{ApplyResult, tiered::TieredAction},
+    metadata::{ApplyResult, Command, tiered::TieredAction},
     runtime::watch,
 };
 
@@ -23,7 +23,12 @@ pub(super) struct Context<'a> {
 impl Context<'_> {
     /// Returns true once the action is applied. After false, the image shows whether it is still needed.
     pub(super) async fn propose(&self, action: TieredAction) -> bool {
-        let result = self.server.log.propose(self.epoch, action.command().to_entry()).await;
+        self.propose_command(action.command()).await
+    }
+
+    /// As [`Context::propose`].
+    pub(super) async fn propose_command(&self, command: Command) -> bool {
+        let result = self.server.log.propose(self.epoch, command.to_entry()).await;
         let is_applied = matches!(result, Ok((_, ApplyResult::Applied(_))));
         if !is_applied {
             tracing::debug!(?result, "a change of tiered storage was not applied");

@@ -1,9 +1,11 @@
-//! The active controller's part of tiered storage: it claims the bucket, keeps a backup of the metadata in it, and removes or
+//! The active controller's part of tiered storage: it claims and owns the bucket, keeps a backup of the metadata in it, and removes or
 //! restores the objects of deleted topics. Leaders upload and read without it.
 
 mod backup;
 mod claim;
 mod context;
+mod lost_epochs;
+mod ownership;
 mod removal;
 pub(super) mod restore_topic;
 
@@ -24,7 +26,14 @@ pub(super) async fn run(server: &Arc<ControllerServer>, epoch: Epoch) {
         let _ = applied.wait_for(|_| version::of(&node.image()) >= MetadataVersion::TieredStorage).await;
         let context = Context { server, node, bucket, epoch };
         let tasks = async {
-            tokio::join!(biased; claim::run(&context), backup::run(&context), removal::run(&context));
+            tokio::join!(
+                biased;
+                claim::run(&context),
+                ownership::run(&context),
+                lost_epochs::run(&context),
+                backup::run(&context),
+                removal::run(&context)
+            );
         };
         Box::pin(tasks).await;
     }

@@ -1,23 +1,20 @@
-//! Deletes the objects of retired prefixes after their delay, and reports prefixes that the image does not have.
+//! Deletes the objects of retired prefixes after their delay and the backups of former topics, and reports prefixes that the image does not have.
 
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{join, try_join_all};
 
-use super::context::Context;
+use super::{context::Context, ownership::is_owner};
 use crate::{
-    broker::bucket::backups,
     controller::tiered::removal_time_ms,
     ids::TopicId,
     metadata::{
         configs::keys,
-        generation,
         settings::is_cleanup_paused,
-        tiered::{Prefix, TieredAction},
+        tiered::{Prefix, TieredAction, is_backed_up},
     },
     tiered::{
-        backup::MetadataBackup,
-        keys::{METADATA_BACKUP, TOPICS, parse_topic_prefix, topic_prefix},
+        keys::{TOPIC_BACKUPS, TOPICS, parse_partition_backup, parse_topic_prefix, topic_prefix},
         store::{Depth, StoreError, StoreErrorKind},
     },
 };
@@ -81,7 +78,7 @@ async fn remove_due(context: &Context<'_>) {
 async fn remove(context: &Context<'_>, key: (TopicId, u32)) -> bool {
     let node = context.node;
     let Some(retired) = node.image().tiered.retired.get(&key).cloned() else { return true };
-    if context.bucket.check().is_err() || is_taken_over(context).await.unwrap_or(true) {
+    if context.bucket.check().is_err() || !is_owner(context).await {
         return false;
     }
     if !retired.is_removing && !context.propose(TieredAction::BeginRemoval(Prefix::new(key))).await {
@@ -107,14 +104,6 @@ async fn remove(context: &Context<'_>, key: (TopicId, u32)) -> bool {
             false
         }
     }
-}
-
-/// A cluster that was restored from the bucket has the same claim, and may use a prefix that this one has retired. The backup of
-/// the metadata reports this, because it fails too.
-async fn is_taken_over(context: &Context<'_>) -> Result<bool, StoreError> {
-    let object = backups::find(context.bucket, METADATA_BACKUP).await?;
-    let stored = object.and_then(|object| MetadataBackup::decode(&object.bytes).ok());
-    Ok(stored.is_some_and(|stored| stored.losses > generation::losses(&context.node.image())))
 }
 
 /// Deletes objects until two listings in a row are empty: one may be stale, and a leader may have written during the first pass.
@@ -154,7 +143,7 @@ async fn report_unknown(context: &Context<'_>) {
         match unknown_prefixes(context).await {
             Ok(unknown) if !unknown.is_empty() => tracing::warn!(
                 "{} has objects of {} topics that the metadata does not have, and that are never deleted: {}. After a loss of \
-                 metadata, adopt their topics and set remote.storage.enable=true again. Otherwise delete these prefixes, unless \
+                 metadata, adopt their topics. Otherwise delete these prefixes, unless \
                  a cluster that was restored from this bucket has written them",
                 context.bucket.location(),
                 unknown.len(),
@@ -163,8 +152,30 @@ async fn report_unknown(context: &Context<'_>) {
             Ok(_) => {}
             Err(error) => tracing::debug!("the topics in the bucket were not listed: {error}"),
         }
+        if let Err(error) = delete_former_backups(context).await {
+            tracing::debug!("the backups of former topics were not deleted: {error}");
+        }
         node.runtime.clock.sleep(node.value(keys::QUORATE_TIERED_SWEEP_INTERVAL_MS)).await;
     }
+}
+
+/// Deletes the backups of topics that are deleted, or no longer selected.
+async fn delete_former_backups(context: &Context<'_>) -> Result<(), StoreError> {
+    for key in context.bucket.list_all(TOPIC_BACKUPS, Depth::All).await?.keys {
+        let (Some(partition), image) = (parse_partition_backup(&key), context.node.image_arc()) else {
+            continue;
+        };
+        if is_cleanup_paused(&image)
+            || image.topics.get(&partition.topic).is_some_and(|topic| is_backed_up(&image, topic))
+        {
+            continue;
+        }
+        context.node.durable_metadata.wait_for(image.index).await;
+        if is_owner(context).await {
+            context.bucket.delete(&key).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the prefixes of topic ids that have no tiered epoch in the image, before or after the listing.
@@ -178,7 +189,3 @@ async fn unknown_prefixes(context: &Context<'_>) -> Result<Vec<String>, StoreErr
     });
     Ok(prefixes)
 }
-
-#[cfg(test)]
-#[path = "removal_test.rs"]
-mod tests;

@@ -9,7 +9,7 @@ use quorate_protocol::{
 
 use crate::{
     broker::{
-        bucket::load::load_head,
+        bucket::inspection::{Inspection, Purpose},
         controller::{
             client_request::ClientRequest,
             forwarded::{Forwarded, ForwardedHandler},
@@ -21,9 +21,9 @@ use crate::{
         RequestError,
         tiered::{Restorable, find_restorable, plan_restore, removal_time_ms, restorable},
     },
-    ids::{LeaderEpoch, LogIndex, Offset, PartitionId},
+    ids::{LogIndex, PartitionId},
     metadata::{Image, configs::keys, version::MetadataVersion},
-    tiered::manifest::Manifest,
+    tiered::manifest::Owner,
 };
 
 pub(in crate::broker::controller) const API: Declaration<ForwardedHandler> = Declaration {
@@ -80,12 +80,14 @@ async fn restore(client: &ClientRequest<'_>, request: &RestoreTopicRequest) -> S
     };
     let mut topic = describe(node, &found);
     let left = client.deadline.since(node.runtime.clock.now());
-    let loaded = node.runtime.clock.timeout(left, manifests(node, &found, topic.partition_count)).await;
-    let manifests = loaded.map_err(|_| unreadable("it has not responded in time"))??;
-    let head = |manifest: &Manifest| (manifest.end(), manifest.leader_epoch());
-    let heads: Vec<_> =
-        manifests.iter().map(|one| one.as_ref().map_or((Offset(0), LeaderEpoch(0)), head)).collect();
-    topic.partitions = manifests.iter().map(|manifest| partition(manifest.as_ref())).collect();
+    let inspected = node
+        .runtime
+        .clock
+        .timeout(left, inspect(node, &found, topic.partition_count, !request.validate_only))
+        .await;
+    let partitions = inspected.map_err(|_| unreadable("it has not responded in time"))??;
+    let heads = Vec::from_iter(partitions.iter().map(|one| (one.offsets.end, one.leader_epoch)));
+    topic.partitions = partitions.iter().map(partition).collect();
 
     let name = if request.new_name.is_empty() { &topic.name } else { &request.new_name };
     let plan = |image: &Image| plan_restore(&client.topics(image), &found, name, &heads);
@@ -100,21 +102,34 @@ async fn restore(client: &ClientRequest<'_>, request: &RestoreTopicRequest) -> S
     Ok((index, vec![topic]))
 }
 
-/// Returns the manifest of each partition that has one.
-async fn manifests(
+/// Compares the manifest of each partition with its segments, and `repairs` it.
+async fn inspect(
     node: &NodeContext,
-    ((topic, tiered_epoch), _): &Restorable,
+    ((topic, tiered_epoch), prefix): &Restorable,
     count: i32,
-) -> Result<Vec<Option<Manifest>>, RequestError> {
+    repairs: bool,
+) -> Result<Vec<Inspection>, RequestError> {
     let unset = || unreadable(format!("the active controller lacks {}", keys::QUORATE_TIERED_URL.name));
     let bucket = node.bucket().ok_or_else(unset)?;
     bucket.check().map_err(unreadable)?;
-    let (topic, tiered_epoch) = (*topic, *tiered_epoch);
-    let loads = stream::iter(0..count).map(|index| async move {
-        let loaded = load_head(bucket, PartitionId { topic, index }, tiered_epoch).await;
-        loaded.map_err(|error| unreadable(format!("partition {index}: {error}")))
+    let cluster = node.image().bootstrap.map(|bootstrap| bootstrap.cluster).unwrap_or_default();
+    let inspections = stream::iter(0..count).map(|index| async move {
+        let owner = Owner::new(cluster, PartitionId { topic: *topic, index }, *tiered_epoch);
+        let failed = |error| unreadable(format!("partition {index}: {error}"));
+        let found =
+            Inspection::of(bucket, owner, &prefix.name, Purpose::Restore, node.runtime.clock.wall_ms())
+                .await
+                .map_err(failed)?;
+        if repairs {
+            found.repair(bucket, &node.runtime).await.map_err(failed)?;
+            found
+                .faults
+                .iter()
+                .for_each(|fault| tracing::warn!("restoring {}-{index}: {fault}", prefix.name));
+        }
+        Ok(found)
     });
-    loads.buffered(MANIFESTS_AT_ONCE).try_collect().await
+    inspections.buffered(MANIFESTS_AT_ONCE).try_collect().await
 }
 
 fn unreadable(reason: impl std::fmt::Display) -> RequestError {
@@ -136,11 +151,9 @@ fn describe(node: &NodeContext, ((id, _), prefix): &Restorable) -> DeletedTopic 
     topic
 }
 
-fn partition(manifest: Option<&Manifest>) -> RestoredPartition {
+fn partition(found: &Inspection) -> RestoredPartition {
     let mut partition = RestoredPartition::default();
-    partition.newest_ms = manifest.and_then(Manifest::newest_ms).unwrap_or(-1);
-    if let Some(manifest) = manifest {
-        (partition.log_start, partition.end) = (manifest.log_start().0, manifest.end().0);
-    }
+    (partition.log_start, partition.end) = (found.offsets.start.0, found.offsets.end.0);
+    partition.newest_ms = found.newest_ms.unwrap_or(-1);
     partition
 }

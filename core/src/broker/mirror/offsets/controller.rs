@@ -2,7 +2,7 @@
 
 use quorate_protocol::{
     bodies::{
-        self, IncrementalAlterConfigsRequest, RequestBody,
+        IncrementalAlterConfigsRequest,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
         text,
     },
@@ -11,7 +11,6 @@ use quorate_protocol::{
 
 use crate::{
     broker::{
-        controller::{requester::Requester, service::ControllerRequest},
         internal_topics,
         mirror::group_configs::{Change, operation},
         mirror_source::printable,
@@ -53,20 +52,10 @@ pub(super) async fn alter_group_configs(
             .with_configs(changes.iter().map(config).collect())
     });
     let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
-    let results = forward(replication, &request).await?.responses;
+    let results = replication.forward(&request).await?.responses;
     let Some(failed) = results.iter().find(|result| !ErrorCode(result.error_code).is_none()) else {
         return Ok(());
     };
     let reason = failed.error_message.as_deref().unwrap_or_default();
     Err(printable(&format!("group '{}': {} {reason}", failed.resource_name, ErrorCode(failed.error_code))))
-}
-
-async fn forward<R: RequestBody>(replication: &Replication, request: &R) -> Result<R::Response, String> {
-    let node = &replication.node;
-    let request = ControllerRequest::encode(request).map_err(|error| error.to_string())?;
-    let (requester, deadline) =
-        (Requester::node(), node.runtime.clock.now().plus(node.config.timings.request));
-    let body = replication.controller.forward(&request, &requester, deadline).await;
-    let body = body.map_err(|error| error.to_string())?;
-    bodies::decode_response::<R>(body, request.version).map_err(|error| error.to_string())
 }

@@ -59,7 +59,7 @@ async fn attempt(
     let (clock, late) = (&node.runtime.clock, "the bucket has not responded in time");
     let skip_outage = || bucket.problem().map_or(Ok(()), Err);
     skip_outage()?;
-    clock.timeout(TIMEOUT, bucket.checked()).await.map_err(|_| late)?;
+    clock.timeout(TIMEOUT, bucket.readable()).await.map_err(|_| late)?;
     let _permit = replication.tiered_starts.acquire().await.map_err(|error| error.to_string())?;
     skip_outage()?;
     let (remote, end, last) = match start.is_optional {

@@ -23,7 +23,7 @@ pub(super) async fn check(cluster: &mut ClusterClient) -> Option<Checked> {
         Ok(nodes) if nodes.is_empty() => None,
         Ok(nodes) => {
             let (sum, topics, backup_age_ms) = totals(&nodes);
-            let fields = json!({ "topic_count": topics, "backup_age_ms": backup_age_ms });
+            let fields = json!({ "topic_count": topics, "backup_age_ms": backup_age_ms, "is_drill": nodes.values().any(|node| node.is_drill), "compacted_topics_without_backup": without_backup(&nodes) });
             json::print(json!({ "tiers": json::merged(usage_json(&sum), fields) }));
             Some(evaluate(&nodes))
         }
@@ -75,10 +75,26 @@ fn summary(nodes: &BTreeMap<i32, NodeTiers>) -> String {
     let (sum, topics, age) = totals(nodes);
     let backup = age.map(|age| format!(", the backup is {} old", duration(Duration::from_millis(age))));
     format!(
-        "{} with {} in the bucket, upload lag {}{}",
+        "{} with {} in the bucket, upload lag {}{}{}{}",
         plural(topics, "tiered topic"),
         size(sum.remote_bytes),
         size(sum.lag_bytes),
-        backup.unwrap_or_default()
+        backup.unwrap_or_default(),
+        if nodes.values().any(|node| node.is_drill) {
+            "; this is a drill, which only reads the bucket"
+        } else {
+            ""
+        },
+        match without_backup(nodes) {
+            [] => String::new(),
+            names => format!(
+                "; a restore returns these compacted topics empty, unless they have quorate.tiered.backup.enable=true: {}",
+                escaped(names.join(", "))
+            ),
+        }
     )
+}
+
+fn without_backup(nodes: &BTreeMap<i32, NodeTiers>) -> &[String] {
+    nodes.values().map(|node| &node.without_backup[..]).max_by_key(|names| names.len()).unwrap_or_default()
 }

@@ -1,0 +1,98 @@
+//! A simulated cluster beside other owners of its bucket.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+
+use super::Bucket;
+use crate::{
+    broker::{
+        bucket_restore::check_owner_has_stopped, cluster_test::client_identity,
+        replication::replication_test::delete, tiering::testing::TieredCluster,
+    },
+    metadata::{configs::resource_type::BROKER, tiered::ownership::token_text},
+    runtime::Runtime,
+    tiered::{
+        keys,
+        ownership::{Challenge, Ownership},
+    },
+};
+
+/// Several timeouts of the owner, and the delay of a deletion.
+const SETTLED: Duration = Duration::from_secs(30);
+
+fn owner(cluster: &TieredCluster) -> Ownership {
+    Ownership::from_object(&cluster.bucket.memory.objects()[keys::OWNER]).unwrap()
+}
+
+/// Makes a copy of the cluster, which does not run, the owner.
+async fn lose_bucket(cluster: &TieredCluster) {
+    let mut copy = owner(cluster);
+    copy.token = 7;
+    cluster.bucket.memory.insert(keys::OWNER, copy.to_object());
+    cluster.clock.sleep(Duration::from_secs(3)).await;
+}
+
+fn objects(cluster: &TieredCluster) -> BTreeMap<String, Bytes> {
+    let mut objects = cluster.bucket.memory.objects();
+    objects.remove(keys::CHALLENGE);
+    objects
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_changes_nothing_in_the_bucket_of_another_until_its_operator_takes_it_back() {
+    let cluster = TieredCluster::new(3, 1, &[]).await;
+    cluster.upload("a").await;
+    lose_bucket(&cluster).await;
+    let before = objects(&cluster);
+    let offset = cluster.write("b").await;
+    cluster.create(1, "other").await.unwrap();
+    cluster.clock.sleep(SETTLED).await;
+    assert_eq!(objects(&cluster), before);
+    let problem = cluster.broker(2).bucket_problem().unwrap();
+    assert!(problem.contains(&format!("quorate.tiered.take.over={}", token_text(7))), "{problem}");
+
+    cluster.set_config((BROKER, ""), "quorate.tiered.take.over", &token_text(7)).await;
+    cluster.uploaded(offset).await;
+    assert_eq!((cluster.manifest().segments().len(), cluster.broker(2).bucket_problem()), (2, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_removes_no_prefix_while_another_has_its_bucket() {
+    let cluster = TieredCluster::new(1, 1, &[]).await;
+    cluster.upload("a").await;
+    cluster.set_config((BROKER, ""), "quorate.tiered.topic.delete.delay.ms", "0").await;
+    let manifest = cluster.manifest_key();
+    lose_bucket(&cluster).await;
+    delete(&cluster, "orders", 1, &client_identity()).await;
+    for is_owner in [false, true] {
+        cluster.clock.sleep(SETTLED).await;
+        assert_eq!(objects(&cluster).contains_key(&manifest), !is_owner);
+        cluster.set_config((BROKER, ""), "quorate.tiered.take.over", &token_text(7)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_owner_answers_a_claim_with_a_token_that_no_copy_has_and_reports_it() {
+    let cluster = TieredCluster::new(1, 1, &[]).await;
+    let (before, mut claim) = (owner(&cluster), Challenge::default());
+    (claim.nonce, claim.is_rival, claim.claim, claim.losses) = (1, true, 7, 10);
+    cluster.bucket.memory.insert(keys::CHALLENGE, claim.to_object());
+    cluster.clock.sleep(Duration::from_secs(1)).await;
+    let (after, rival) = (owner(&cluster), || cluster.broker(1).bucket().unwrap().rival());
+    assert_eq!((after.answered, after.losses, after.token == before.token), (1, 10, false));
+    cluster.eventually("the copy is reported", || rival().is_some()).await;
+    cluster.upload("a").await;
+    cluster.eventually("the copy is forgotten", || rival().is_none()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_is_refused_while_the_owner_runs() {
+    let mut cluster = TieredCluster::new(1, 1, &[]).await;
+    let runtime = Runtime { clock: cluster.clock.clone(), ..Runtime::real() };
+    let bucket = Bucket::standalone(cluster.bucket.clone(), &runtime);
+    let refusal = check_owner_has_stopped(&bucket, &runtime).await.unwrap_err().to_string();
+    assert!(refusal.contains("--drill"), "{refusal}");
+    cluster.kill(1);
+    check_owner_has_stopped(&bucket, &runtime).await.unwrap();
+}
