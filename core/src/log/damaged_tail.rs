@@ -14,6 +14,12 @@ use super::{
 };
 use crate::{ids::Offset, runtime::DiskFile};
 
+/// The smallest unit that a disk writes.
+const SECTOR_BYTES: usize = 512;
+
+/// The end of the base offset and the length in a batch.
+const LENGTH_END: usize = 12;
+
 /// Returns whether the written part of the file ends inside of the batch at `position`, as after an interrupted write. A whole
 /// batch with a damaged length has a valid checksum.
 pub(super) fn ends_inside_batch(file: &dyn DiskFile, position: u32, size: u32) -> io::Result<bool> {
@@ -30,6 +36,18 @@ pub(super) fn ends_inside_batch(file: &dyn DiskFile, position: u32, size: u32) -
         Err(ScanError::Io(error)) => Err(error),
         Ok(Some(_)) | Err(ScanError::Corrupt { .. }) => Ok(false),
     }
+}
+
+/// Returns whether the batch at `position`, which follows offset `end`, begins with bytes that were never written. Later bytes may
+/// have reached the disk before them, as those of a direct write do. Damage of a sector would not begin exactly with a batch.
+pub(super) fn begins_unwritten(file: &dyn DiskFile, position: u32, end: Offset) -> io::Result<bool> {
+    let in_sector = HEADER_BYTES.min(SECTOR_BYTES - position as usize % SECTOR_BYTES);
+    // The base offset and the length begin with zeros of their own, and then only the next sector shows it.
+    let has_a_field =
+        in_sector >= LENGTH_END || end.0.to_be_bytes().iter().take(in_sector).any(|byte| *byte != 0);
+    let mut head = vec![0; if has_a_field { in_sector } else { HEADER_BYTES }];
+    file.read_at(&mut head, u64::from(position))?;
+    Ok(head.iter().all(|byte| *byte == 0))
 }
 
 /// Counts the zeros at the end of a file, down to `position`. A file system may store the size of a file before its content.
@@ -88,4 +106,28 @@ pub(super) fn written_end(
         };
     }
     Ok(written)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::{Disk as _, Open, RealDisk};
+
+    #[test]
+    fn an_unwritten_batch_is_recognized_at_every_position_of_a_sector() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, header) =
+            (dir.path().join("segment"), [&[0; 7][..], &[9, 0, 0, 0, 70], &[1; 49]].concat());
+        for position in 440..=SECTOR_BYTES {
+            for (head, expected) in [(vec![0; HEADER_BYTES], true), (header.clone(), false)] {
+                std::fs::write(&path, [vec![1; position], head, vec![1; 100]].concat()).unwrap();
+                let file = RealDisk.open(&path, Open::Read).unwrap();
+                assert_eq!(
+                    begins_unwritten(&*file, position as u32, Offset(9)).unwrap(),
+                    expected,
+                    "{position}"
+                );
+            }
+        }
+    }
 }

@@ -19,7 +19,7 @@ use quorate_protocol::batch::{BatchError, BatchHeader};
 use super::{
     cleaner::complete_replacement,
     config::LogConfig,
-    damaged_tail::{ends_inside_batch, written_end},
+    damaged_tail::{begins_unwritten, ends_inside_batch, written_end},
     error::{Damage, DiskFailure, Unusable},
     file_names::{DELETED, FileKind, parse_file_name},
     files::Files,
@@ -453,7 +453,10 @@ impl LogLoader {
         let files = &self.log.files;
         let behind: u64 = found.iter().skip(at + 1).map(|(_, size)| u64::from(*size)).sum();
         let bytes = u64::from(size - position) + behind;
-        if batches_after || !ends_inside_batch(&*files.open(*base, FileKind::Log)?, position, *size)? {
+        let torn = files.open(*base, FileKind::Log)?;
+        let is_unwritten =
+            self.options.page_cache == PageCache::Lost && begins_unwritten(&*torn, position, self.log.end)?;
+        if !is_unwritten && (batches_after || !ends_inside_batch(&*torn, position, *size)?) {
             // The leader epochs of the batches before it have no checksum.
             self.report.high_watermark = Offset::default();
             if self.options.is_complete {

@@ -157,3 +157,25 @@ async fn a_real_file_has_exactly_the_appended_bytes() {
         assert!(follower.file() == follower.appended, "{payloads:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_power_cut_between_a_direct_write_and_its_sync_leaves_a_complete_replica() {
+    let mut holes = 0;
+    for seed in 0..20 {
+        let (mut bench, mut follower) = Follower::simulated(seed, 1 << 20);
+        follower.append(LARGE);
+        sync(&mut follower.log, SyncScope::Batches).await;
+        let acknowledged = follower.appended.clone();
+        [10, 5000].into_iter().for_each(|payload| follower.append(payload));
+        bench.disk.inject(".log", crate::runtime::simulated::Fault::HangSync, 1);
+        assert_eq!(futures_util::FutureExt::now_or_never(sync(&mut follower.log, SyncScope::Batches)), None);
+        let options = RecoveryOptions { is_complete: true, ..known(0) };
+        let (mut log, report) = bench.crash(follower.log, Crash::PowerLossDuringWriteback, options);
+        if report.torn_tail.is_some_and(|tail| tail.position as usize == acknowledged.len()) {
+            assert!(!report.may_lack_records, "seed {seed}");
+            assert_eq!(read_all(&mut log, 0, 1), acknowledged);
+            holes += 1;
+        }
+    }
+    assert!(holes >= 5, "{holes}");
+}

@@ -1,6 +1,6 @@
 //! The bytes of a simulated file, in the page cache and on the disk.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use crate::runtime::Rng;
 
@@ -16,6 +16,8 @@ pub(super) struct Content {
     durable: Vec<u8>,
     /// Sectors that may differ on the disk, with the number of their last write.
     dirty: BTreeMap<usize, u64>,
+    /// Direct writes without a completed sync, with the numbers of their changes.
+    direct: Vec<(u64, Range<usize>)>,
     /// Truncations without a completed sync: the number of the change, and the new length.
     cuts: Vec<(u64, usize)>,
     /// The number of the last change.
@@ -83,12 +85,18 @@ impl Content {
         self.touch(offset.min(old_len), end);
     }
 
+    /// Marks the last write as one that has bypassed the page cache.
+    pub(super) fn mark_direct(&mut self, range: Range<usize>) {
+        self.direct.push((self.writes, range));
+    }
+
     pub(super) fn set_len(&mut self, len: usize) {
         let old_len = self.cached.len();
         self.cached.resize(len, 0);
         self.unreadable = self.unreadable.filter(|sector| sector * SECTOR < len);
         if len < old_len {
             self.allocated = 0;
+            self.direct.retain(|(_, range)| range.end <= len);
             self.writes += 1;
             self.cuts.push((self.writes, len));
             self.dirty.retain(|sector, _| sector * SECTOR < len);
@@ -151,6 +159,7 @@ impl Content {
             self.durable.resize(flush.len, 0);
         }
         self.cuts.retain(|(write, _)| *write > flush.writes);
+        self.direct.retain(|(write, _)| *write > flush.writes);
     }
 
     /// Fails a sync. As on Linux, its pages count as clean, and the next sync does not write them, although they are
@@ -164,13 +173,21 @@ impl Content {
         self.cuts.clear();
     }
 
-    /// Loses the changes without a completed sync; with `some`, each of them with a probability of one half.
+    /// Loses the changes without a completed sync; with `some`, each of them with a probability of one half, or all but
+    /// the direct writes.
     pub(super) fn lose_power(&mut self, some: Option<&Rng>) {
         let coin = |rng: &Rng| rng.below(2) == 0;
         if let (Some(rng), Some(len)) = (some, self.cut_to())
             && coin(rng)
         {
             self.durable.truncate(len);
+        }
+        let direct = std::mem::take(&mut self.direct);
+        if !direct.is_empty() && some.is_some_and(coin) {
+            for (_, range) in direct {
+                put(&mut self.durable, range.start, self.cached.get(range).unwrap_or_default());
+            }
+            self.dirty.clear();
         }
         for sector in self.dirty.keys() {
             if some.is_some_and(coin) {

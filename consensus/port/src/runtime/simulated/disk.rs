@@ -211,6 +211,29 @@ impl SimulatedDisk {
         }
     }
 
+    fn open_file(&self, path: &Path, open: Open) -> io::Result<SimulatedFile> {
+        self.0.state.lock().check_open(path)?;
+        let found = self.0.state.lock().names.find(path);
+        let content = match (found, open) {
+            (Ok(Node::Directory(_)), _) => return Err(io::ErrorKind::IsADirectory.into()),
+            (Ok(Node::File(_)), Open::CreateNew) => return Err(io::ErrorKind::AlreadyExists.into()),
+            (Ok(Node::File(content)), _) => content,
+            (Err(error), Open::Read) => return Err(error),
+            (Err(error), _) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            (Err(_), _) => self.change(|names| names.create_file(path))?,
+        };
+        let boot = self.0.state.lock().boot;
+        let writable = open != Open::Read;
+        Ok(SimulatedFile {
+            disk: self.clone(),
+            path: path.to_owned(),
+            content,
+            boot,
+            writable,
+            is_direct: false,
+        })
+    }
+
     /// Changes names in one operation.
     fn change<T>(&self, change: impl FnOnce(&mut Names) -> io::Result<T>) -> io::Result<T> {
         let mut state = self.0.state.lock();
@@ -298,23 +321,12 @@ fn index(offset: u64) -> io::Result<usize> {
 
 impl Disk for SimulatedDisk {
     fn open(&self, path: &Path, open: Open) -> io::Result<Arc<dyn DiskFile>> {
-        self.0.state.lock().check_open(path)?;
-        let found = self.0.state.lock().names.find(path);
-        let content = match (found, open) {
-            (Ok(Node::Directory(_)), _) => return Err(io::ErrorKind::IsADirectory.into()),
-            (Ok(Node::File(_)), Open::CreateNew) => return Err(io::ErrorKind::AlreadyExists.into()),
-            (Ok(Node::File(content)), _) => content,
-            (Err(error), Open::Read) => return Err(error),
-            (Err(error), _) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            (Err(_), _) => self.change(|names| names.create_file(path))?,
-        };
-        let boot = self.0.state.lock().boot;
-        let writable = open != Open::Read;
-        Ok(Arc::new(SimulatedFile { disk: self.clone(), path: path.to_owned(), content, boot, writable }))
+        Ok(Arc::new(self.open_file(path, open)?))
     }
 
     fn open_direct(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        self.open(path, Open::Read).and_then(|_| self.open(path, Open::Write))
+        let file = self.open_file(path, Open::Read).and_then(|_| self.open_file(path, Open::Write))?;
+        Ok(Arc::new(SimulatedFile { is_direct: true, ..file }))
     }
 
     /// Small, so that the short batches of a simulation span many blocks.
@@ -405,6 +417,7 @@ struct SimulatedFile {
     content: Arc<Mutex<Content>>,
     boot: u64,
     writable: bool,
+    is_direct: bool,
 }
 
 impl SimulatedFile {
@@ -466,6 +479,9 @@ impl DiskFile for SimulatedFile {
             return Err(io::ErrorKind::StorageFull.into());
         }
         content.write(&bytes, offset);
+        if self.is_direct {
+            content.mark_direct(offset..offset + bytes.len());
+        }
         Ok(())
     }
 
