@@ -32,6 +32,12 @@ const TAG_COMMITTED_END: u32 = 10_004;
 /// Quorate's tag in a follower's partition: see [`FetchPartition::local_start`].
 const TAG_LOCAL_START: u32 = 10_005;
 
+/// Quorate's tag in a follower's partition, without a value: see [`FetchPartition::counts_only_synced`].
+const TAG_ONLY_SYNCED: u32 = 10_006;
+
+/// The [`FetchPartition::directory`] that stands for [`TAG_ONLY_SYNCED`]. No log directory has this id, and it is not sent.
+const ONLY_SYNCED: DirectoryId = DirectoryId(uuid::Uuid::max());
+
 /// Quorate's tag in a follower's request: the number of responses in flight.
 const TAG_IN_FLIGHT: u32 = 10_000;
 
@@ -147,6 +153,18 @@ impl FetchPartition {
             committed_end: None,
             local_start: None,
         }
+    }
+
+    /// Returns whether the follower's topic is `synced` in its own metadata, so that its later records are not acknowledged.
+    #[must_use]
+    pub fn counts_only_synced(&self) -> bool {
+        self.directory == ONLY_SYNCED
+    }
+
+    /// Sets [`FetchPartition::counts_only_synced`].
+    #[must_use]
+    pub fn counting_only_synced(self, is_set: bool) -> Self {
+        Self { directory: if is_set { ONLY_SYNCED } else { self.directory }, ..self }
     }
 }
 
@@ -280,6 +298,7 @@ fn read_partition(
             TAG_CLEANED_END => partition.cleaned_end = read_epoch_end(&mut value)?,
             TAG_COMMITTED_END => partition.committed_end = read_epoch_end(&mut value)?,
             TAG_LOCAL_START => partition.local_start = Some(Offset(value.i64()?)),
+            TAG_ONLY_SYNCED => partition.directory = ONLY_SYNCED,
             TAG_DISK_FULL => partition.is_disk_full = true,
             TAG_THROTTLED => partition.is_throttled = true,
             TAG_SYNCED_END => partition.synced_end = Some(Offset(value.i64()?)),
@@ -306,7 +325,8 @@ fn write_partition(buffer: &mut BytesMut, partition: &FetchPartition, version: i
     if version < FLEXIBLE {
         return;
     }
-    let directory = (version >= 17 && !partition.directory.0.is_nil()).then_some(partition.directory);
+    let directory = (version >= 17 && !partition.directory.0.is_nil() && !partition.counts_only_synced())
+        .then_some(partition.directory);
     let high_watermark = partition.high_watermark.filter(|_| version >= 18);
     let synced_end = partition.synced_end;
     let present = [
@@ -318,6 +338,7 @@ fn write_partition(buffer: &mut BytesMut, partition: &FetchPartition, version: i
         partition.is_throttled,
         partition.committed_end.is_some(),
         partition.local_start.is_some(),
+        partition.counts_only_synced(),
     ];
     buffer.unsigned_varint(present.iter().map(|present| u32::from(*present)).sum());
     if let Some(directory) = directory {
@@ -343,6 +364,9 @@ fn write_partition(buffer: &mut BytesMut, partition: &FetchPartition, version: i
     }
     if let Some(Offset(offset)) = partition.local_start {
         buffer.tag(TAG_LOCAL_START, &offset.to_be_bytes());
+    }
+    if partition.counts_only_synced() {
+        buffer.tag(TAG_ONLY_SYNCED, &[]);
     }
 }
 #[cfg(test)]

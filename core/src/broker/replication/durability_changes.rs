@@ -68,6 +68,21 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
+    async fn a_leader_that_has_missed_the_change_waits_for_the_syncs_of_its_followers() {
+        let cluster = SimulatedCluster::with_orders().await;
+        cluster.write("first").await;
+        let (node, leader) = cluster.leader().await;
+        let mut stale = crate::partition::settings::Settings::clone(&leader.settings());
+        stale.durability = crate::metadata::image::DurabilityLevel::Replicated;
+        leader.reconfigure(stale, crate::ids::PartitionEpoch(0));
+        let follower = &cluster.disks[&(node % 3 + 1)];
+        ["orders-0", "wal"].into_iter().for_each(|path| follower.inject(path, Fault::HangSync, u32::MAX));
+        assert!(cluster.clock.timeout(Duration::from_secs(1), cluster.write("unsynced")).await.is_err());
+        follower.heal();
+        cluster.write("synced").await;
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_power_cut_is_a_loss_until_the_broker_has_synced_after_the_change() {
         for can_sync in [false, true] {
             let mut cluster = SimulatedCluster::with_orders().await;

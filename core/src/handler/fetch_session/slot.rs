@@ -186,7 +186,7 @@ impl Slot {
             ByteLimit::FirstBatch(bytes) => (bytes.min(own_max), true),
         };
         let query = FetchQuery {
-            reader: self.reader(fetcher, last_request),
+            reader: self.reader(replica, fetcher, last_request),
             from: wanted.offset,
             leader_epoch: wanted.leader_epoch,
             last_epoch: wanted.last_epoch,
@@ -210,7 +210,7 @@ impl Slot {
         self.outcome = Some(outcome);
     }
 
-    fn reader(&self, fetcher: Fetcher, last_request: &LastRequest) -> Reader {
+    fn reader(&self, replica: &Replica, fetcher: Fetcher, last_request: &LastRequest) -> Reader {
         match fetcher {
             Fetcher::Consumer if self.route == Route::AnyReplica => Reader::ConsumerOfAnyReplica,
             Fetcher::Consumer => Reader::Consumer,
@@ -218,6 +218,8 @@ impl Slot {
                 let FetchPartition {
                     log_start, synced_end, cleaned_end, committed_end, is_disk_full, ..
                 } = self.wanted;
+                let synced_end =
+                    synced_end.filter(|_| self.wanted.counts_only_synced() || replica.is_topic_synced());
                 let last_request = last_request.clone();
                 Reader::Replica {
                     node,

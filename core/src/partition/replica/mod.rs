@@ -273,6 +273,10 @@ impl Replica {
         self.settings.load_full()
     }
 
+    pub(crate) fn is_topic_synced(&self) -> bool {
+        self.settings.load().is_synced()
+    }
+
     /// Records in `outages` whenever this replica is out of service, from now on.
     pub(crate) fn report_to(&self, outages: &Arc<Outages>) {
         let outages = self.outages.get_or_init(|| outages.clone());
@@ -387,13 +391,21 @@ impl Replica {
         if settings.unclean_election && !self.settings.load().unclean_election {
             guard.damage_recovery.retry_withdrawal();
         }
-        let before = self.settings.swap(settings.clone());
+        let changes_durability = self.is_topic_synced() != settings.is_synced();
+        if changes_durability && guard.following().is_some() {
+            // From the next request on, the leader may count all records, which must survive this process.
+            guard.log.move_buffers_to_page_cache();
+        }
+        self.settings.store(settings.clone());
+        if changes_durability && guard.following().is_some() {
+            self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
+        }
         guard.settings_epoch = epoch;
         guard.log.reconfigure(settings.log);
         if let Role::Leader(leader) = &mut guard.role {
             leader.reconfigure(settings.leader);
             // The ack end offsets of the followers have another meaning now.
-            if before.is_synced() != settings.is_synced() {
+            if changes_durability {
                 leader.request_positions();
             }
         }

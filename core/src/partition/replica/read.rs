@@ -67,7 +67,8 @@ pub enum Reader {
         broker_epoch: BrokerEpoch,
         /// The follower's log start offset. Its log is empty if it fetches from there.
         log_start: Offset,
-        /// Synced end of the follower's log; `None` if the request does not have it.
+        /// Synced end of the follower's log; `None` if the request lacks it, or both replicas take the topic for
+        /// `replicated`. They differ until both have applied a change of the durability.
         synced_end: Option<Offset>,
         /// See [`removed_tombstones`](crate::partition::removed_tombstones).
         cleaned_end: Option<EpochEndOffset>,
@@ -370,8 +371,9 @@ impl State {
         else {
             return Ok(());
         };
-        let follower_end =
-            if settings.is_synced() { synced_end.unwrap_or_default().min(query.from) } else { query.from };
+        let follower_end = synced_end
+            .or(settings.is_synced().then_some(Offset(0)))
+            .map_or(query.from, |end| end.min(query.from));
         let (ack_end, high_watermark) = (self.ack_end(settings), self.high_watermark);
         if let Role::Leader(leader) = &mut self.role {
             let last_request = last_request.clone();

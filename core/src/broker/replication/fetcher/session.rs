@@ -49,6 +49,8 @@ struct PartitionState {
     sent: Option<Position>,
     /// The local log start offset that was sent with it.
     sent_local_start: Option<Offset>,
+    /// The same for [`FetchPartition::counts_only_synced`].
+    sent_only_synced: bool,
     /// The position that the leader had when it sent the response that is being applied.
     response_position: Option<Position>,
     /// The position is sent again without delay, even if it is the same: records were dropped, or `is_throttled` or
@@ -126,6 +128,7 @@ impl FetchSessionHandler {
                     replica,
                     sent: None,
                     sent_local_start: None,
+                    sent_only_synced: false,
                     response_position: None,
                     must_resend: false,
                     is_disk_full: false,
@@ -240,6 +243,7 @@ impl FetchSessionHandler {
             };
             (slot.sent, slot.sent_local_start, slot.must_resend) =
                 (Some(position), slot.replica.local_start(), false);
+            slot.sent_only_synced = slot.replica.is_topic_synced();
             self.forgotten.remove(&partition);
             requested.positions.push((partition, position));
             requested.request.partitions.push(FetchPartition {
@@ -247,7 +251,7 @@ impl FetchSessionHandler {
                 local_start: slot.sent_local_start,
                 is_disk_full: slot.is_disk_full,
                 is_throttled: slot.is_throttled || slot.is_disk_full,
-                ..fetch_partition(partition, &position, limits)
+                ..fetch_partition(partition, &position, limits).counting_only_synced(slot.sent_only_synced)
             });
         }
         let request = &mut requested.request;
@@ -383,6 +387,7 @@ impl PartitionState {
         !self.must_resend
             && self.sent.is_some_and(same)
             && self.sent_local_start == self.replica.local_start()
+            && self.sent_only_synced == self.replica.is_topic_synced()
     }
 
     /// Updates and returns `is_disk_full`.
