@@ -1,7 +1,13 @@
 //! Periodic decisions of the active controller: it fences and unfences brokers, completes controlled shutdowns,
 //! restores preferred leaders, and steps down if it seems to be isolated from the brokers.
 
-use quorate_consensus::{activation::Leading, ids::NodeId, runtime::Moment};
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_consensus::{
+    activation::Leading,
+    ids::{NodeId, PartitionId},
+    runtime::Moment,
+};
 use quorate_metadata::{
     Command, Image,
     command::{
@@ -19,6 +25,9 @@ use super::{BrokerSession, Liveness, liveness::index_of};
 pub const PRODUCER_ID_BLOCK: i32 = 1000;
 /// Maximum number of partitions in one command that elects preferred leaders. The next decision elects the rest.
 const ELECTIONS_MAX: usize = 1000;
+
+/// The replicas in full log directories, for each broker that also has a directory with space.
+pub type FullReplicas = BTreeMap<NodeId, BTreeSet<PartitionId>>;
 
 /// Actions of the active controller.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -38,10 +47,11 @@ impl Decision {
     /// Returns whether more preferred leaders may be due than this decision elects.
     #[must_use]
     pub fn has_more_elections(&self) -> bool {
-        self.commands.iter().any(|command| match command {
-            Command::ElectLeaders(elected) => elected.partitions.len() == ELECTIONS_MAX,
-            _ => false,
-        })
+        let elections = self.commands.iter().map(|command| match command {
+            Command::ElectLeaders(elected) => elected.partitions.len(),
+            _ => 0,
+        });
+        elections.sum::<usize>() == ELECTIONS_MAX
     }
 }
 
@@ -60,6 +70,18 @@ pub fn controller_up(leading: &Leading, node: NodeId, incarnation: Uuid, host: &
 /// Returns the actions that are due. With `rebalance`, they include elections of preferred leaders.
 #[must_use]
 pub fn decide(image: &Image, liveness: &Liveness, now: Moment, rebalance: bool) -> Decision {
+    decide_by_directory(image, liveness, &FullReplicas::new(), now, rebalance)
+}
+
+/// As [`decide`]. A broker in `full` is demoted only in its partitions there.
+#[must_use]
+pub fn decide_by_directory(
+    image: &Image,
+    liveness: &Liveness,
+    full: &FullReplicas,
+    now: Moment,
+    rebalance: bool,
+) -> Decision {
     let mut decision = Decision::default();
     if image.bootstrap.is_none() {
         return decision;
@@ -94,7 +116,7 @@ pub fn decide(image: &Image, liveness: &Liveness, now: Moment, rebalance: bool) 
     handle_expired_sessions(image, liveness, now, &expired, &mut decision);
     let demoted = demoted_brokers(image, liveness);
     if rebalance || !demoted.is_empty() {
-        decision.commands.extend(elect_preferred_leaders(image, liveness, &demoted, rebalance));
+        decision.commands.extend(elect_preferred_leaders(image, liveness, (&demoted, full), rebalance));
     }
     decision
 }
@@ -191,22 +213,32 @@ fn demoted_brokers(image: &Image, liveness: &Liveness) -> Vec<NodeId> {
 fn elect_preferred_leaders(
     image: &Image,
     liveness: &Liveness,
-    demoted: &[NodeId],
+    (brokers, full): (&[NodeId], &FullReplicas),
     rebalance: bool,
-) -> Option<Command> {
-    let mut partitions = Vec::new();
-    for topic in image.topics.values() {
-        for (index, partition) in (0..).zip(&topic.partitions) {
-            if (rebalance || demoted.contains(&partition.leader))
-                && let Some(successor) = image.preferred_successor(partition, demoted)
-                // Before its first heartbeat, the disk of the successor may be full too.
-                && liveness.sessions.contains_key(&successor)
-            {
-                partitions.push(PartitionKey { topic: Some(topic.id.0.into()), partition: index });
-            }
-        }
+) -> impl Iterator<Item = Command> {
+    let partitions = image.topics.values().flat_map(|topic| {
+        (0..).zip(&topic.partitions).map(|(index, one)| (PartitionId { topic: topic.id, index }, one))
+    });
+    let due = partitions
+        .filter(|(_, partition)| rebalance || brokers.contains(&partition.leader))
+        .filter_map(|(id, partition)| {
+            let lacks_space = |node: &NodeId| full.get(node).is_none_or(|replicas| replicas.contains(&id));
+            let demoted = Vec::from_iter(brokers.iter().copied().filter(lacks_space));
+            let successor = image
+                .preferred_successor(partition, &demoted)
+                .filter(|_| rebalance || demoted.contains(&partition.leader))?;
+            // Before its first heartbeat, the disk of the successor may be full too.
+            liveness.sessions.contains_key(&successor).then_some((demoted, id))
+        });
+    let mut by_demoted = BTreeMap::<_, Vec<_>>::new();
+    for (demoted, id) in due.take(ELECTIONS_MAX) {
+        by_demoted
+            .entry(demoted)
+            .or_default()
+            .push(PartitionKey { topic: Some(id.topic.0.into()), partition: id.index });
     }
-    partitions.truncate(ELECTIONS_MAX);
-    let (election, demoted) = (Election::Preferred.into(), demoted.iter().map(|node| node.0).collect());
-    (!partitions.is_empty()).then_some(Command::ElectLeaders(ElectLeaders { election, partitions, demoted }))
+    by_demoted.into_iter().map(|(demoted, partitions)| {
+        let (election, demoted) = (Election::Preferred.into(), demoted.iter().map(|node| node.0).collect());
+        Command::ElectLeaders(ElectLeaders { election, partitions, demoted })
+    })
 }

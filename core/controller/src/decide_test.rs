@@ -285,6 +285,30 @@ fn leaderships_leave_a_full_disk_unless_the_others_are_full_too() {
 }
 
 #[test]
+fn only_the_replicas_in_a_full_directory_are_demoted() {
+    let mut controller = ActiveController::of(3);
+    let topic = controller.metadata.create("a", &[&[1, 2, 3], &[1, 2, 3], &[1, 2, 3]], &[]);
+    let replicas = |indexes: &[i32]| {
+        indexes.iter().map(|index| quorate_consensus::ids::PartitionId { topic, index: *index }).collect()
+    };
+    let full =
+        [(NodeId(1), replicas(&[0, 1])), (NodeId(2), replicas(&[1])), (NodeId(3), replicas(&[]))].into();
+    for node in 1..=3 {
+        controller.heartbeat_with(node, 0, |heartbeat| heartbeat.is_disk_full = true).unwrap();
+    }
+    for command in decide_by_directory(controller.image(), &controller.liveness, &full, at(0), false).commands
+    {
+        controller.metadata.accept(command);
+    }
+    let leaders = controller.image().topics[&topic].partitions.iter().map(|partition| partition.leader.0);
+    assert_eq!(Vec::from_iter(leaders), [2, 3, 1]);
+    assert_eq!(
+        decide_by_directory(controller.image(), &controller.liveness, &full, at(0), true).commands,
+        []
+    );
+}
+
+#[test]
 fn preferred_leaders_are_elected_on_rebalance() {
     let mut controller = ActiveController::of(3);
     controller.metadata.create("a", &[&[1, 2, 3], &[2, 3, 1]], &[]);

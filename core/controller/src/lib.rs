@@ -32,7 +32,7 @@ mod topics_test;
 pub use acls::{acl_filter, acls_to_delete, no_authorizer, requested_acls};
 pub use configs::{ConfigPlan, ConfigPlanner, plan_configs};
 pub use cordons::check_uncordoned;
-pub use decide::{Decision, PRODUCER_ID_BLOCK, controller_up, decide};
+pub use decide::{Decision, FullReplicas, PRODUCER_ID_BLOCK, controller_up, decide, decide_by_directory};
 pub use duplicates::{distinct, duplicates};
 pub use elections::{RequestedElection, needed_elections, plan_elections};
 pub use liveness::{BrokerSession, Heartbeat, HeartbeatResponse, Liveness};

@@ -19,7 +19,8 @@ impl ReplicaBitmap {
     }
 
     /// Returns the subset; `None` if the image assigns other replicas to `node` than the one that it was encoded for.
-    pub(super) fn replicas(&self, image: &Image, node: NodeId) -> Option<BTreeSet<PartitionId>> {
+    #[must_use]
+    pub fn replicas(&self, image: &Image, node: NodeId) -> Option<BTreeSet<PartitionId>> {
         let assigned = assigned(image, node);
         let bits = self.bits.iter().flat_map(|byte| (0..8).map(move |bit| (byte >> bit) & 1 == 1));
         (sha256(&assigned) == self.assignment_sha256)

@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 
 use super::{accept_loss::WaitingBrokers, mirrors::Turns};
 use crate::{
-    controller::{DeferredShutdowns, Liveness},
+    controller::{DeferredShutdowns, FullReplicas, Liveness},
     ids::{Epoch, NodeId},
 };
 
@@ -19,6 +19,8 @@ pub(crate) struct ActiveController {
     pub(crate) liveness: Mutex<Liveness>,
     /// Locked after `liveness`.
     pub(super) deferred_shutdowns: Mutex<DeferredShutdowns>,
+    /// Locked after `liveness`.
+    pub(super) full_replicas: Mutex<FullReplicas>,
     /// Wakes the driver when a decision may be due.
     pub(crate) wake: Notify,
     /// The problems that delay the preparation of a switch.
@@ -37,6 +39,7 @@ impl ActiveController {
             epoch,
             liveness: Mutex::new(liveness),
             deferred_shutdowns: Mutex::default(),
+            full_replicas: Mutex::default(),
             wake: Notify::new(),
             switch_waits_for: Mutex::default(),
             mirror_turns: Turns::default(),

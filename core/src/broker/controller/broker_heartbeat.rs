@@ -1,5 +1,6 @@
 //! BrokerHeartbeat (KIP-631): renews a broker's session, and fences, unfences or shuts the broker down.
 
+use prost::Message as _;
 use quorate_protocol::{
     apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     bodies::{BrokerHeartbeatRequest, BrokerHeartbeatResponse},
@@ -13,6 +14,7 @@ use super::{
 use crate::{
     controller::Heartbeat,
     ids::{BrokerEpoch, LogIndex, NodeId},
+    metadata::command::ReplicaBitmap,
 };
 
 pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
@@ -25,7 +27,8 @@ pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
     handler: BrokerRequestHandler::of::<BrokerHeartbeatRequest>(),
 };
 
-/// Tagged field without content: a log directory of the broker is full.
+/// Tagged field: a log directory of the broker is full. It has the [`ReplicaBitmap`] of the replicas in such directories, or no
+/// content if that concerns all.
 pub(crate) const TAG_DISK_FULL: i32 = 10_000;
 /// Tagged field without content: see [`Heartbeat::delays_fencing`].
 pub(crate) const TAG_DELAYS_FENCING: i32 = 10_001;
@@ -53,6 +56,7 @@ impl BrokerRequest for BrokerHeartbeatRequest {
         let mut endangered = Vec::new();
         let result = if node == peer.node {
             let (controller, now) = (&context.controller, context.server.node.runtime.clock.now());
+            record_full_replicas(context, node, &request);
             let mut liveness = controller.liveness.lock();
             if heartbeat.wants_shutdown && request.unknown_tagged_fields.contains_key(&TAG_DEFERRABLE) {
                 let (mut shutdowns, own) = (controller.deferred_shutdowns.lock(), context.server.node.id());
@@ -79,5 +83,19 @@ impl BrokerRequest for BrokerHeartbeatRequest {
 
     fn error_response(error: ErrorCode) -> Self::Response {
         BrokerHeartbeatResponse::default().with_error_code(error.0)
+    }
+}
+
+/// The last report stays while the broker's image has other replicas than the controller's.
+fn record_full_replicas(context: &RequestContext<'_>, node: NodeId, request: &BrokerHeartbeatRequest) {
+    let Some(bytes) = request.unknown_tagged_fields.get(&TAG_DISK_FULL).filter(|bytes| !bytes.is_empty())
+    else {
+        context.controller.full_replicas.lock().remove(&node);
+        return;
+    };
+    if let Some(replicas) =
+        ReplicaBitmap::decode(bytes.clone()).ok().and_then(|bitmap| bitmap.replicas(&context.image, node))
+    {
+        context.controller.full_replicas.lock().insert(node, replicas);
     }
 }

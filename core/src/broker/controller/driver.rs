@@ -160,7 +160,13 @@ async fn decide_until_lost(server: &Arc<ControllerServer>, controller: &Arc<Acti
         let now = clock.now();
         let rebalance = rebalances && now >= rebalance_at;
         let image = node.image_arc();
-        let decision = controller::decide(&image, &controller.liveness.lock(), now, rebalance);
+        let decision = controller::decide_by_directory(
+            &image,
+            &controller.liveness.lock(),
+            &controller.full_replicas.lock(),
+            now,
+            rebalance,
+        );
         if now >= rebalance_at && !decision.has_more_elections() {
             rebalance_at = now.plus(node.config.timings.rebalance);
         }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use prost::Message as _;
 use quorate_protocol::{
     bodies::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId},
     errors::ErrorCode,
@@ -20,7 +21,7 @@ use crate::{
         storage::identity::broker_epoch_file,
     },
     ids::BrokerEpoch,
-    metadata::configs::keys,
+    metadata::{command::ReplicaBitmap, configs::keys},
     runtime::{Moment, Runtime},
 };
 
@@ -187,12 +188,9 @@ impl BrokerSession {
         }
         let delays_fencing =
             wants_shutdown && lifecycle.fencing_delay.applies(node, self.shutdown_requested.unwrap_or(now));
-        let tags = [
-            (TAG_DISK_FULL, self.client.storage.full_directories().next().is_some()),
-            (TAG_DELAYS_FENCING, delays_fencing),
-            (TAG_DEFERRABLE, is_deferrable),
-        ];
+        let tags = [(TAG_DELAYS_FENCING, delays_fencing), (TAG_DEFERRABLE, is_deferrable)];
         let tags = tags.into_iter().filter(|(_, is_set)| *is_set).map(|(tag, _)| (tag, Bytes::new()));
+        let tags = tags.chain(self.full_replicas().map(|replicas| (TAG_DISK_FULL, replicas)));
         BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(node.id().0))
             .with_broker_epoch(self.epoch.0)
@@ -200,6 +198,15 @@ impl BrokerSession {
             .with_want_fence(false)
             .with_want_shut_down(wants_shutdown)
             .with_unknown_tagged_fields(tags.collect())
+    }
+
+    /// Returns the content of [`TAG_DISK_FULL`]. A dormant replica is activated in a directory with space.
+    fn full_replicas(&self) -> Option<Bytes> {
+        let storage = &self.client.storage;
+        storage.full_directories().next()?;
+        let bitmap =
+            storage.full_replicas().map(|full| ReplicaBitmap::of(&self.node.image(), self.node.id(), &full));
+        Some(bitmap.map(|bitmap| bitmap.encode_to_vec().into()).unwrap_or_default())
     }
 
     async fn heartbeat(&mut self, interval: Duration) -> Option<Duration> {

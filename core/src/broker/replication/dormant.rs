@@ -19,6 +19,7 @@ use crate::{
     ids::{NodeId, PartitionId, TopicId},
     metadata::{
         Image,
+        configs::keys::CORDONED_LOG_DIRS,
         mirror::MirrorState,
         version::{self, MetadataVersion},
     },
@@ -93,6 +94,8 @@ impl DormantReplicas {
             || Arc::new(Settings::of(image, topic, replication.node.id(), &replication.node.config.file));
         let settings = self.settings.entry(topic.id).or_insert_with(of_topic).clone();
         let load = Load { partition, topic: topic.name.clone(), settings };
+        let directory =
+            replication.storage.dirs.place_again(directory, || replication.node.value(CORDONED_LOG_DIRS));
         let replica = loader::create_in(replication, &directory, &load)?;
         replica.set_tiering(BucketUse::of(
             image,

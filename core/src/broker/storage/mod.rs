@@ -68,6 +68,15 @@ impl Storage {
         self.dirs.directories.iter().filter(|directory| directory.shared.health.is_full())
     }
 
+    /// The running replicas in full directories; `None` if no directory has space. It locks none of them.
+    pub(super) fn full_replicas(&self) -> Option<Vec<PartitionId>> {
+        self.dirs.directories.iter().find(|directory| !directory.shared.health.is_full())?;
+        let is_full = |replica: &Arc<Replica>| {
+            self.log_directory_of(replica).is_some_and(|one| one.shared.health.is_full())
+        };
+        Some(self.replicas.all().into_iter().filter(is_full).map(|replica| replica.partition).collect())
+    }
+
     /// Calls [`meta_properties::remove_previous`] for each directory.
     pub(super) fn remove_previous_properties(&self) -> io::Result<()> {
         let mut directories = self.dirs.directories.iter();

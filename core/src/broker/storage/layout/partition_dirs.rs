@@ -100,6 +100,18 @@ impl PartitionDirs {
         Some(directory)
     }
 
+    /// Returns the log directory for a partition without files, whose `placed` one may take no records any more.
+    pub(crate) fn place_again(
+        &self,
+        placed: Arc<LogDirectory>,
+        cordoned: impl FnOnce() -> String,
+    ) -> Arc<LogDirectory> {
+        let is_unfit = placed.shared.health.is_full();
+        let Some(other) = is_unfit.then(|| self.place(None, &cordoned())).flatten() else { return placed };
+        Self::unplace_from(&placed);
+        other
+    }
+
     /// Stops counting the partition at `path` for [`PartitionDirs::place`].
     pub(crate) fn unplace(&self, path: &Path) {
         if let Some(directory) = self.directories.iter().find(|one| Some(&*one.path) == path.parent()) {
