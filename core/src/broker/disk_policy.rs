@@ -5,7 +5,7 @@
 //!      ▲                              │ no heartbeats, no connections of clients and brokers
 //!      └─────calls return in time─────┘
 //! ```
-//! A failed write or sync ends the process at once.
+//! A failed write or sync takes its [directory offline](super::storage::failed_directories), or ends the process, at once.
 //!
 //! The node closes its connections because a client waits on an open one until its request times out, after 30 or 60 s,
 //! but looks for the new leader at once when it closes. Calls are counted in rounds instead of timed one by one, so
@@ -104,17 +104,19 @@ pub(crate) async fn run(storage: Arc<Storage>) {
     let exit_timeout = storage.node.settings(StorageSettings::read).failure_timeout;
     let mut timers: Vec<_> =
         storage.node.disk.directories().map(|dir| (dir, DirectoryTimer::default())).collect();
-    let mut has_failed = false;
+    let mut working = Vec::from_iter(storage.node.disk.directories().map(|(_, health)| health));
     while storage.node.fatal.borrow().is_none() {
-        tokio::select! { biased;
+        let failure = async { select_all(working.iter().map(|health| Box::pin(health.failed()))).await.1 };
+        let failed = tokio::select! { biased;
             () = storage.node.runtime.tasks.stopping() => return,
-            _ = select_all(storage.node.disk.directories().map(|(_, health)| Box::pin(health.failed()))), if !has_failed => {
-                has_failed = true;
-                // On another thread, because the record of lost writes may block.
-                let failed = storage.clone();
-                storage.node.spawn_disk_thread("disk-failure", async move { fail_if_disk_failed(&failed) });
-            }
-            () = storage.node.runtime.clock.sleep(CHECK_INTERVAL) => {}
+            at = failure, if !working.is_empty() => Some(at),
+            () = storage.node.runtime.clock.sleep(CHECK_INTERVAL) => None,
+        };
+        if let Some(at) = failed {
+            working.remove(at);
+            // On another thread, because the record of lost writes may block.
+            let owned = storage.clone();
+            storage.node.spawn_disk_thread("disk-failure", async move { owned.handle_failures() });
         }
         for ((dir, health), timer) in &mut timers {
             timer.check(health, timeout);
@@ -135,23 +137,6 @@ pub(crate) async fn run(storage: Arc<Storage>) {
                 (storage.node.hanging_disk.send_replace(hanging.map(Path::to_owned)), hanging)
         {
             tracing::info!("the disk of {} responds again: heartbeats and connections resume", dir.display());
-        }
-    }
-}
-
-/// Fails the node if one of its directories has failed. Blocks while it records lost writes.
-pub(super) fn fail_if_disk_failed(storage: &Storage) {
-    for (dir, health) in storage.node.disk.directories() {
-        let Some(failure) = health.failure() else { continue };
-        let reason = format!(
-            "the log directory {} failed: {failure}. The process exits; other replicas take over. Check the disk before \
-             the restart",
-            dir.display()
-        );
-        if health.may_have_lost_writes() {
-            storage.fail_sync(&reason);
-        } else {
-            storage.node.fail(&reason);
         }
     }
 }

@@ -45,8 +45,8 @@ use crate::{
         security::Security,
         share::SharePartitions,
         storage::{
-            Storage,
-            identity::generation_file,
+            Storage, failed_directories,
+            identity::{generation_file, log_dirs::FailedDirectory, offline_epochs},
             layout::partition_dirs,
             previous_run::{RunFile, StorageState},
             start::{LogDirectoryError, OpenedDirectories},
@@ -165,6 +165,18 @@ impl Constructed {
         self
     }
 
+    /// Starts the node without some of its log directories, whose ids its [`StorageState`] still has.
+    #[must_use]
+    pub fn without_directories(self, failed: &[FailedDirectory]) -> Self {
+        for FailedDirectory { dir, failure, .. } in failed {
+            if let Some(health) = self.broker.disk.health_of(dir) {
+                health.record_failure(failure.clone(), false);
+                failed_directories::set_offline(dir, health);
+            }
+        }
+        self
+    }
+
     /// The broker, for accept loops.
     #[must_use]
     pub fn broker(&self) -> &Arc<Broker> {
@@ -198,6 +210,9 @@ impl Bound {
         broker.publish(Arc::new(image));
 
         let storage = Storage::new(broker.node.clone(), run, &opened, broker.partitions.clone());
+        if storage.dirs.has_unopened {
+            storage.handle_failures();
+        }
         let metadata_log = MetadataLog::new(&storage, backends, succession, is_recovery);
         generations::start(&metadata_log).await?;
         let controller_server =
@@ -251,6 +266,7 @@ fn recover(
     if node.config.roles.broker {
         opened = OpenedDirectories::open(node, &run.previous)?;
         run.mark_wal_opened(disk, opened.report_wal_damage(&run.previous)).map_err(metadata)?;
+        offline_epochs::readmit(node, &mut run).map_err(metadata)?;
     }
     if run.has_lost_directories() {
         let intact =
@@ -341,7 +357,9 @@ impl Started {
             return false;
         }
         self.write_image().await;
-        if self.has_failed() || self.broker.partitions.moves.is_switching() {
+        // The logs of an offline directory are recovered when it returns.
+        if self.has_failed() || self.storage.dirs.has_offline() || self.broker.partitions.moves.is_switching()
+        {
             return false;
         }
         // After a crash, a log that was not loaded is neither recovered nor synced.
@@ -358,7 +376,7 @@ impl Started {
 
     /// Includes a failure of a disk to which the disk policy has not reacted before it stopped.
     fn has_failed(&self) -> bool {
-        disk_policy::fail_if_disk_failed(&self.storage);
+        self.storage.handle_failures();
         self.broker.fatal.borrow().is_some()
     }
 

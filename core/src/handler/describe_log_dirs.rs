@@ -94,10 +94,14 @@ fn respond(handlers: &Handlers, request: &Request, requested: &DescribeLogDirsRe
         let topics = directories.entry(directory).or_default();
         topics.entry(replica.topic.clone()).or_default().push(partition);
     }
+    let offline = BTreeSet::from_iter(handlers.broker.offline_directories().map(|(dir, _)| dir.to_owned()));
+    directories.extend(offline.iter().map(|dir| (dir.clone(), BTreeMap::new())));
     let results = directories.into_iter().map(|(path, topics)| {
         let disk = &handlers.broker.runtime.disk;
-        let (total, free) = (disk.total_bytes(&path), disk.free_bytes(&path));
-        let error = if free.is_ok() { ErrorCode::NONE } else { ErrorCode::KAFKA_STORAGE_ERROR };
+        let space =
+            (!offline.contains(&path)).then(|| (disk.total_bytes(&path).ok(), disk.free_bytes(&path).ok()));
+        let (total, free) = space.unwrap_or_default();
+        let error = if free.is_some() { ErrorCode::NONE } else { ErrorCode::KAFKA_STORAGE_ERROR };
         let topics = topics.into_iter().map(|(name, mut partitions)| {
             partitions.sort_by_key(|partition| partition.partition_index);
             DescribeLogDirsTopic::default().with_name(topic_name(&*name)).with_partitions(partitions)

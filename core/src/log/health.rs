@@ -27,6 +27,7 @@ pub struct DiskHealth {
     in_doubt: AtomicBool,
     failure: OnceLock<String>,
     failed: Notify,
+    offline: AtomicBool,
     foreground: Rounds,
     background: Rounds,
     /// Set by the end of any call.
@@ -237,6 +238,23 @@ impl DiskHealth {
         self.failure.get().map(String::as_str)
     }
 
+    /// True if the directory has failed, and its node continues without it.
+    pub(crate) fn is_offline(&self) -> bool {
+        self.offline.load(Ordering::Acquire)
+    }
+
+    /// Sets [`DiskHealth::is_offline`]; returns true if it changed.
+    pub(crate) fn set_offline(&self) -> bool {
+        !self.offline.swap(true, Ordering::AcqRel)
+    }
+
+    /// Records a failure that no call has returned. `is_in_doubt` if writes may be lost.
+    pub(crate) fn record_failure(&self, failure: String, is_in_doubt: bool) {
+        self.in_doubt.fetch_or(is_in_doubt, Ordering::Relaxed);
+        self.failure.get_or_init(|| failure);
+        self.failed.notify_one();
+    }
+
     /// True if the failure may have been a failed sync, after which unsynced writes may be lost.
     #[must_use]
     pub fn may_have_lost_writes(&self) -> bool {
@@ -285,11 +303,10 @@ impl DiskHealth {
     }
 
     fn set_failure(&self, path: &Path, error: &io::Error) {
-        if ErrorClass::of(error) != ErrorClass::Path {
-            self.in_doubt.store(true, Ordering::Relaxed);
-        }
-        self.failure.get_or_init(|| format!("{}: {error}", path.display()));
-        self.failed.notify_one();
+        self.record_failure(
+            format!("{}: {error}", path.display()),
+            ErrorClass::of(error) != ErrorClass::Path,
+        );
     }
 }
 

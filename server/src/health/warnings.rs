@@ -86,6 +86,19 @@ pub(crate) fn out_of_service_replicas(broker: &Broker) -> Option<String> {
     })
 }
 
+/// Describes the failed log directories.
+pub(crate) fn offline_directories(broker: &Broker) -> Option<String> {
+    let offline = Vec::from_iter(
+        broker.offline_directories().map(|(dir, failure)| format!("{} ({failure})", dir.display())),
+    );
+    (!offline.is_empty()).then(|| {
+        format!(
+            "log directories are offline: {}; repair or replace their disks, and start this node again",
+            offline.join(", ")
+        )
+    })
+}
+
 /// Describes the risk of a node that is configured as the only voter of a cluster that has grown.
 pub(crate) fn unlisted_voters(broker: &Broker) -> Option<String> {
     let is_sole = broker.config.voters.keys().eq([&broker.node()]);

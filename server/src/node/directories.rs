@@ -1,6 +1,6 @@
 //! Locks and opens the log directories of a node, and maps their errors to exit codes.
 
-use std::io;
+use std::{io, path::PathBuf};
 
 use quorate_consensus::runtime::Runtime;
 use quorate_core::{
@@ -8,7 +8,7 @@ use quorate_core::{
         StorageState,
         storage::{
             directory_lock::{self, DirectoryLocks, LockError},
-            log_dirs,
+            log_dirs::{self, FailedDirectory},
             meta_properties::{MetaError, MetaProperties},
         },
     },
@@ -23,7 +23,16 @@ use crate::{
 
 /// Locks the log directories until the process ends, so that no other process uses them.
 pub(crate) fn lock(config: &ServerConfig, runtime: &Runtime) -> Result<DirectoryLocks, Failure> {
-    directory_lock::lock(runtime, &config.log_dirs).map_err(|error| match error {
+    lock_without(config, runtime, &[])
+}
+
+/// As [`lock`], for a node that runs without the `failed` directories.
+pub(super) fn lock_without(
+    config: &ServerConfig,
+    runtime: &Runtime,
+    failed: &[FailedDirectory],
+) -> Result<DirectoryLocks, Failure> {
+    directory_lock::lock(runtime, &working(config, failed)).map_err(|error| match error {
         LockError::Duplicate(_) => Failure::config(error),
         LockError::InUse(_) => Failure::new(error),
         LockError::Io { dir, error } => io_failure(keys::LOG_DIRS.name, &dir.display(), &error),
@@ -36,11 +45,40 @@ pub(crate) fn open_recorded(
     config: &ServerConfig,
     runtime: &Runtime,
 ) -> Result<Vec<MetaProperties>, Failure> {
+    open_without(config, runtime, &[])
+}
+
+/// As [`open_recorded`], for a node that runs without the `failed` directories.
+pub(super) fn open_without(
+    config: &ServerConfig,
+    runtime: &Runtime,
+    failed: &[FailedDirectory],
+) -> Result<Vec<MetaProperties>, Failure> {
     // The library of an earlier backend may have been removed.
     let kind = selection::configured(config)
         .map_or_else(|_| config.consensus.name.clone(), |found| found.recorded_name);
-    let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
-    log_dirs::open_any_backend(runtime, directories, config.node, &kind).map_err(log_dir_failure)
+    let directories = (&working(config, failed)[..], config.metadata_dir.as_path());
+    log_dirs::open_without(runtime, directories, failed, config.node, &kind).map_err(log_dir_failure)
+}
+
+pub(super) fn working(config: &ServerConfig, failed: &[FailedDirectory]) -> Vec<PathBuf> {
+    config.log_dirs.iter().filter(|dir| failed.iter().all(|one| one.dir != **dir)).cloned().collect()
+}
+
+/// As [`storage_state`], with the ids of the `failed` directories at their places.
+pub(super) fn storage_state_with(
+    config: &ServerConfig,
+    dirs: &[MetaProperties],
+    failed: &[FailedDirectory],
+) -> StorageState {
+    let ids = || {
+        dirs.iter()
+            .map(|meta| (&meta.dir, meta.directory))
+            .chain(failed.iter().map(|one| (&one.dir, one.directory)))
+    };
+    let directories =
+        config.log_dirs.iter().filter_map(|dir| Some(ids().find(|(other, _)| *other == dir)?.1));
+    StorageState { directories: directories.collect(), ..storage_state(dirs) }
 }
 
 /// Returns the identity of the log directories.

@@ -21,7 +21,7 @@ use quorate_client::terminal::signals::{ProcessSignal, Signals};
 use quorate_consensus::runtime::{Runtime, TaskScope};
 use quorate_core::{
     broker::{
-        Broker,
+        Broker, StorageState,
         config::BrokerConfig,
         start::{Bound, Constructed, StartError, Started},
         storage::{log_dirs, meta_properties::MetaProperties, start::LogDirectoryError},
@@ -34,7 +34,7 @@ use quorate_core::{
 use tracing::{info, warn};
 
 use self::{
-    directories::{io_failure, lock, open_recorded},
+    directories::io_failure,
     listeners::{Listeners, Sockets},
     mirror_sources::SourceFiles,
     network::Credentials,
@@ -118,8 +118,10 @@ pub(crate) fn run(
     let entered = tokio_runtime.enter();
     let (network, logins) = network::with_logins(config, security.credentials);
     let runtime = Runtime { network, ..Runtime::real() };
-    let _locks = lock(config, &runtime)?;
-    let mut dirs = open_recorded(config, &runtime)?;
+    let mut failed = log_dirs::find_failed(&runtime, (&config.log_dirs, &config.metadata_dir));
+    failed.retain(|_| config.roles.broker);
+    let _locks = directories::lock_without(config, &runtime, &failed)?;
+    let mut dirs = directories::open_without(config, &runtime, &failed)?;
     let conflict = match generation::prepare_dirs(config, &runtime, &mut dirs) {
         Ok(()) => generation::conflict(config, &dirs)?,
         Err(Failure::Config(problem)) if mode == Mode::Recovery => Some(problem),
@@ -131,7 +133,8 @@ pub(crate) fn run(
     let backends =
         Arc::new(NodeBackends::new(config, load.clone(), &runtime, routes.clone(), &dirs, conflict));
     let broker_config = BrokerConfig { backend, ..config.broker_config() };
-    let mut node = Constructed::with_backends(broker_config, security.broker, runtime, backends);
+    let mut node = Constructed::with_backends(broker_config, security.broker, runtime, backends)
+        .without_directories(&failed);
     if let Some(dir) = mirror_sources::directory(config) {
         let sources = SourceFiles::new(dir, node.broker().runtime.tasks.clone());
         node = node.with_mirror_sources(Arc::new(sources));
@@ -151,7 +154,8 @@ pub(crate) fn run(
         started_messages::spawn(config, node_io.status.clone(), &node_io.connections);
     }
     drop(entered);
-    let outcome = tokio_runtime.block_on(run_broker(node, dirs, node_io));
+    let storage_state = directories::storage_state_with(config, &dirs, &failed);
+    let outcome = tokio_runtime.block_on(run_broker(node, storage_state, dirs, node_io));
     audit.flush();
     // The lookup of a host name cannot be cancelled, and takes seconds while the DNS server is down.
     tokio_runtime.shutdown_background();
@@ -224,8 +228,12 @@ fn serve_health_check(status: Arc<NodeStatus>, scope: &TaskScope) {
 }
 
 /// Starts the broker and runs it until a shutdown signal or a fatal error.
-async fn run_broker(node: Bound, dirs: Vec<MetaProperties>, mut node_io: NodeIo) -> Result<(), Failure> {
-    let storage_state = directories::storage_state(&dirs);
+async fn run_broker(
+    node: Bound,
+    storage_state: StorageState,
+    dirs: Vec<MetaProperties>,
+    mut node_io: NodeIo,
+) -> Result<(), Failure> {
     let broker = node.broker().clone();
     let started = tokio::select! { biased;
         started = node.start(storage_state) => started.map_err(|error| start_failure(&error))?,

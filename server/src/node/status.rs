@@ -163,6 +163,7 @@ impl NodeStatus {
                 .into_iter()
                 .chain(warnings::with_runbooks(vec![
                     (Runbook::HangingDisk, hanging_disk),
+                    (Runbook::OfflineReplicas, warnings::offline_directories(broker)),
                     (Runbook::OfflineReplicas, warnings::out_of_service_replicas(broker)),
                     (Runbook::Voters, warnings::unlisted_voters(broker)),
                     (Runbook::Voters, warnings::missing_vote(broker)),

@@ -175,14 +175,20 @@ fn records_that_a_power_cut_takes_from_a_segment_are_replayed_from_the_wal() {
 }
 
 #[test]
-fn a_node_stops_when_a_log_directory_is_emptied() {
+fn an_emptied_log_directory_goes_offline_and_a_node_stops_with_that_of_its_metadata() {
     let mut cluster = Cluster::prepare(1, &Backend::Raftrs);
-    let node = cluster.node(1);
+    let (address, node) = (cluster.bootstrap(), cluster.node(1));
     let second = node.data().with_extension("2");
     node.set("log.dirs", &format!("{},{}", node.data().display(), second.display()));
     node.start();
     node.wait_ready();
     fs::remove_dir_all(&second).expect("the removal");
+    wait_for("the directory to go offline", Duration::from_secs(60), || {
+        node.log_tail().contains("is offline").then_some(())
+    });
+    assert!(quorate(&["produce", "kept", "-b", &address], "record").ok, "{}", node.log_tail());
+    fs::rename(node.data(), node.data().with_extension("gone")).expect("the rename");
+    fs::remove_dir_all(node.data().with_extension("gone")).expect("the removal");
     assert_eq!(node.wait_exit(Duration::from_secs(60)), Some(1));
     assert!(node.log_tail().contains("emptied or unmounted"), "{}", node.log_tail());
 }

@@ -18,7 +18,7 @@ use crate::{
     broker::{
         controller::broker_heartbeat::{TAG_DEFERRABLE, TAG_DEFERRED, TAG_DELAYS_FENCING, TAG_DISK_FULL},
         node::{ControllerLocation, NodeContext},
-        storage::identity::broker_epoch_file,
+        storage::identity::offline_epochs,
     },
     ids::BrokerEpoch,
     metadata::{command::ReplicaBitmap, configs::keys},
@@ -126,7 +126,7 @@ impl BrokerSession {
     /// Writes the broker epoch to the log directories, once. Returns whether they have it.
     fn store_epoch(&mut self) -> bool {
         if !self.is_epoch_stored {
-            match broker_epoch_file::store(&*self.runtime.disk, &self.node.config.log_dirs, self.epoch) {
+            match offline_epochs::store(&self.node, &self.client.storage.run, self.epoch) {
                 Ok(()) => self.is_epoch_stored = true,
                 Err(error) => tracing::error!(
                     "this broker stays fenced until its log directories are writable: {error}"

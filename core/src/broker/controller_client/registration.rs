@@ -20,7 +20,7 @@ use crate::{
         },
         metadata_log::record::is_emptied,
         node::NodeContext,
-        storage::identity::broker_epoch_file,
+        storage::identity::{broker_epoch_file, offline_epochs},
     },
     ids::{BrokerEpoch, base64_id},
     metadata::{configs::keys, cordon, image::Endpoint, version::FEATURES},
@@ -174,14 +174,14 @@ fn request(client: &ControllerClient) -> Option<BrokerRegistrationRequest> {
         (TAG_WAITS_AFTER_LOSS, waits_after_loss(node)),
     ];
     let flags = flags.into_iter().filter(|(_, set)| *set).map(|(tag, _)| (tag, Bytes::from_static(&[1])));
-    let (disk, dirs) = (&*node.runtime.disk, &node.config.log_dirs);
-    let previous_epoch = broker_epoch_file::oldest(disk, dirs);
-    let epochs = broker_epoch_file::by_directory(disk, dirs, &previous.directories);
+    let (disk, (online, ids)) = (&*node.runtime.disk, offline_epochs::online(node, &client.storage.run));
+    let previous_epoch = broker_epoch_file::oldest(disk, &online);
+    let epochs = broker_epoch_file::by_directory(disk, &online, &ids);
     let epochs = epochs.map(|epochs| (TAG_DIRECTORY_EPOCHS, encode_directory_epochs(&epochs)));
     let change =
         (TAG_DURABILITY_CHANGE, Bytes::copy_from_slice(&previous.synced_durability_change.0.to_be_bytes()));
     let missing = (TAG_MISSING_DIRECTORIES, encode_missing(&previous.missing_directories));
-    let log_dirs = cordon::features(dirs, &node.config.file).into_iter();
+    let log_dirs = cordon::features(&node.config.log_dirs, &node.config.file).into_iter();
     let log_dirs =
         log_dirs.map(|(name, max)| Feature::default().with_name(text(name)).with_max_supported_version(max));
     Some(

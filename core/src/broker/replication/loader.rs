@@ -37,6 +37,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// See [`Loader::reads_again`]. Counts from the start of the node.
 const READ_RETRY_TIME: Duration = Duration::from_secs(60);
 
+/// The reason why a replica without files is not replaced by an empty one.
+pub(super) const IN_OFFLINE_DIRECTORY: &str = "its log may be in a log directory that is offline";
+
 #[derive(Debug, Error)]
 enum OpenReplicaError {
     /// See [`ErrorClass::is_retriable`].
@@ -148,6 +151,9 @@ impl Loader {
                     tracing::error!("{name}: the replica cannot be opened yet: {reason}");
                     self.retry(load);
                 }
+                Err(OpenReplicaError::Fatal(reason)) if replication.storage.is_failure_contained() => {
+                    self.completed.push((load, Loaded::OutOfService { reason, is_denied: true }));
+                }
                 // Recovery syncs its changes, and the error may come from that fsync.
                 Err(OpenReplicaError::Fatal(reason)) => {
                     return replication
@@ -182,6 +188,9 @@ impl Loader {
         }
         let directory = match self.replication.storage.dirs.find(&name, partition)? {
             Found::In(directory) => directory,
+            _ if self.replication.storage.dirs.has_offline() => {
+                return Ok(Loaded::OutOfService { reason: IN_OFFLINE_DIRECTORY.to_owned(), is_denied: true });
+            }
             Found::Obsolete => return Ok(Loaded::Obsolete),
             Found::Missing(path) => return Ok(Loaded::Missing(path)),
         };

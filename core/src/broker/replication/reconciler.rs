@@ -12,7 +12,7 @@ use super::{
     Replication,
     isr_joins::{IsrJoins, JOIN_TIMEOUT, has_to_join},
     load_queue::{Load, Priority},
-    loader::Loader,
+    loader::{IN_OFFLINE_DIRECTORY, Loader},
     moves::{Switch, mover},
     replica_state::{Action, Event, Loaded, Placement, ReplicaState, StateTable},
 };
@@ -63,6 +63,7 @@ pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName
         states: StateTable::new(stored),
         joins: IsrJoins::default(),
         lost: BTreeSet::new(),
+        may_lack_directories: replication.storage.dirs.has_unopened,
     };
     let mut applied = node.applied();
     loop {
@@ -107,6 +108,8 @@ struct Reconciler {
     joins: IsrJoins,
     /// The sole replicas of tiered topics whose directories are lost, until empty ones replace them.
     lost: BTreeSet<PartitionName>,
+    /// The partitions of the first image may be in a log directory that was offline at the start.
+    may_lack_directories: bool,
 }
 
 impl Reconciler {
@@ -127,6 +130,7 @@ impl Reconciler {
             self.replication.expect_fetch_sessions(image);
             self.replication.partitions.dormant.lock().set_image(image);
             self.apply_changes(&before, image);
+            self.may_lack_directories = false;
             self.publish(&before, image);
         }
         if is_first {
@@ -285,6 +289,9 @@ impl Reconciler {
             placed.may_adopt_stray() && self.replication.storage.dirs.has_stray(placed.id)
         };
         let (state, action) = match (state, event) {
+            (ReplicaState::Absent, Event::Placed(placed)) if self.may_lack_directories => {
+                (ReplicaState::Denied, Action::AddOutOfService(placed, IN_OFFLINE_DIRECTORY.to_owned()))
+            }
             (ReplicaState::Absent, Event::Placed(placed))
             | (ReplicaState::Removing, Event::Removed(Some(placed), Ok(())))
                 if has_stray(placed) =>

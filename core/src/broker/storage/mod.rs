@@ -4,6 +4,7 @@
 //! Operators set log levels by the names of modules, without the folder: see the constants `LOGGER`.
 
 pub(crate) mod cold_reads;
+pub(super) mod failed_directories;
 pub(crate) mod identity;
 pub(crate) mod layout;
 pub(crate) mod maintenance;
@@ -35,7 +36,6 @@ use crate::{
     ids::PartitionId,
     metadata::{Image, generation},
     partition::replica::Replica,
-    runtime::ErrorClass,
 };
 
 /// The open directories of a node. A node that is only a controller has no log directories here.
@@ -65,12 +65,12 @@ impl Storage {
 
     /// The log directories that reject producers' records because their disks are full.
     pub(super) fn full_directories(&self) -> impl Iterator<Item = &Arc<LogDirectory>> {
-        self.dirs.directories.iter().filter(|directory| directory.shared.health.is_full())
+        self.dirs.online().filter(|directory| directory.shared.health.is_full())
     }
 
     /// The running replicas in full directories; `None` if no directory has space. It locks none of them.
     pub(super) fn full_replicas(&self) -> Option<Vec<PartitionId>> {
-        self.dirs.directories.iter().find(|directory| !directory.shared.health.is_full())?;
+        self.dirs.online().find(|directory| !directory.shared.health.is_full())?;
         let is_full = |replica: &Arc<Replica>| {
             self.log_directory_of(replica).is_some_and(|one| one.shared.health.is_full())
         };
@@ -79,8 +79,7 @@ impl Storage {
 
     /// Calls [`meta_properties::remove_previous`] for each directory.
     pub(super) fn remove_previous_properties(&self) -> io::Result<()> {
-        let mut directories = self.dirs.directories.iter();
-        directories.try_for_each(|directory| {
+        self.dirs.online().try_for_each(|directory| {
             meta_properties::remove_previous(&*self.node.runtime.disk, &directory.path)
         })
     }
@@ -91,36 +90,13 @@ impl Storage {
         if self.reconciled_losses.swap(losses, Ordering::Relaxed) == losses {
             return;
         }
-        for directory in &self.dirs.directories {
+        for directory in self.dirs.online() {
             if let Err(error) = reconciled_loss::store(&*self.node.runtime.disk, &directory.path, image)
-                && self.survives("writing a checkpoint", &error)
+                && self.survives(directory, "writing a checkpoint", &error)
             {
                 let path = directory.path.display();
                 tracing::warn!("{path}: {error}: deleted partitions are kept as -stray until the next start");
             }
         }
-    }
-
-    /// Fails this node after a failed fsync. Blocks: call it on the thread of the fsync.
-    pub(super) fn fail_sync(&self, reason: &str) {
-        self.run.fail_sync(&self.node, reason);
-    }
-
-    /// Calls [`Self::fail_sync`] for an operation that syncs files.
-    pub(super) fn fail_disk(&self, operation: &str, error: &dyn std::fmt::Display) {
-        self.fail_sync(&format!(
-            "{operation} failed: {error}. The state of the disk is unknown: the process exits and must be restarted; other \
-             replicas take over"
-        ));
-    }
-
-    /// Returns true if the node continues after an error of `operation`. Otherwise calls [`Self::fail_disk`], so that no
-    /// later step relies on lost writes.
-    fn survives(&self, operation: &str, error: &io::Error) -> bool {
-        let has_failed = ErrorClass::of(error) == ErrorClass::Failed;
-        if has_failed {
-            self.fail_disk(operation, error);
-        }
-        !has_failed
     }
 }

@@ -103,6 +103,8 @@ pub(crate) struct RunFile {
     next: Mutex<PreviousRun>,
     /// An fsync failed in this process: a registration reports only earlier ones. Accessed under the lock of `next`.
     has_failed: AtomicBool,
+    /// Held during a change of [`quorate.offline`](super::identity::offline_epochs).
+    pub(super) offline_file: Mutex<()>,
     path: PathBuf,
     /// The boot id of the machine.
     boot: String,
@@ -155,7 +157,14 @@ impl RunFile {
             ..stored
         };
         let previous = PreviousRun { storage, was_clean: is_set("ended") || !is_used, ..next };
-        let file = Self { previous, next: Mutex::new(next), has_failed: AtomicBool::new(false), path, boot };
+        let file = Self {
+            previous,
+            next: Mutex::new(next),
+            has_failed: AtomicBool::new(false),
+            offline_file: Mutex::default(),
+            path,
+            boot,
+        };
         file.write(disk, &file.next.lock())?;
         Ok(file)
     }
@@ -213,6 +222,13 @@ impl RunFile {
             );
         }
         node.fail(reason);
+    }
+
+    /// Sets [`PreviousRun::is_page_cache_suspect`] for the next start.
+    pub(super) fn mark_page_cache_suspect(&self, disk: &dyn Disk) -> io::Result<()> {
+        let mut next = self.next.lock();
+        next.is_page_cache_suspect = true;
+        self.write(disk, &next)
     }
 
     /// If the file cannot be replaced, it is overwritten: until a reboot, the page cache suffices.

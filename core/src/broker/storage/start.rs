@@ -6,6 +6,7 @@ use thiserror::Error;
 
 use super::{
     Replicas, Storage,
+    identity::disk_check::is_disk_failure,
     layout::{
         checkpoints::PartitionName,
         log_directory::{LogDirectory, OpenedDirectory},
@@ -52,14 +53,22 @@ impl OpenedDirectories {
             wal_bytes: node.settings(StorageSettings::read).wal_bytes,
             unsynced_bytes: node.value(keys::QUORATE_LOG_UNSYNCED_BYTES),
         };
-        let directories = node.config.log_dirs.iter().enumerate().map(|(at, path)| {
+        let mut opened = Self::default();
+        for (at, path) in node.config.log_dirs.iter().enumerate().filter(|(_, path)| !node.is_offline(path)) {
             let id = previous.storage.directories.get(at).copied().unwrap_or_default();
             let health = node.disk.health_of(path).cloned().unwrap_or_default();
-            LogDirectory::open(&node.runtime, path, id, previous, limits, health)
-                .map_err(|error| LogDirectoryError { dir: path.display().to_string(), error })
-        });
-        let mut opened = Self(directories.collect::<Result<_, _>>()?);
-        opened.resolve_moves(node)?;
+            match LogDirectory::open(&node.runtime, path, id, previous, limits, health.clone()) {
+                Ok(directory) => opened.0.push(directory),
+                Err(WalError::Io(error)) if is_disk_failure(&error) && node.can_spare(path) => {
+                    health.record_failure(error.to_string(), false);
+                }
+                Err(error) => return Err(LogDirectoryError { dir: path.display().to_string(), error }),
+            }
+        }
+        // The source of a move may be in the missing one.
+        if opened.0.len() == node.config.log_dirs.len() {
+            opened.resolve_moves(node)?;
+        }
         Ok(opened)
     }
 
@@ -112,14 +121,15 @@ impl Storage {
         replicas: Arc<dyn Replicas>,
     ) -> Arc<Self> {
         let directories = opened.0.iter().map(|opened| opened.directory.clone()).collect();
-        let dirs = Arc::new(PartitionDirs::new(
+        let mut dirs = PartitionDirs::new(
             &node.runtime,
             node.disk.file_cache.clone(),
             directories,
             run.previous.clone(),
-        ));
+        );
+        dirs.has_unopened = node.config.roles.broker && opened.0.len() < node.config.log_dirs.len();
         let log_cleaner = LogCleaner::new(&node.runtime);
-        Arc::new(Self { log_cleaner, node, run, dirs, replicas, reconciled_losses: 0.into() })
+        Arc::new(Self { log_cleaner, node, run, dirs: Arc::new(dirs), replicas, reconciled_losses: 0.into() })
     }
 
     /// Spawns the tasks of the directories and the log cleaner. Returns the names that are in use on the disks.

@@ -51,12 +51,18 @@ impl WalReleases {
         self.requested.notified().await;
     }
 
+    /// Ends all waits, because the directory is offline: this process writes no file there that a replay could change.
+    pub(crate) fn abandon(&self) {
+        self.released.send_replace(WalNumber(u64::MAX));
+    }
+
     pub(super) fn request_write_back(&self) {
         self.requested.notify_one();
     }
 
     pub(super) fn set_released(&self, number: WalNumber) {
-        self.released.send_replace(number);
+        self.released
+            .send_modify(|released| *released = if released.0 == u64::MAX { *released } else { number });
     }
 }
 

@@ -174,6 +174,9 @@ impl Replication {
     /// Kafka's error code. If the replica does not exist, it will be created in this directory.
     pub(crate) fn alter_replica_log_dir(&self, name: &PartitionName, path: &Path) -> Result<(), ErrorCode> {
         let (topic, index) = (&name.0, name.1);
+        if self.node.offline_directories().any(|(dir, _)| dir == path) {
+            return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+        }
         let directories = &self.storage.dirs.directories;
         let destination =
             directories.iter().find(|one| one.path == path).ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;

@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 
 use super::{Move, Phase, Switch};
 use crate::{
+    broker::storage::layout::log_directory::LogDirectory,
     broker::{
         node::NodeContext,
         replication::{Replication, quota::ReplicationQuota},
@@ -167,7 +168,7 @@ impl<'a> Mover<'a> {
     fn check_name_is_free(&self) -> io::Result<()> {
         self.dir.check_name_is_free(
             &*self.node.runtime.disk,
-            &self.replication.storage.dirs.directories,
+            &self.online_directories(),
             &self.request.source,
         )
     }
@@ -200,7 +201,7 @@ impl<'a> Mover<'a> {
     async fn resolve(&self) -> Result<bool, MoveError> {
         let disk = &*self.node.runtime.disk;
         loop {
-            let is_in_destination = self.dir.resolve(disk, &self.replication.storage.dirs.directories);
+            let is_in_destination = self.dir.resolve(disk, &self.online_directories());
             let is_in_source = self.dir.is_partition_in(disk, &self.request.source);
             match is_in_destination.and_then(|is_in_destination| Ok(is_in_destination && !is_in_source?)) {
                 Ok(is_moved) => return Ok(is_moved),
@@ -226,7 +227,23 @@ impl<'a> Mover<'a> {
     }
 
     async fn sync(&mut self) -> Result<(), MoveError> {
-        self.copy.sync().await.map_err(|failure| self.sync_error(failure.source))
+        let Err(source) = self.copy.sync().await.map_err(|failure| failure.source) else { return Ok(()) };
+        if ErrorClass::of(&source) == ErrorClass::Failed {
+            self.replication.storage.fail_disk(&self.request.destination, &self.operation(), &source);
+        }
+        Err(source.into())
+    }
+
+    fn operation(&self) -> String {
+        format!("the move of a replica to {}", self.dir.path().display())
+    }
+
+    fn online_directories(&self) -> Vec<Arc<LogDirectory>> {
+        let is_used = |one: &&Arc<LogDirectory>| {
+            !one.shared.health.is_offline()
+                || [&self.request.source.path, &self.request.destination.path].contains(&&one.path)
+        };
+        self.replication.storage.dirs.directories.iter().filter(is_used).cloned().collect()
     }
 
     /// Fails the node if an fsync may have failed.
@@ -235,9 +252,7 @@ impl<'a> Mover<'a> {
     }
 
     fn fail_node(&self, error: &io::Error) -> MoveError {
-        self.replication
-            .storage
-            .fail_disk(&format!("the move of a replica to {}", self.dir.path().display()), error);
+        self.replication.storage.fail_node(&self.operation(), error);
         MoveError::Stopped
     }
 

@@ -60,7 +60,7 @@ pub(crate) fn store(disk: &dyn Disk, dirs: &[PathBuf], epoch: BrokerEpoch) -> io
     Ok(())
 }
 
-fn read(disk: &dyn Disk, dir: &Path) -> Option<BrokerEpoch> {
+pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Option<BrokerEpoch> {
     let text = String::from_utf8(read_file(disk, &dir.join(NAME), FILE_BYTES_MAX).ok()?).ok()?;
     text.strip_prefix("0\n")?.strip_suffix('\n')?.parse().ok().map(BrokerEpoch)
 }

@@ -45,6 +45,8 @@ pub async fn follow_generations(
     let mut records = node.generation();
     loop {
         let record = records.borrow_and_update().clone();
+        // The next start writes the generation to a directory that returns.
+        directories.retain(|meta| !node.is_offline(&meta.dir));
         if let Some(Err(error)) = record.map(|record| enter(&node.runtime, &mut directories, &record)) {
             return node.fail(&error.to_string());
         }
@@ -66,7 +68,7 @@ async fn join(node: &NodeContext, directories: &mut [MetaProperties]) {
     let Some(bootstrap) = image.bootstrap else { return };
     // The image may be behind the record on the disk, or ahead of it.
     let has_record = image.generation.is_some() || node.generation().borrow().is_some();
-    for meta in directories {
+    for meta in directories.iter_mut().filter(|meta| !node.is_offline(&meta.dir)) {
         let generation = if has_record { meta.generation } else { bootstrap.generation.max(meta.generation) };
         if let Err(error) = meta.join(node.runtime.disk.as_ref(), bootstrap.cluster, generation) {
             return node.fail(&meta.io_error(error).to_string());

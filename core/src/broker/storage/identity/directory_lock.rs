@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use crate::runtime::{Runtime, create_dir_durably};
 
-const NAME: &str = ".lock";
+pub(super) const NAME: &str = ".lock";
 
 /// Locked directories. No other process can lock them until this is dropped.
 #[must_use = "the directories are unlocked once this is dropped"]

@@ -15,6 +15,7 @@ use super::{
 pub use super::{
     backend_dirs::CONSENSUS_DIR,
     dir_generation::{follow_generations, record_cluster, repair},
+    disk_check::{FailedDirectory, find_failed},
 };
 use crate::{
     broker::storage::{layout::partition_dirs, previous_run},
@@ -52,7 +53,25 @@ pub fn open_any_backend(
     node: NodeId,
     backend: &str,
 ) -> Result<Vec<MetaProperties>, MetaError> {
-    LogDirs::read(runtime, dirs, node, backend)?.open(runtime, dirs, metadata_dir)
+    open_without(runtime, (dirs, metadata_dir), &[], node, backend)
+}
+
+/// As [`open_any_backend`], while the `failed` directories are not among `dirs`. They stay in the lists.
+///
+/// # Errors
+/// As [`open`].
+pub fn open_without(
+    runtime: &Runtime,
+    (dirs, metadata_dir): (&[PathBuf], &Path),
+    failed: &[FailedDirectory],
+    node: NodeId,
+    backend: &str,
+) -> Result<Vec<MetaProperties>, MetaError> {
+    LogDirs { failed: failed.to_vec(), ..LogDirs::read(runtime, dirs, node, backend)? }.open(
+        runtime,
+        dirs,
+        metadata_dir,
+    )
 }
 
 /// Accepts the loss of all missing log directories: they are removed from the lists, and the next registration reports them. If the
@@ -137,12 +156,14 @@ struct LogDirs {
     new: Vec<usize>,
     /// Copies from before a loss was accepted, if the node has not registered since.
     previous: Vec<MetaProperties>,
+    /// They are not in `all`.
+    failed: Vec<FailedDirectory>,
 }
 
 impl LogDirs {
     fn read(runtime: &Runtime, dirs: &[PathBuf], node: NodeId, backend: &str) -> Result<Self, MetaError> {
         let disk = runtime.disk.as_ref();
-        let mut found = Self { all: Vec::new(), new: Vec::new(), previous: Vec::new() };
+        let mut found = Self { all: Vec::new(), new: Vec::new(), previous: Vec::new(), failed: Vec::new() };
         for dir in dirs {
             let io_error = |error| MetaError::Io { dir: dir.display().to_string(), error };
             create_dir_durably(disk, dir).map_err(io_error)?;
@@ -193,6 +214,7 @@ impl LogDirs {
 
     fn contains(&self, directory: DirectoryId) -> bool {
         self.all.iter().any(|meta| meta.directory == directory)
+            || self.failed.iter().any(|one| one.directory == directory)
     }
 
     /// The error for a directory with partitions that no other one lists: the node has run without it, and may have
@@ -275,7 +297,8 @@ impl LogDirs {
             }
         }
         let path = |meta: &MetaProperties| (meta.directory, meta.dir.display().to_string());
-        let paths: BTreeMap<DirectoryId, String> = self.all.iter().map(path).collect();
+        let failed = self.failed.iter().map(|one| (one.directory, one.dir.display().to_string()));
+        let paths: BTreeMap<DirectoryId, String> = self.all.iter().map(path).chain(failed).collect();
         for meta in &mut self.all {
             let written = meta.record_siblings(disk, &paths);
             written.map_err(|error| meta.io_error(error))?;

@@ -28,7 +28,10 @@ const LOGGER: &str = "quorate_core::broker::storage::partition_dirs";
 /// The partition directories of a node. Only one task at a time works on the directories of one name.
 pub(crate) struct PartitionDirs {
     pub(crate) previous: PreviousRun,
+    /// Without those that were offline at the start.
     pub(crate) directories: Vec<Arc<LogDirectory>>,
+    /// A log directory was offline at the start, so its partitions are unknown.
+    pub(crate) has_unopened: bool,
     runtime: Runtime,
     file_cache: Arc<FileCache>,
 }
@@ -62,7 +65,16 @@ impl PartitionDirs {
         directories: Vec<Arc<LogDirectory>>,
         previous: PreviousRun,
     ) -> Self {
-        Self { previous, directories, runtime: runtime.clone(), file_cache }
+        Self { previous, directories, has_unopened: false, runtime: runtime.clone(), file_cache }
+    }
+
+    /// The directories that are not [offline](crate::broker::storage::failed_directories).
+    pub(crate) fn online(&self) -> impl Iterator<Item = &Arc<LogDirectory>> {
+        self.directories.iter().filter(|directory| !directory.shared.health.is_offline())
+    }
+
+    pub(crate) fn has_offline(&self) -> bool {
+        self.has_unopened || self.online().count() < self.directories.len()
     }
 
     /// The dependencies of a log in `directory`.
@@ -88,14 +100,16 @@ impl PartitionDirs {
         cordoned: &str,
     ) -> Option<Arc<LogDirectory>> {
         let is_cordoned = |directory: &LogDirectory| cordon::includes(cordoned, &directory.path);
-        let fewest = self.directories.iter().min_by_key(|directory| {
+        let fewest = self.online().min_by_key(|directory| {
             (
                 is_cordoned(directory),
                 directory.shared.health.is_full(),
                 directory.partitions.load(Ordering::Relaxed),
             )
         });
-        let directory = preferred.filter(|directory| !is_cordoned(directory)).or(fewest.cloned())?;
+        let directory = preferred
+            .filter(|directory| !is_cordoned(directory) && !directory.shared.health.is_offline())
+            .or(fewest.cloned())?;
         directory.partitions.fetch_add(1, Ordering::Relaxed);
         Some(directory)
     }
@@ -106,7 +120,7 @@ impl PartitionDirs {
         placed: Arc<LogDirectory>,
         cordoned: impl FnOnce() -> String,
     ) -> Arc<LogDirectory> {
-        let is_unfit = placed.shared.health.is_full();
+        let is_unfit = placed.shared.health.is_full() || placed.shared.health.is_offline();
         let Some(other) = is_unfit.then(|| self.place(None, &cordoned())).flatten() else { return placed };
         Self::unplace_from(&placed);
         other
@@ -171,7 +185,7 @@ impl PartitionDirs {
     /// Returns the logs of `topics`, or of all topics if none is named. Strays that an operator has added count from now on.
     pub(crate) fn list(&self, topics: &[String]) -> io::Result<Vec<StoredLog>> {
         let mut logs = Vec::new();
-        for directory in &self.directories {
+        for directory in self.online() {
             for (log, path) in stored_logs::list(self.disk(), &directory.path, topics)? {
                 if log.is_stray {
                     directory.strays.insert(log.partition(), path);
@@ -183,7 +197,7 @@ impl PartitionDirs {
     }
 
     pub(crate) fn has_stray(&self, partition: PartitionId) -> bool {
-        self.directories.iter().any(|directory| directory.strays.contains(partition))
+        self.online().any(|directory| directory.strays.contains(partition))
     }
 
     /// Makes the partition's longest stray its directory, durably, unless a directory has that name.
@@ -192,7 +206,7 @@ impl PartitionDirs {
             return Ok(());
         }
         let mut strays = Vec::new();
-        for directory in &self.directories {
+        for directory in self.online() {
             strays.extend(
                 directory.strays.ranked(self.disk(), partition)?.into_iter().map(|one| (one, directory)),
             );
@@ -217,7 +231,7 @@ impl PartitionDirs {
 
     fn existing(&self, (topic, index): &PartitionName) -> io::Result<Vec<(&Arc<LogDirectory>, PathBuf)>> {
         let mut existing = Vec::new();
-        for directory in &self.directories {
+        for directory in self.online() {
             let path = directory.path.join(partition_dir_name(topic, *index));
             if self.disk().exists(&path).map_err(|error| with_path(&path, error))? {
                 existing.push((directory, path));

@@ -86,7 +86,10 @@ pub(crate) async fn write_checkpoints(
 ) {
     let node = &storage.node;
     if let Err(error) = remove_clean_shutdown(&*node.runtime.disk, &directory) {
-        return node.fail(&format!("{}: {error}", directory.path.join(CLEAN_SHUTDOWN).display()));
+        return node.fail_directory(
+            &directory.path,
+            &format!("{}: {error}", directory.path.join(CLEAN_SHUTDOWN).display()),
+        );
     }
     let (mut round, mut written) = (0_u32, CheckpointResult::Postponed);
     let clock = &node.runtime.clock;
@@ -97,7 +100,7 @@ pub(crate) async fn write_checkpoints(
             requests = directory.checkpoint_requests.take() => waiting.extend(requests),
             () = clock.sleep_until(due_at) => {}
         }
-        if node.fatal().borrow().is_some() {
+        if storage.has_failed(&directory) {
             return;
         }
         let is_periodic = clock.now() >= due_at;
@@ -123,14 +126,14 @@ pub(crate) async fn write_checkpoints(
         match written {
             CheckpointResult::Durable => waiting.drain(..).for_each(|request| _ = request.send(())),
             CheckpointResult::Postponed => waiting.retain(|request| !request.is_closed()),
-            CheckpointResult::NodeFailed => return,
+            CheckpointResult::DirectoryFailed => return,
         }
         if is_periodic {
             due_at = clock.now().plus(CHECKPOINT_INTERVAL);
         }
     }
     // After a failed fsync the state of the disk is unknown, and the files stay as they are.
-    let has_failed = || node.fatal().borrow().is_some();
+    let has_failed = || storage.has_failed(&directory);
     let is_synced = !has_failed() && sync_all(&storage, &directory).await;
     if !has_failed()
         && write_once(&storage, &directory, &replicas(&storage, &directory), |_| false).await
@@ -152,7 +155,7 @@ enum CheckpointResult {
     Durable,
     /// The old files stay, so that recovery reads more. The next interval tries again.
     Postponed,
-    NodeFailed,
+    DirectoryFailed,
 }
 
 /// Syncs the replicas that are due, and writes the checkpoints of the `changed` ones.
@@ -172,16 +175,22 @@ async fn write_once(
     let unstored =
         changed.iter().filter_map(|replica| replica.store_tiers().err()).map(|failure| failure.source);
     let unsynced = unstored.fold(unsynced, |first, error| first.or(Some(error)));
-    if storage.node.fatal().borrow().is_some() {
-        return CheckpointResult::NodeFailed;
+    if storage.has_failed(directory) {
+        return CheckpointResult::DirectoryFailed;
     }
     match collect_and_write(directory, changed).and_then(|written| unsynced.map_or(Ok(written), Err)) {
         Ok(written) => written,
-        Err(error) if storage.survives(&format!("checkpoints of {}", directory.path.display()), &error) => {
+        Err(error)
+            if storage.survives(
+                directory,
+                &format!("checkpoints of {}", directory.path.display()),
+                &error,
+            ) =>
+        {
             tracing::warn!(target: LOGGER, "{}: checkpoints are incomplete: {error}", directory.path.display());
             CheckpointResult::Postponed
         }
-        Err(_) => CheckpointResult::NodeFailed,
+        Err(_) => CheckpointResult::DirectoryFailed,
     }
 }
 
@@ -342,16 +351,17 @@ pub(crate) async fn monitor_disk(node: Arc<NodeContext>, directory: Arc<LogDirec
     let path = directory.path.display();
     let has_properties = || node.runtime.disk.exists(&directory.path.join(meta_properties::NAME)).ok();
     let had_properties = has_properties();
-    loop {
+    while !directory.shared.health.is_offline() {
         let _ = node.runtime.disk.remove_file(&directory.path.join(PROBE));
         let free = node.runtime.disk.free_bytes(&directory.path);
         let is_emptied = had_properties == Some(true) && has_properties() == Some(false);
         // New partitions would be created without the identity of the log directory, and be rejected at the next start.
         if is_emptied {
-            return node.fail(&format!(
-                "the log directory {path} was emptied or unmounted. The process exits; other replicas take over. Mount \
-                 the disk and start again; if its content is lost, run 'quorate log-dirs accept-loss FILE'"
-            ));
+            let failure = format!(
+                "the log directory {path} was emptied or unmounted. Mount the disk and start again; if its content is lost, run \
+                 'quorate log-dirs accept-loss FILE'"
+            );
+            return node.fail_directory(&directory.path, &failure);
         }
         match &free {
             Ok(free) => compare_with_reserve(&directory, *free, reserve),

@@ -66,7 +66,12 @@ pub(crate) async fn remove_logs(storage: Arc<Storage>, queues: Arc<RemovalQueues
                     queues.completed.push((name, result));
                 }
             }
-            Err(error) if !storage.survives("the deletion of partitions", &error) => return,
+            Err(error) if ErrorClass::of(&error) == ErrorClass::Failed => {
+                match storage.is_failure_contained() {
+                    true => log_retry(&error),
+                    false => return storage.fail_node("the deletion of partitions", &error),
+                }
+            }
             Err(error) if ErrorClass::of(&error).is_retriable() => log_retry(&error),
             Err(error) => {
                 let reason = format!("a file in the log directory cannot be replaced: {error}");
@@ -79,7 +84,7 @@ pub(crate) async fn remove_logs(storage: Arc<Storage>, queues: Arc<RemovalQueues
 
 /// A replay must not write the entries of a removed log into the next directory of its name.
 async fn release_wal_entries(dirs: &PartitionDirs, removals: &[Removal]) {
-    for directory in &dirs.directories {
+    for directory in dirs.online() {
         directory.shared.wal.entries_up_to(WalNumber::REPLAYED).release().await;
     }
     for entries in removals.iter().filter_map(|removal| removal.wal_entries.as_ref()) {
@@ -107,7 +112,7 @@ fn remove(
     // Checkpoints first, because an entry without a directory counts as a lost log. On a full disk this fails, and the
     // directories are deleted all the same, to free space.
     let mut result = Ok(());
-    for directory in &dirs.directories {
+    for directory in dirs.online() {
         match directory.checkpoints.remove_durably(names.keys()) {
             Err(error) if ErrorClass::of(&error).is_retriable() => log_retry(&error),
             removed => result = result.and(removed),
@@ -117,11 +122,11 @@ fn remove(
     for (name, disposal) in names {
         match dirs.rename(name, *disposal, &image, &mut deleted) {
             Err(error) if ErrorClass::of(&error).is_retriable() => log_retry(&error),
-            _ if dirs.directories.iter().any(|one| one.checkpoints.is_written(name)) => {}
+            _ if dirs.online().any(|one| one.checkpoints.is_written(name)) => {}
             renamed => results.push((name.clone(), renamed.map_err(|error| error.to_string()))),
         }
     }
-    let synced = dirs.directories.iter().try_for_each(|directory| {
+    let synced = dirs.online().try_for_each(|directory| {
         directory.remove_deferred(disk, |name| names.contains_key(name))?;
         disk.sync_dir(&directory.path)
     });

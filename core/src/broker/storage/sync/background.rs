@@ -10,7 +10,7 @@ use crate::{
     runtime::{is_out_of_descriptors, is_out_of_space},
 };
 
-/// Returns an error if the replica is not synced. A failed fsync fails the node. Not cancel safe.
+/// Returns an error if the replica is not synced. A failed fsync fails its directory. Not cancel safe.
 pub(super) async fn sync_replica(
     storage: &Storage,
     replica: &Arc<Replica>,
@@ -40,7 +40,7 @@ async fn try_sync(storage: &Storage, replica: &Arc<Replica>, scope: SyncScope) -
     synced.map(|()| replica.finish_sync(job))
 }
 
-/// Takes the replica out of service or fails the node, unless the sync can be repeated or is not needed any more.
+/// Takes the replica out of service or fails its directory, unless the sync can be repeated or is not needed any more.
 pub(super) fn handle_failure(
     storage: &Storage,
     replica: &Arc<Replica>,
@@ -53,7 +53,11 @@ pub(super) fn handle_failure(
     if failure.is_inaccessible() {
         replica.mark_inaccessible(&failure.source);
     } else if !is_out_of_descriptors(&failure.source) {
-        storage.fail_disk(&format!("fsync of {}-{}", replica.topic, replica.partition.index), &failure);
+        let operation = format!("fsync of {}-{}", replica.topic, replica.partition.index);
+        match storage.log_directory_of(replica) {
+            Some(directory) => storage.fail_disk(directory, &operation, &failure),
+            None => storage.fail_node(&operation, &failure),
+        }
     }
     Err(with_path(&failure.path, failure.source))
 }

@@ -17,8 +17,7 @@ pub(crate) async fn flush_backlogs(
     directory: Arc<LogDirectory>,
     mut requests: watch::Receiver<()>,
 ) {
-    let fatal = storage.node.fatal();
-    while fatal.borrow().is_none() {
+    while !storage.has_failed(&directory) {
         let replica = tokio::select! { biased;
             _ = requests.changed() => return,
             replica = directory.syncs.flush_queue.next() => replica,

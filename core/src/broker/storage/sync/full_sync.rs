@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Syncs replicas of one log directory: many of them together, few by `concurrency` threads. Returns the errors
-/// of those that are not synced. A failed fsync fails the node.
+/// of those that are not synced. A failed fsync fails the directory.
 pub(crate) async fn sync_replicas(
     storage: &Arc<Storage>,
     directory: &LogDirectory,
@@ -28,7 +28,7 @@ pub(crate) async fn sync_replicas(
         !replicas.is_empty() && directory.shared.has_unpinned_writes.swap(false, Ordering::Relaxed);
     if directory.file_system.is_preferred_for(replicas.len(), has_unpinned_writes) {
         return sync_together(directory, replicas).await.unwrap_or_else(|error| {
-            storage.fail_disk(&format!("the sync of {}", directory.path.display()), &error);
+            storage.fail_disk(directory, &format!("the sync of {}", directory.path.display()), &error);
             vec![error]
         });
     }

@@ -18,7 +18,7 @@ const THREAD_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before a replica is synced again after file descriptors were exhausted.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Fsyncs the replicas of one log directory. A failed fsync ends the process: the state of the disk is unknown then,
+/// Fsyncs the replicas of one log directory. A failed fsync fails the directory: the state of the disk is unknown then,
 /// and a repeated fsync would not reveal it.
 pub(crate) struct Syncer {
     storage: Arc<Storage>,
@@ -36,8 +36,8 @@ struct Threads {
     idle: usize,
 }
 
-/// An fsync has failed, and the node with it.
-struct NodeFailed;
+/// An fsync has failed, and the directory with it.
+struct DirectoryFailed;
 
 impl Syncer {
     /// Fsyncs the queued replicas until the sender of `requests` is dropped, including those that were queued before.
@@ -83,7 +83,7 @@ impl Syncer {
     /// Waits for the next replica to sync; `None` if this thread is not needed any more.
     async fn next(&self) -> Option<Arc<Replica>> {
         let mut requests = self.requests.clone();
-        while self.storage.node.fatal().borrow().is_none() {
+        while !self.storage.has_failed(&self.directory) {
             self.threads.lock().idle += 1;
             let next = tokio::select! { biased;
                 replica = self.directory.sync_queue.next() => Some(Some(replica)),
@@ -104,14 +104,14 @@ impl Syncer {
     }
 
     /// Fsyncs the batches of one replica, and its indexes and snapshots if a full sync is requested.
-    async fn sync(&self, replica: &Arc<Replica>) -> Result<(), NodeFailed> {
+    async fn sync(&self, replica: &Arc<Replica>) -> Result<(), DirectoryFailed> {
         let synced = self.sync_batches(replica).await;
         let synced = synced.or_else(|failure| handle_failure(&self.storage, replica, failure));
         if let Some(full_sync) = replica.take_full_sync() {
             drop(full_sync.send(sync_replica(&self.storage, replica, SyncScope::Full).await));
         }
-        if self.storage.node.fatal().borrow().is_some() {
-            return Err(NodeFailed);
+        if self.storage.has_failed(&self.directory) {
+            return Err(DirectoryFailed);
         }
         if synced.is_err_and(|error| is_out_of_descriptors(&error)) {
             self.storage.node.runtime.clock.sleep(RETRY_INTERVAL).await;

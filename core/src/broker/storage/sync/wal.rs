@@ -26,8 +26,7 @@ pub(crate) async fn commit_appends(
     directory: Arc<LogDirectory>,
     mut requests: watch::Receiver<()>,
 ) {
-    let fatal = storage.node.fatal();
-    while fatal.borrow().is_none() {
+    while !storage.has_failed(&directory) {
         let mut replicas = tokio::select! { biased;
             replicas = directory.wal_queue.take() => replicas.into_iter(),
             _ = requests.changed() => return,
@@ -36,7 +35,7 @@ pub(crate) async fn commit_appends(
         while replicas.len() > 0 {
             if let Err(error) = commit_block(&storage.node, &directory, &mut replicas, round).await {
                 let failed = format!("fsync of the write-ahead log in {}", directory.path.display());
-                return storage.fail_disk(&failed, &error);
+                return storage.fail_disk(&directory, &failed, &error);
             }
         }
     }
@@ -92,7 +91,7 @@ pub(crate) async fn write_back(
     let (clock, mut is_due, mut is_closing) = (&storage.node.runtime.clock, true, false);
     let early_write_backs = directory.wal_writer.lock().await.early_write_backs.clone();
     // After a failed fsync the segments may lack what only the WAL has.
-    while storage.node.fatal().borrow().is_none() {
+    while !storage.has_failed(&directory) {
         let written = match (is_closing, is_due) {
             (true, _) => write_back.close().await,
             (false, true) => write_back.run().await,
@@ -103,7 +102,7 @@ pub(crate) async fn write_back(
             Err(error) if is_out_of_descriptors(&error) => RETRY_INTERVAL,
             Err(error) => {
                 let failed = format!("the write-back of the write-ahead log in {}", directory.path.display());
-                return storage.fail_disk(&failed, &error);
+                return storage.fail_disk(&directory, &failed, &error);
             }
         };
         if is_closing {

@@ -1,0 +1,142 @@
+use std::{sync::Arc, time::Duration};
+
+use uuid::Uuid;
+
+use crate::{
+    broker::{
+        StorageState,
+        cluster_test::{SimulatedCluster, live},
+        replication::replication_test::values,
+    },
+    ids::{DirectoryId, NodeId, PartitionId},
+    partition::replica::{Acks, Replica},
+    runtime::simulated::Fault,
+};
+use quorate_protocol::{
+    bodies::{CreateTopicsRequest, create_topics_request::CreatableTopic, topic_name},
+    builder::BatchBuilder,
+    compression::Codec,
+};
+
+const DIRS: [&str; 2] = ["/first", "/second"];
+
+async fn start(cluster: &mut SimulatedCluster, node: i32) {
+    let id = |at| DirectoryId(Uuid::from_u64_pair(at, node.unsigned_abs().into()));
+    cluster
+        .start_with(node, StorageState { directories: vec![id(9), id(10)], ..StorageState::default() })
+        .await;
+}
+
+/// Each node has the first partition of `orders` in the first directory, and the other one in the second.
+async fn with_two_disks(nodes: i32) -> SimulatedCluster {
+    let mut cluster = SimulatedCluster::new(nodes);
+    cluster.configure = |config| config.log_dirs = DIRS.map(Into::into).into();
+    for node in 1..=nodes {
+        start(&mut cluster, node).await;
+    }
+    cluster.until("all brokers run", |image| live(image) == nodes as usize).await;
+    let topic = CreatableTopic::default()
+        .with_name(topic_name("orders"))
+        .with_num_partitions(2)
+        .with_replication_factor(nodes as i16);
+    let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(5000);
+    let deadline = cluster.clock.now().plus(Duration::from_secs(5));
+    cluster
+        .broker(1)
+        .forward(&request, &crate::broker::cluster_test::client_identity(), deadline)
+        .await
+        .unwrap();
+    cluster.write("before").await;
+    assert!(write_other(&cluster).await);
+    cluster
+}
+
+fn other(cluster: &SimulatedCluster) -> PartitionId {
+    PartitionId { index: 1, ..cluster.partition() }
+}
+
+async fn append(cluster: &SimulatedCluster, leader: &Arc<Replica>) -> bool {
+    let bytes = BatchBuilder::new(Codec::None.into())
+        .simple(1_700_000_000_000, None, Some(b"other"))
+        .build()
+        .unwrap();
+    let Ok(written) = leader.append_as_leader(&bytes, Acks::All) else { return false };
+    matches!(
+        cluster.clock.timeout(Duration::from_secs(5), leader.acknowledged(&written, Acks::All)).await,
+        Ok(Ok(()))
+    )
+}
+
+async fn write_other(cluster: &SimulatedCluster) -> bool {
+    let leader = || {
+        cluster
+            .nodes
+            .keys()
+            .filter_map(|node| cluster.broker(*node).replica(other(cluster)))
+            .find(|one| one.progress().leads)
+    };
+    cluster.eventually("the other partition has a leader", || leader().is_some()).await;
+    append(cluster, &leader().unwrap()).await
+}
+
+fn offline(cluster: &SimulatedCluster, node: i32) -> Vec<String> {
+    cluster.broker(node).offline_directories().map(|(dir, _)| dir.display().to_string()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_replicas_of_a_failed_disk_withdraw_and_the_others_serve() {
+    for fault in [Fault::FailSync, Fault::FailWrite] {
+        let cluster = with_two_disks(3).await;
+        let (node, _) = cluster.leader().await;
+        cluster.disks[&node].inject(DIRS[0], fault, u32::MAX);
+        cluster.write("after").await;
+        assert!(write_other(&cluster).await);
+        let (broker, image) = (cluster.broker(node), cluster.broker(node).image_arc());
+        assert_eq!(
+            (offline(&cluster, node), broker.fatal().borrow().clone()),
+            (vec![DIRS[0].to_owned()], None)
+        );
+        assert!(!cluster.state(&image).isr.contains(&NodeId(node)));
+        assert!(image.partition(other(&cluster)).unwrap().isr.contains(&NodeId(node)));
+
+        cluster.create(node, "new").await.unwrap();
+        let new = PartitionId { topic: broker.image().topic("new").unwrap().id, index: 0 };
+        cluster.eventually("it is placed", || broker.replica(new).is_some()).await;
+        assert!(broker.replica(new).unwrap().with_log(|log, _| log.dir().starts_with(DIRS[1])));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sole_replica_waits_for_its_disk_across_restarts_and_returns_whole() {
+    let mut cluster = with_two_disks(1).await;
+    cluster.clock.sleep(Duration::from_secs(10)).await;
+    cluster.disks[&1].inject(DIRS[0], Fault::FailSync, u32::MAX);
+    assert!(!append(&cluster, &cluster.replica(1).unwrap()).await);
+    cluster.disks[&1].inject(DIRS[0], Fault::FailRead, u32::MAX);
+    for _ in 0..2 {
+        assert!(write_other(&cluster).await);
+        cluster.kill(1);
+        start(&mut cluster, 1).await;
+        cluster.clock.sleep(Duration::from_secs(10)).await;
+        assert_eq!(offline(&cluster, 1), [DIRS[0]]);
+        assert!(!append(&cluster, &cluster.replica(1).unwrap()).await, "an empty log has taken its place");
+    }
+    cluster.kill(1);
+    cluster.disks[&1].heal();
+    start(&mut cluster, 1).await;
+    cluster.clock.sleep(Duration::from_secs(10)).await;
+    cluster.write("after").await;
+    let values = values(&cluster.replica(1).unwrap());
+    assert_eq!([values.first().unwrap(), values.last().unwrap()], ["before", "after"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_exits_with_its_last_disk() {
+    let cluster = with_two_disks(1).await;
+    for (dir, partition) in DIRS.into_iter().zip([cluster.partition(), other(&cluster)]) {
+        assert_eq!(*cluster.broker(1).fatal().borrow(), None);
+        cluster.disks[&1].inject(dir, Fault::FailSync, u32::MAX);
+        assert!(!append(&cluster, &cluster.broker(1).replica(partition).unwrap()).await);
+    }
+    assert!(cluster.broker(1).fatal().borrow().is_some());
+}
