@@ -76,7 +76,8 @@ pub fn open_without(
 
 /// Accepts the loss of all missing log directories: they are removed from the lists, and the next registration reports them. If the
 /// votes are lost as well, the node observes until it is a voter again. Returns the remaining directories. Until the node has
-/// registered, a lost directory can return as if its loss had not been accepted.
+/// registered, a lost directory can return as if its loss had not been accepted. `backend` is that of a node whose directories are
+/// all new. The start judges it, because only the controllers know of a switch that the node has missed.
 ///
 /// # Errors
 /// As [`open`]. The command can be repeated.
@@ -87,10 +88,6 @@ pub fn accept_loss(
     backend: &str,
 ) -> Result<Vec<MetaProperties>, MetaError> {
     let found = LogDirs::read(runtime, dirs, node, backend)?;
-    // The log directories may lag behind a record.
-    if !matches!(generation_file::load(runtime.disk.as_ref(), metadata_dir), Ok(Some(_))) {
-        found.check_backend(backend)?;
-    }
     if let Some(error) = found.outdated(runtime) {
         return Err(error);
     }
