@@ -1,6 +1,10 @@
 //! Locks and opens the log directories of a node, and maps their errors to exit codes.
 
-use std::{io, path::PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use quorate_consensus::runtime::Runtime;
 use quorate_core::{
@@ -15,11 +19,45 @@ use quorate_core::{
     metadata::configs::keys,
 };
 
+use super::{mounts::Mounts, pinned_disk::PinnedDisk};
 use crate::{
     backend::selection,
-    config::ServerConfig,
+    config::{ServerConfig, environment},
     process::{exit::Failure, user},
 };
+
+/// The directories of a running node.
+pub(super) struct NodeDirectories {
+    pub(super) disk: Arc<PinnedDisk>,
+    /// The log directories that work.
+    pub(super) dirs: Vec<MetaProperties>,
+    pub(super) failed: Vec<FailedDirectory>,
+    pub(super) _locks: DirectoryLocks,
+}
+
+/// Checks the disks of a node, then locks and opens the directories of those that work. `file` has its configuration.
+pub(super) fn open(
+    config: &ServerConfig,
+    file: Option<&Path>,
+    runtime: &Runtime,
+) -> Result<NodeDirectories, Failure> {
+    let state_dirs =
+        environment().into_iter().find(|(name, _)| name == "STATE_DIRECTORY").map(|(_, dirs)| dirs);
+    let mounts = Mounts::read(
+        config,
+        file,
+        state_dirs.as_ref().and_then(|dirs| dirs.split(':').next()).map(Path::new),
+    );
+    mounts.check()?;
+    let mut failed = log_dirs::find_failed(runtime, (&config.log_dirs, &config.metadata_dir));
+    failed.retain(|_| config.roles.broker);
+    let disk = Arc::new(PinnedDisk::open(working(config, &failed).iter().chain([&config.metadata_dir])));
+    let runtime = Runtime { disk: disk.clone(), ..runtime.clone() };
+    let _locks = lock_without(config, &runtime, &failed)?;
+    let dirs = open_without(config, &runtime, &failed)?;
+    mounts.remember();
+    Ok(NodeDirectories { disk, dirs, failed, _locks })
+}
 
 /// Locks the log directories until the process ends, so that no other process uses them.
 pub(crate) fn lock(config: &ServerConfig, runtime: &Runtime) -> Result<DirectoryLocks, Failure> {
@@ -27,7 +65,7 @@ pub(crate) fn lock(config: &ServerConfig, runtime: &Runtime) -> Result<Directory
 }
 
 /// As [`lock`], for a node that runs without the `failed` directories.
-pub(super) fn lock_without(
+fn lock_without(
     config: &ServerConfig,
     runtime: &Runtime,
     failed: &[FailedDirectory],
@@ -49,7 +87,7 @@ pub(crate) fn open_recorded(
 }
 
 /// As [`open_recorded`], for a node that runs without the `failed` directories.
-pub(super) fn open_without(
+fn open_without(
     config: &ServerConfig,
     runtime: &Runtime,
     failed: &[FailedDirectory],
@@ -61,7 +99,7 @@ pub(super) fn open_without(
     log_dirs::open_without(runtime, directories, failed, config.node, &kind).map_err(log_dir_failure)
 }
 
-pub(super) fn working(config: &ServerConfig, failed: &[FailedDirectory]) -> Vec<PathBuf> {
+fn working(config: &ServerConfig, failed: &[FailedDirectory]) -> Vec<PathBuf> {
     config.log_dirs.iter().filter(|dir| failed.iter().all(|one| one.dir != **dir)).cloned().collect()
 }
 

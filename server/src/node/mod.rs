@@ -8,14 +8,16 @@ mod kafka_listener;
 mod listeners;
 mod logins;
 pub(crate) mod mirror_sources;
+mod mounts;
 mod network;
+mod pinned_disk;
 mod reload;
 mod security;
 mod security_check;
 mod started_messages;
 mod status;
 
-use std::{io, sync::Arc};
+use std::{io, path::Path, sync::Arc};
 
 use quorate_client::terminal::signals::{ProcessSignal, Signals};
 use quorate_consensus::runtime::{Runtime, TaskScope};
@@ -34,7 +36,7 @@ use quorate_core::{
 use tracing::{info, warn};
 
 use self::{
-    directories::io_failure,
+    directories::{NodeDirectories, io_failure},
     listeners::{Listeners, Sockets},
     mirror_sources::SourceFiles,
     network::Credentials,
@@ -91,12 +93,13 @@ fn read_security(config: &ServerConfig) -> Result<(NodeSecurity, Vec<String>), F
     Ok((security, warnings))
 }
 
-/// Runs the node until a shutdown signal.
+/// Runs the node until a shutdown signal. `file` has its configuration.
 ///
 /// # Errors
 /// If it cannot start, or has a fatal error.
 pub(crate) fn run(
     config: &ServerConfig,
+    file: Option<&Path>,
     mode: Mode,
     log_filter: LogFilter,
     load: LoadConfig,
@@ -118,10 +121,8 @@ pub(crate) fn run(
     let entered = tokio_runtime.enter();
     let (network, logins) = network::with_logins(config, security.credentials);
     let runtime = Runtime { network, ..Runtime::real() };
-    let mut failed = log_dirs::find_failed(&runtime, (&config.log_dirs, &config.metadata_dir));
-    failed.retain(|_| config.roles.broker);
-    let _locks = directories::lock_without(config, &runtime, &failed)?;
-    let mut dirs = directories::open_without(config, &runtime, &failed)?;
+    let NodeDirectories { disk, mut dirs, failed, _locks } = directories::open(config, file, &runtime)?;
+    let runtime = Runtime { disk: disk.clone(), ..runtime };
     let conflict = match generation::prepare_dirs(config, &runtime, &mut dirs) {
         Ok(()) => generation::conflict(config, &dirs)?,
         Err(Failure::Config(problem)) if mode == Mode::Recovery => Some(problem),
@@ -153,6 +154,7 @@ pub(crate) fn run(
     if mode == Mode::AsKafka {
         started_messages::spawn(config, node_io.status.clone(), &node_io.connections);
     }
+    node.broker().runtime.tasks.spawn_thread("mounts", disk.watch(node.broker().clone()));
     drop(entered);
     let storage_state = directories::storage_state_with(config, &dirs, &failed);
     let outcome = tokio_runtime.block_on(run_broker(node, storage_state, dirs, node_io));
