@@ -17,6 +17,7 @@ mod coordinator;
 mod dead_letters;
 mod disk_policy;
 mod facade;
+mod founding;
 pub(crate) mod inter_broker;
 pub(crate) mod internal_topics;
 mod lost_topics;

@@ -18,6 +18,7 @@ use uuid::Uuid;
 use super::{
     bucket::{self, Bucket},
     config::BrokerConfig,
+    founding::ForeignNodes,
     mirror_sources::Sources,
     monitored_disk::MonitoredDisk,
     security::{AclsNotLoaded, Security},
@@ -62,6 +63,7 @@ pub struct NodeContext {
     pub quotas: QuotaTable,
     pub(crate) mirror_sources: Sources,
     pub(super) bucket: OnceLock<Arc<Bucket>>,
+    pub(super) foreign_nodes: ForeignNodes,
     image: PublishedImage,
     /// True once a controller's image has caught up with the metadata log. That of a broker has when it is unfenced.
     pub(super) has_caught_up: watch::Sender<bool>,
@@ -157,6 +159,7 @@ impl NodeContext {
             runtime,
             mirror_sources: Sources::default(),
             bucket: OnceLock::new(),
+            foreign_nodes: ForeignNodes::default(),
             image: PublishedImage::default(),
             has_caught_up: watch::Sender::default(),
             generation: watch::Sender::default(),

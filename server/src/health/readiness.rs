@@ -73,6 +73,8 @@ pub(crate) struct Progress {
     pub(crate) fatal: Option<String>,
     /// Describes the loss whose acceptance the broker waits for.
     pub(crate) unaccepted_loss: Option<String>,
+    /// The reason why the controller founds no cluster, or doubts its new one.
+    pub(crate) founding_problem: Option<String>,
     /// The reason why the controller has not joined the voters by itself yet.
     pub(crate) join_problem: Option<String>,
     /// Log directories with less free space than `quorate.log.reserve.bytes`.
@@ -245,6 +247,9 @@ fn state_and_reason(progress: &Progress) -> (State, Option<String>) {
             return (State::Adopting, Some(format!("generation {number} has no metadata yet: {cause}")));
         }
         _ => {}
+    }
+    if let Some(problem) = &progress.founding_problem {
+        return (State::Bootstrapping, Some(problem.clone()));
     }
     if let Some(loss) = &progress.unaccepted_loss {
         return (State::Registering, Some(loss.clone()));

@@ -156,6 +156,7 @@ impl NodeStatus {
             is_stopping: self.is_stopping.is_cancelled(),
             fatal: broker.fatal().borrow().clone(),
             unaccepted_loss: broker.unaccepted_loss(),
+            founding_problem: broker.founding_problem(),
             join_problem: broker.join_problem(),
             full_dirs: broker.full_directories(),
             warnings: self

@@ -59,6 +59,10 @@ pub(crate) async fn lead(server: &Arc<ControllerServer>, leading: Leading) {
     if !propose_until_applied(server, epoch, &opening, is_open).await {
         return;
     }
+    if !node.is_image_loaded() && !node.value(keys::QUORATE_CLUSTER_CREATE_ENABLE) {
+        tracing::error!("{}", node.founding_problem().unwrap_or_default());
+        return std::future::pending().await;
+    }
     let is_bootstrapped = |image: &Image| image.bootstrap.is_some();
     if !is_bootstrapped(&node.image())
         && !propose_until_applied(server, epoch, &bootstrap(&server.node), is_bootstrapped).await

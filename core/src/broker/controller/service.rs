@@ -10,7 +10,7 @@ use quorate_protocol::{
     apis::{ApiKey, Declaration},
     errors::ErrorCode,
     header::InternalFields,
-    internal::{HelloRequest, HelloResponse},
+    internal::{ConnectionPurpose, HelloRequest, HelloResponse},
 };
 
 use super::{
@@ -94,6 +94,9 @@ fn handler(key: ApiKey) -> Option<BrokerRequestHandler> {
 pub fn hello(node: &NodeContext, request: &HelloRequest) -> HelloResponse {
     let cluster = node.image().bootstrap.map_or(Uuid::nil(), |bootstrap| bootstrap.cluster);
     let is_foreign = !cluster.is_nil() && !request.cluster.is_nil() && cluster != request.cluster;
+    if is_foreign && request.purpose == ConnectionPurpose::Observe {
+        node.record_foreign_node(request.node);
+    }
     let message = is_foreign.then(|| {
         format!(
             "node {} belongs to cluster {}, this node to cluster {}",

@@ -233,6 +233,10 @@ keys! {
     QUEUED_MAX_REQUEST_BYTES: i64 =
         key("queued.max.request.bytes", Long(-1, i64::MAX), Some("268435456"), ReadOnly);
 
+    /// Lets a controller that finds no metadata found a new cluster. Turn it off after the first start, so that controllers without
+    /// their disks, or with an empty etcd, wait instead.
+    QUORATE_CLUSTER_CREATE_ENABLE: bool = key("quorate.cluster.create.enable", Boolean, Some("true"), ReadOnly);
+
     /// Serves the web console at quorate.http.listener. On a secured node it requires a SASL login; otherwise every
     /// visitor can read and change all data. 'quorate dev' enables it.
     QUORATE_CONSOLE_ENABLE: bool = key("quorate.console.enable", Boolean, Some("false"), ReadOnly);

@@ -90,6 +90,7 @@ impl CommittedTail {
         };
         let response = self.shared.observe(&client, &request, LONG_POLL_WAIT + RESPONSE_TIMEOUT).await;
         let response = response.map_err(|error| self.shared.failed(node, &error.to_string()))?;
+        report_own_cluster(&self.shared, &client, response.log_id).await;
         self.check_log_id(node, response.log_id)?;
         let leader = self.update_state(node, &response);
         match response.content {
@@ -211,6 +212,16 @@ async fn connect(shared: &Shared, endpoint: &str) -> Result<Client, ClientError>
     .await?;
     client.hello(&shared.hello, RESPONSE_TIMEOUT).await?;
     Ok(client)
+}
+
+/// Lets a voter with another log know that a cluster exists already. It refuses this Hello.
+async fn report_own_cluster(shared: &Shared, client: &Client, log_id: LogId) {
+    let own = shared.state.lock().status.log_id;
+    if let Some(own) = own.filter(|own| ![*own, LogId::default()].contains(&log_id)) {
+        let mut hello = shared.hello.clone();
+        hello.cluster = uuid::Uuid::from_bytes(own.0);
+        let _ = client.hello(&hello, RESPONSE_TIMEOUT).await;
+    }
 }
 
 /// Fetches the chunks of a snapshot from the voter that offered it.
