@@ -266,7 +266,7 @@ pub(super) fn config(node: i32) -> BrokerConfig {
         metadata_dir: "/meta/data".into(),
         backend: "memory".to_owned(),
         bootstrap: ClusterDefaults { durability: DurabilityLevel::Synced, defaults: Configs::new() },
-        file: Configs::new(),
+        file: [("log.segment.delete.delay.ms".to_owned(), "0".to_owned())].into(),
         timings: Timings::default(),
     }
 }

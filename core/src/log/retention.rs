@@ -7,9 +7,6 @@ use super::{
 };
 use crate::{ids::Offset, runtime::is_out_of_space};
 
-/// A smaller segment is unlinked as fast as it is renamed.
-const BACKGROUND_DELETION_BYTES_MIN: u32 = 1 << 20;
-
 /// The result of a deletion.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeletedSegments {
@@ -219,7 +216,7 @@ impl Log {
     pub(super) fn delete_segment_files(&self, base: Offset, size: u32) -> io::Result<()> {
         self.files.remove_all(base, FileKind::DERIVED)?;
         // On a full disk the rename may fail.
-        if size >= BACKGROUND_DELETION_BYTES_MIN
+        if size > 0
             && let Ok(renamed) = self.files.rename_to_deleted(base)
         {
             self.shared.deleted_files.push(renamed);

@@ -34,6 +34,7 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         ("replica.lag.time.max.ms", "1000"),
         ("log.retention.check.interval.ms", "400"),
         ("log.cleaner.backoff.ms", "200"),
+        ("log.segment.delete.delay.ms", "300"),
         ("quorate.log.reserve.bytes", "20000"),
         // Files that are reused all the time, files that hold seconds of records, and none.
         (

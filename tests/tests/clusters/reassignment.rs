@@ -34,6 +34,8 @@ fn command(bootstrap: &str, args: &str) -> String {
     out.stdout
 }
 
+const DELETES_AT_ONCE: &str = "log.segment.delete.delay.ms=0\n";
+
 /// Counts the directories of a topic, also those that wait for their deletion.
 fn directories(cluster: &mut Cluster, node: u32, topic: &str) -> usize {
     let entries = fs::read_dir(cluster.node(node).data()).unwrap().flatten();
@@ -47,7 +49,7 @@ fn assert_contains(text: &str, part: &str) {
 
 #[test]
 fn the_tools_of_kafka_move_a_topic_and_unregister_its_broker() {
-    let mut cluster = Cluster::start(3, &Backend::Raftrs);
+    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, DELETES_AT_ONCE);
     cluster.wait_ready();
     let at = cluster.node(1).address();
     tool(&at, "TopicCommand", "--create --topic moved --replica-assignment 3");
@@ -88,7 +90,7 @@ fn the_tools_of_kafka_move_a_topic_and_unregister_its_broker() {
 
 #[test]
 fn a_loaded_topic_is_drained_and_rebalanced_while_the_controller_is_killed() {
-    let mut cluster = Cluster::start(3, &Backend::Raftrs);
+    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, DELETES_AT_ONCE);
     cluster.wait_ready();
     cluster.create_topic("history", u32::try_from(PARTITIONS).unwrap(), 2);
     let at = cluster.bootstrap();
@@ -168,7 +170,7 @@ fn log_dirs_plan(topics: &[(&str, usize)], dir: &Path) -> String {
 #[test]
 fn loaded_replicas_move_between_log_directories_of_a_broker_that_is_killed() {
     let offsets = "offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n";
-    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, offsets);
+    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, &format!("{offsets}{DELETES_AT_ONCE}"));
     cluster.wait_ready();
     cluster.create_topic("history", u32::try_from(PARTITIONS).unwrap(), 1);
     cluster.create_topic("grouped", 1, 1);

@@ -9,7 +9,8 @@ use crate::procedures::wait_for_readiness;
 
 #[test]
 fn an_outdated_retention_deletes_nothing_until_the_operator_ends_the_pause() {
-    let mut cluster = start(&Backend::Raftrs, "log.retention.check.interval.ms=3600000\n");
+    let mut cluster =
+        start(&Backend::Raftrs, "log.retention.check.interval.ms=3600000\nlog.segment.delete.delay.ms=0\n");
     client(&cluster, "topic create brief --partitions 1 --config retention.ms=1");
     client(&cluster, "topic create capped --partitions 1 --config retention.bytes=10");
     ["brief", "capped"].into_iter().for_each(|topic| produce(&cluster, topic, "kept"));

@@ -22,7 +22,8 @@ const OBSOLETE: &str = "obsolete";
 const TIMEOUT: Duration = Duration::from_secs(60);
 const CONFIGS: &str = "offsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1\nlog.roll.ms=100\n\
                        offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n\
-                       log.cleaner.backoff.ms=100\nlog.cleaner.min.cleanable.ratio=0.01\nlog.cleaner.delete.retention.ms=0\n";
+                       log.cleaner.backoff.ms=100\nlog.cleaner.min.cleanable.ratio=0.01\nlog.cleaner.delete.retention.ms=0\n\
+                       log.segment.delete.delay.ms=0\n";
 
 #[test]
 fn committed_and_pending_offsets_survive_compaction_and_a_kill() {

@@ -6,7 +6,7 @@ use super::{
         Key,
         Kind::{Boolean, Class, Int, List, Long, Text},
     },
-    ANY_INT, ANY_LONG, DECOMPRESSION, DELETION, FLUSHING, JAVA, LZ4, MAX, PREALLOCATION, UNLIMITED, key,
+    ANY_INT, ANY_LONG, DECOMPRESSION, FLUSHING, JAVA, LZ4, MAX, PREALLOCATION, UNLIMITED, key,
 };
 
 const BUFFERS: &str = "the kernel sizes socket buffers";
@@ -59,7 +59,6 @@ pub(super) const KEYS: &[Key] = &[
     key("log.flush.start.offset.checkpoint.interval.ms", Int(0, MAX), Some("60000"), ReadOnly, CHECKPOINTS),
     key("log.initial.task.delay.ms", Long(0, i64::MAX), Some("30000"), ReadOnly, RETENTION_DELAY),
     key("log.preallocate", Boolean, Some("false"), ClusterWide, PREALLOCATION),
-    key("log.segment.delete.delay.ms", Long(0, i64::MAX), Some("60000"), ClusterWide, DELETION),
     key(
         "max.decompressed.message.bytes",
         Int(1, 2_147_483_639),

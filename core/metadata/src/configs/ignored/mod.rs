@@ -12,7 +12,6 @@ use super::{
 };
 
 const DECOMPRESSION: &str = "the limit is 64 MiB plus 100 times the compressed size of a batch";
-const DELETION: &str = "large files are deleted after a minute, or at once if the disk is short of space";
 const FLUSHING: &str = "quorate.durability and a topic's flush.messages control fsync";
 const JAVA: &str = "Java classes are not loaded";
 const LZ4: &str = "the LZ4 encoder has one level";
@@ -35,7 +34,6 @@ pub(super) const GROUP_KEYS: &[Key] = groups::GROUP_KEYS;
 /// Topic keys, sorted by name.
 pub(super) const TOPIC_KEYS: &[Key] = &[
     topic("compression.lz4.level", "compression.lz4.level"),
-    topic("file.delete.delay.ms", "log.segment.delete.delay.ms"),
     key(
         "internal.segment.bytes",
         ANY_INT,

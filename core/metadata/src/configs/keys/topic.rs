@@ -29,6 +29,9 @@ keys! {
     ERRORS_DEADLETTERQUEUE_GROUP_ENABLE: bool =
         key("errors.deadletterqueue.group.enable", Boolean, Some("false"), TopicOnly);
 
+    /// Time for which the files of a deleted segment stay, in milliseconds. On a disk that is short of space they go at once.
+    FILE_DELETE_DELAY_MS: u64 = topic_override("file.delete.delay.ms", super::LOG_SEGMENT_DELETE_DELAY_MS);
+
     /// Durability: 9223372036854775807 acknowledges from the page cache of the in-sync replicas (replicated), anything
     /// smaller after their fdatasync (synced). Unset, the topic follows quorate.durability.
     FLUSH_MESSAGES: Option<i64> = key("flush.messages", Long(1, i64::MAX), None, TopicOnly);

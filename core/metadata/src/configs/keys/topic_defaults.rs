@@ -98,6 +98,10 @@ keys! {
     /// Default of the topic config segment.bytes: maximum size of a segment, in bytes.
     LOG_SEGMENT_BYTES: u32 = key("log.segment.bytes", Int(1048576, MAX), Some("1073741824"), ClusterWide);
 
+    /// Default of the topic config file.delete.delay.ms: time for which the files of a deleted segment or partition stay, in
+    /// milliseconds. On a disk that is short of space they go at once.
+    LOG_SEGMENT_DELETE_DELAY_MS: u64 = key("log.segment.delete.delay.ms", Long(0, i64::MAX), Some("60000"), ClusterWide);
+
     /// Default of the topic config max.message.bytes: maximum size of a batch, in bytes.
     MESSAGE_MAX_BYTES: usize = key("message.max.bytes", Int(0, MAX), Some("1048588"), ClusterWide);
 

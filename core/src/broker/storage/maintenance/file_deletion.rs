@@ -1,11 +1,11 @@
 //! Deletes the renamed segments and partition directories of a log directory. After a crash, the next start finds them again.
 //!
 //! A file system frees or discards all blocks of an unlinked file at once, and every fsync waits for that. So a large file is
-//! shortened in small steps with pauses. That begins after a delay, in which its readers finish. If the disk is short of space
-//! or the steps do not keep up, files are unlinked at once.
+//! shortened in small steps with pauses. That begins after `file.delete.delay.ms`, in which its readers finish. If the disk is
+//! short of space or the steps do not keep up, files are unlinked at once.
 
 use std::{
-    collections::VecDeque,
+    collections::BTreeSet,
     io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -21,14 +21,13 @@ use crate::{
         settings::StorageSettings,
         storage::layout::log_directory::{DELETED, LogDirectory},
     },
+    log::parse_partition_dir_name,
+    metadata::configs::{Values, keys},
     runtime::{ErrorClass, Moment, Open},
 };
 
-/// Kafka's default of `file.delete.delay.ms`.
-const DELAY: Duration = Duration::from_secs(60);
-
-/// The steps do not keep up if a path has waited this long.
-const AGE_MAX: Duration = Duration::from_secs(300);
+/// The steps do not keep up if a path is overdue by this time.
+const OVERDUE_MAX: Duration = Duration::from_secs(240);
 
 /// A file is large from this size on.
 const LARGE_FILE_BYTES: u64 = 16 << 20;
@@ -52,19 +51,19 @@ const DELAYED_MAX: usize = 100_000;
 struct Deletion {
     node: Arc<NodeContext>,
     directory: Arc<LogDirectory>,
-    /// The paths with large files and the times of their arrival, oldest first.
-    delayed: VecDeque<(PathBuf, Moment)>,
+    /// The paths, by the times at which they are due.
+    delayed: BTreeSet<(Moment, PathBuf)>,
 }
 
 /// Runs until the node stops.
 pub(crate) async fn delete_files(node: Arc<NodeContext>, directory: Arc<LogDirectory>) {
     let mut deletion =
-        Deletion { node: node.clone(), directory: directory.clone(), delayed: VecDeque::new() };
-    while !node.runtime.tasks.is_stopping() {
+        Deletion { node: node.clone(), directory: directory.clone(), delayed: BTreeSet::new() };
+    while !node.runtime.tasks.is_stopping() && !directory.shared.health.is_offline() {
         if let Some(path) = directory.shared.deleted_files.next().now_or_never() {
             deletion.add(path).await;
-        } else if let Some((path, since)) = deletion.take_due() {
-            deletion.delete_delayed(path, since).await;
+        } else if let Some((due_at, path)) = deletion.take_due() {
+            deletion.delete_delayed(path, due_at).await;
         } else {
             tokio::select! { biased;
                 () = node.runtime.tasks.stopping() => {}
@@ -77,31 +76,44 @@ pub(crate) async fn delete_files(node: Arc<NodeContext>, directory: Arc<LogDirec
 
 impl Deletion {
     async fn add(&mut self, path: PathBuf) {
-        if self.delayed.len() < DELAYED_MAX && self.large_file(&path).is_some() {
-            self.delayed.push_back((path, self.node.runtime.clock.now()));
+        if self.delayed.len() < DELAYED_MAX {
+            self.delayed.insert((self.node.runtime.clock.now().plus(self.delay_of(&path)), path));
         } else {
             self.unlink(path).await;
         }
     }
 
-    fn take_due(&mut self) -> Option<(PathBuf, Moment)> {
-        let (_, since) = self.delayed.front()?;
-        let is_due = self.node.runtime.clock.now().since(*since) >= DELAY || self.is_short_of_space();
-        if is_due { self.delayed.pop_front() } else { None }
+    /// As in Kafka, a whole partition has the delay of the broker.
+    fn delay_of(&self, path: &Path) -> Duration {
+        let (node, partition) =
+            (&self.node, path.parent().filter(|_| !is_dir(path)).and_then(Path::file_name));
+        let image = node.image();
+        let topic = partition.and_then(|name| image.topic(parse_partition_dir_name(name.to_str()?)?.0));
+        let own = topic.map(|topic| {
+            Values::of_topic(&image, topic, node.id(), &node.config.file)
+                .get(keys::topic::FILE_DELETE_DELAY_MS)
+        });
+        Duration::from_millis(own.unwrap_or_else(|| node.value(keys::LOG_SEGMENT_DELETE_DELAY_MS)))
+    }
+
+    fn take_due(&mut self) -> Option<(Moment, PathBuf)> {
+        let (due_at, _) = self.delayed.first()?;
+        let is_due = self.node.runtime.clock.now() >= *due_at || self.is_short_of_space();
+        if is_due { self.delayed.pop_first() } else { None }
     }
 
     /// Deletes one large file of a path, so that new paths need not wait for all of them, or else the path itself.
-    async fn delete_delayed(&mut self, path: PathBuf, since: Moment) {
-        let file = if self.is_urgent(since) { None } else { self.large_file(&path) };
+    async fn delete_delayed(&mut self, path: PathBuf, due_at: Moment) {
+        let file = if self.is_urgent(due_at) { None } else { self.large_file(&path) };
         match file {
-            Some(file) if self.delete_in_steps(&file, since).await.is_ok() => {
-                self.delayed.push_front((path, since))
+            Some(file) if self.delete_in_steps(&file, due_at).await.is_ok() => {
+                self.delayed.insert((due_at, path));
             }
             _ => self.unlink(path).await,
         }
     }
 
-    async fn delete_in_steps(&self, path: &Path, since: Moment) -> io::Result<()> {
+    async fn delete_in_steps(&self, path: &Path, due_at: Moment) -> io::Result<()> {
         let (disk, clock) = (&self.node.runtime.disk, &self.node.runtime.clock);
         let file = disk.open(path, Open::Write)?;
         // The rename of a segment is not synced: a power cut must not bring back its old name with fewer bytes.
@@ -109,7 +121,7 @@ impl Deletion {
         path.parent().map_or(Ok(()), |dir| disk.sync_dir(dir))?;
         // A hard link, as in a backup, or the target of a symbolic link keeps its bytes.
         let mut len = if file.may_have_links() { 0 } else { file.len()? };
-        while len > 0 && !self.is_urgent(since) && !self.node.runtime.tasks.is_stopping() {
+        while len > 0 && !self.is_urgent(due_at) && !self.node.runtime.tasks.is_stopping() {
             let begun = clock.now();
             len = (len - 1) / STEP_BYTES * STEP_BYTES;
             file.set_len(len)?;
@@ -146,8 +158,8 @@ impl Deletion {
         files.into_iter().find(|file| len(file).is_ok_and(|len| len >= LARGE_FILE_BYTES))
     }
 
-    fn is_urgent(&self, since: Moment) -> bool {
-        self.node.runtime.clock.now().since(since) >= AGE_MAX || self.is_short_of_space()
+    fn is_urgent(&self, due_at: Moment) -> bool {
+        self.node.runtime.clock.now().since(due_at) >= OVERDUE_MAX || self.is_short_of_space()
     }
 
     fn is_short_of_space(&self) -> bool {
