@@ -6,7 +6,7 @@ use quorate_consensus::{NodeId, runtime::Runtime};
 use quorate_core::{
     broker::{
         bucket::Bucket,
-        bucket_restore::BucketBackup,
+        bucket_restore::{BucketBackup, check_owner_has_stopped},
         metadata_log::commands::{Acceptance, CommandError, Plan, Rejoin, StoppedNode},
         storage::meta_properties::MetaProperties,
     },
@@ -85,8 +85,10 @@ impl Terminal {
             Command::RestoreFromBucket => {
                 let bucket =
                     self.bucket.as_ref().ok_or_else(|| CommandError::Refused("no bucket".to_owned()))?;
-                let (generation, image) =
-                    BucketBackup::read(bucket, None).await?.plan(log, [].into(), None)?;
+                check_owner_has_stopped(bucket, &self.runtime).await?;
+                let backup = BucketBackup::read(bucket, None).await?;
+                let (generation, image) = backup.plan(log, [].into(), None)?;
+                backup.repair(bucket, &self.runtime).await?;
                 self.prepare(self.node.plan_restore(generation, image, &[]).await?).await
             }
             Command::AcceptRestore => self.accept(log).await,

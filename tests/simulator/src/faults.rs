@@ -12,7 +12,7 @@ use super::{
     cluster::SimulatedCluster,
     invariants, machine_faults,
     node::{name, reset_sync_delay},
-    scenarios::{bucket_restore, replication_cut},
+    scenarios::{bucket_operations, bucket_restore, replication_cut},
     tiering, topics,
 };
 
@@ -24,8 +24,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time in which a healed cluster must converge.
 const CONVERGENCE_TIMEOUT_MS: u64 = 60_000;
 
-/// One of so many runs with tiered storage ends with the loss of all disks.
-const SEEDS_PER_RESTORE: u64 = 5;
+/// One of so many runs with tiered storage ends with each operation on the bucket.
+const SEEDS_PER_OPERATION: u64 = 5;
 
 /// Starts the cluster, injects faults, heals them, and waits until the cluster has converged.
 pub(super) async fn run(cluster: &mut SimulatedCluster, options: Options) -> Result<(), Violation> {
@@ -66,10 +66,14 @@ pub(super) async fn run(cluster: &mut SimulatedCluster, options: Options) -> Res
     Ok(())
 }
 
-/// Reads all topics again, now that the bucket has their records. Some runs lose all disks before.
+/// Reads all topics again, now that the bucket has their records. Some runs lose the bucket or all disks before, or end
+/// the tiering of a topic.
 async fn read_bucket(cluster: &mut SimulatedCluster, options: Options) -> Result<(), Violation> {
-    if !options.has_share_groups && options.seed % SEEDS_PER_RESTORE == 3 {
-        bucket_restore::play(cluster).await?;
+    match options.seed % SEEDS_PER_OPERATION {
+        1 => bucket_operations::lose_ownership(cluster).await?,
+        2 => bucket_operations::switch_off(cluster).await?,
+        3 if !options.has_share_groups => bucket_restore::play(cluster).await?,
+        _ => {}
     }
     client::tiering::start_readers(&cluster.shared, &topics::of_run(options), &cluster.history);
     converge(cluster).await?;

@@ -106,7 +106,7 @@ impl Options {
     #[must_use]
     pub fn with(seed: u64, bug: Bug) -> Self {
         let violates = |number: u32| BUGS.contains(&(bug, number));
-        let is_tiered = invariants::OF_TIERING.into_iter().any(violates);
+        let is_tiered = invariants::OF_TIERING.into_iter().flatten().any(violates);
         let has_transactions = invariants::OF_TRANSACTIONS.into_iter().any(violates) || is_tiered;
         let has_share_groups = invariants::OF_SHARE_GROUPS.into_iter().any(violates);
         let (scenario, migration) = (Scenario::revealing(bug), Migration::revealing(bug));

@@ -92,6 +92,10 @@
 //! | 74 | a replica in the ISR has the epochs and the producer state of the whole log | `tiering::replicas` | `JoinsWithoutSnapshot` |
 //! | 75 | after faults end, the bucket has only referenced objects; a prefix is deleted only after the entry of its removal | `tiering::bucket` | `LeaksAfterCrash`, `RemovesUnknownPrefixes` |
 //! | 76 | no task panics, so every assertion in the broker holds | `panics` | `CommitsBeyondLogEnd` |
+//! | 77 | the end of tiering deletes no record within the local retention | `bucket_operations` | `DisablesAtALoss` |
+//! | 78 | a cluster that does not own its bucket changes nothing in it, reports that, and can take it back | `bucket_operations` | `WritesWithoutProof` |
+//! | 79 | a restore has the records of all segments, with or without manifests; no object is deleted during the pause | `bucket_restore`, `tiering::bucket` | `TrustsManifests` |
+//! | 80 | a restore has the values of a compacted topic with a backup | `bucket_restore` | `SkipsTopicBackups` |
 
 mod compaction;
 pub(super) mod convergence;
@@ -125,7 +129,7 @@ pub(super) const OF_SHARE_GROUPS: RangeInclusive<u32> = 62..=68;
 pub(super) const OF_MIRRORS: RangeInclusive<u32> = 53..=60;
 
 /// The invariants that only runs with tiered storage can violate.
-pub(super) const OF_TIERING: RangeInclusive<u32> = 69..=75;
+pub(super) const OF_TIERING: [RangeInclusive<u32>; 2] = [69..=75, 77..=80];
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]

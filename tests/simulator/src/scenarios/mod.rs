@@ -1,6 +1,7 @@
 //! Sequences of faults that independent random choices rarely produce. A run with a scenario alternates between it and a
 //! random fault.
 
+pub(crate) mod bucket_operations;
 pub(crate) mod bucket_restore;
 mod disks;
 mod emptied_voters;

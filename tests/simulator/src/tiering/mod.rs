@@ -24,7 +24,7 @@ use uuid::Uuid;
 use self::store::{Connection, Faults, SimulatedStore};
 pub(crate) use self::{
     objects::Change,
-    store::{Failure, LISTING_AGE_MAX_MS},
+    store::{Failure, LISTING_AGE_MAX_MS, NO_NODE},
 };
 use crate::{
     cluster::SimulatedCluster,
@@ -36,10 +36,11 @@ use crate::{
 pub(crate) const UNKNOWN_TOPIC: TopicId = TopicId(Uuid::from_u128(0x57_4A7));
 
 /// Segments expire, and prefixes are removed, many times in a run.
-pub(crate) const BROKER_CONFIGS: [(&str, &str); 7] = [
+pub(crate) const BROKER_CONFIGS: [(&str, &str); 8] = [
     ("quorate.tiered.url", "s3://simulated"),
     ("quorate.tiered.backup.interval.ms", "1000"),
     ("quorate.tiered.delete.delay.ms", "300"),
+    ("quorate.tiered.owner.timeout.ms", "600"),
     ("quorate.tiered.segment.ms", "800"),
     ("quorate.tiered.sweep.interval.ms", "700"),
     ("quorate.tiered.topic.delete.delay.ms", "1200"),

@@ -19,6 +19,9 @@ use super::objects::{Change, Objects, Origin};
 /// The longest time by which a listing is behind, in milliseconds.
 pub(crate) const LISTING_AGE_MAX_MS: u64 = 600;
 
+/// The origin of the changes that no node of the cluster has made.
+pub(crate) const NO_NODE: NodeId = NodeId(0);
+
 /// The longest time until a failed request takes effect, in milliseconds.
 const LATE_MS_MAX: u64 = 3000;
 
@@ -123,9 +126,18 @@ impl SimulatedStore {
     }
 
     /// Writes an object that no node has sent.
-    pub(super) fn insert(&self, key: String, bytes: Bytes) {
-        let origin = Origin { node: NodeId(0), at: self.clock.now() };
+    pub(crate) fn insert(&self, key: String, bytes: Bytes) {
+        let origin = Origin { node: NO_NODE, at: self.clock.now() };
         let _ = self.objects.lock().put(origin, key, bytes, &Condition::None);
+    }
+
+    /// Deletes an object without the request of a node.
+    pub(crate) fn remove(&self, key: String) {
+        self.objects.lock().delete(Origin { node: NO_NODE, at: self.clock.now() }, key);
+    }
+
+    pub(crate) fn object(&self, key: &str) -> Option<Bytes> {
+        Some(self.objects.lock().get(key).ok()?.bytes)
     }
 
     fn failure(&self, node: NodeId, is_conditional: bool) -> Option<Failure> {

@@ -3,12 +3,15 @@
 mod operator;
 mod reader;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use quorate_consensus::ids::{LeaderEpoch, Offset, PartitionId};
 
-use super::{ClusterClient, SharedHistory};
+use super::{ClusterClient, SharedHistory, admin::Admin};
 use crate::{
     node::Shared,
     topics::{LATEST, RESTORED, TRIMMED, Topic},
@@ -52,6 +55,23 @@ pub(super) fn start(shared: &Shared, topics: &[Topic], history: &SharedHistory) 
         let client = ClusterClient::new(shared, &format!("operator{number}"), number);
         shared.tasks.spawn(operator::Operator::new(topic, client, history.clone()).run());
     }
+}
+
+/// Sets configs on a healthy cluster. The result is stored when a broker has responded, and is true if it has accepted them.
+pub(crate) fn configure(
+    shared: &Shared,
+    history: &SharedHistory,
+    resource: (i8, &'static str),
+    configs: Vec<(&'static str, String)>,
+) -> Arc<OnceLock<bool>> {
+    let mut admin = Admin::new(Vec::new(), ClusterClient::new(shared, "operator260", 260), history.clone());
+    let result = Arc::new(OnceLock::new());
+    let stored = result.clone();
+    shared.tasks.spawn(async move {
+        let configs = Vec::from_iter(configs.iter().map(|(key, value)| (*key, value.as_str())));
+        let _ = stored.set(admin.alter_configs(resource, &configs).await.is_some());
+    });
+    result
 }
 
 pub(crate) fn start_readers(shared: &Shared, topics: &[Topic], history: &SharedHistory) {

@@ -1,4 +1,4 @@
-//! Invariants 70 to 72 and 75: each change of the bucket is checked in the order in which it has taken effect.
+//! Invariants 70 to 72, 75 and 79: each change of the bucket is checked in the order in which it has taken effect.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -22,8 +22,11 @@ use crate::{
     Violation,
     cluster::SimulatedCluster,
     invariants::ensure,
-    tiering::{Change, LISTING_AGE_MAX_MS, Tiering, UNKNOWN_TOPIC},
+    tiering::{Change, LISTING_AGE_MAX_MS, NO_NODE, Tiering, UNKNOWN_TOPIC},
 };
+
+/// The time in which a pause reaches every node, and the earlier requests end.
+const PAUSE_DELAY: Duration = Duration::from_secs(30);
 
 /// A topic and one of its tiered epochs.
 type Prefix = (TopicId, u32);
@@ -41,10 +44,15 @@ pub(super) struct Observed {
     pub(super) ends: BTreeMap<(PartitionId, u32), Offset>,
     /// The time at which the metadata has begun the removal of a prefix.
     removals: BTreeMap<Prefix, Moment>,
+    /// The time since which the cleanup is paused.
+    paused_since: Option<Moment>,
+    /// A rebuild keeps the objects of earlier writers.
+    has_rebuilds: bool,
 }
 
 impl Observed {
     pub(super) fn follow(&mut self, image: &Image, now: Moment) {
+        self.paused_since = self.paused_since.or(Some(now)).filter(|_| is_cleanup_paused(image));
         for (prefix, _) in image.tiered.retired.iter().filter(|(_, retired)| retired.is_removing) {
             self.removals.entry(*prefix).or_insert(now);
         }
@@ -58,6 +66,8 @@ impl Observed {
             !key.ends_with("/manifest"),
             "node {node} has deleted {key} before the removal of its prefix"
         );
+        let is_paused = self.paused_since.is_some_and(|since| origin.at.since(since) > PAUSE_DELAY);
+        ensure!(79, !is_paused, "node {node} has deleted {key} during the pause of the cleanup");
         ensure!(
             72,
             !self.is_referenced(prefix, key),
@@ -72,6 +82,7 @@ impl Observed {
         let place = (log.owner().partition, log.owner().tiered_epoch);
         ensure!(70, keys::manifest(place.0, place.1) == key, "{key} is the manifest of {place:?}");
         let before = self.manifests.insert(place, log.clone());
+        self.has_rebuilds |= log.takeover() != 0;
         check_chain(key, before.as_ref(), &log)?;
         let known = before.as_ref().map_or(&[][..], RemoteLog::segments);
         let mut count = 0;
@@ -120,14 +131,30 @@ impl Observed {
         RemoteLog::assemble(manifest, &pages)
     }
 
-    fn is_referenced(&self, (topic, tiered_epoch): Prefix, key: &str) -> bool {
+    /// Returns the manifest beside an object, and the name of that.
+    fn manifest_beside<'a>(
+        &self,
+        (topic, tiered_epoch): Prefix,
+        key: &'a str,
+    ) -> Option<(&RemoteLog, &'a str)> {
         let mut parts = key.rsplit('/');
-        let (Some(name), Some(Ok(index))) = (parts.next(), parts.next().map(str::parse)) else {
-            return false;
-        };
-        self.manifests.get(&(PartitionId { topic, index }, tiered_epoch)).is_some_and(|log| {
+        let (name, index) = (parts.next()?, parts.next()?.parse().ok()?);
+        Some((self.manifests.get(&(PartitionId { topic, index }, tiered_epoch))?, name))
+    }
+
+    fn is_referenced(&self, prefix: Prefix, key: &str) -> bool {
+        self.manifest_beside(prefix, key).is_some_and(|(log, name)| {
             name == "manifest" || ObjectName::parse(name).is_some_and(|name| log.references(&name))
         })
+    }
+
+    /// Returns whether no other object is known to have the records of this one.
+    fn may_be_only_copy(&self, prefix: Prefix, key: &str) -> bool {
+        let is_beyond =
+            |(log, name): (&RemoteLog, _)| ObjectName::parse(name).is_some_and(|name| name.base >= log.end());
+        self.has_rebuilds
+            || self.paused_since.is_some()
+            || self.manifest_beside(prefix, key).is_some_and(is_beyond)
     }
 }
 
@@ -139,7 +166,10 @@ pub(super) fn check_changes(cluster: &mut SimulatedCluster, tiering: &Tiering) -
         let Some(prefix) = keys::parse_topic_prefix(key) else { continue };
         let is_removed = observed.removals.contains_key(&prefix);
         let Some(bytes) = &change.bytes else {
-            if !is_removed {
+            if change.origin.node == NO_NODE {
+                observed.manifests.retain(|(id, tiered_epoch), _| keys::manifest(*id, *tiered_epoch) != *key);
+                observed.has_rebuilds = true;
+            } else if !is_removed {
                 observed.check_deletion(prefix, &change)?;
             }
             cluster.counts.deleted_objects += u64::from(!is_removed);
@@ -170,7 +200,7 @@ fn check_chain(key: &str, before: Option<&RemoteLog>, log: &RemoteLog) -> Result
     let (old, new) = (before.map(RemoteLog::revision).unwrap_or_default(), log.revision());
     let is_same_writer =
         (new.leader_epoch, new.writer, new.writer_id) == (old.leader_epoch, old.writer, old.writer_id);
-    let is_fence = new.writer == old.writer + 1 && (before.is_none() || new.leader_epoch >= old.leader_epoch);
+    let is_fence = new.writer > old.writer && (before.is_none() || new.leader_epoch >= old.leader_epoch);
     ensure!(
         70,
         new.sequence == old.sequence + 1 && (is_same_writer || is_fence),
@@ -214,7 +244,11 @@ pub(super) fn garbage(cluster: &SimulatedCluster, tiering: &Tiering) -> Option<S
             // The delay of a removal is meant to exceed the age of every request and listing. Here it does not.
             Some(began) => began.since(*written) < Duration::from_millis(LISTING_AGE_MAX_MS),
             None if image.tiered.retired.contains_key(&prefix) => true,
-            None => prefix.0 == UNKNOWN_TOPIC || observed.is_referenced(prefix, key),
+            None => {
+                prefix.0 == UNKNOWN_TOPIC
+                    || observed.is_referenced(prefix, key)
+                    || observed.may_be_only_copy(prefix, key)
+            }
         };
         (!is_kept).then(|| format!("the bucket has {key} since {written:?}, which nothing refers to"))
     })

@@ -8,8 +8,10 @@ mod replicas;
 mod visible;
 mod whole_log;
 
+use std::collections::BTreeMap;
+
 use quorate_consensus::ids::{Offset, PartitionId};
-use quorate_core::metadata::Image;
+use quorate_core::{metadata::Image, protocol::record_filter::DecompressedBatch};
 
 pub(crate) use self::{visible::VisibleBatches, whole_log::WholeLog};
 use super::{
@@ -106,6 +108,32 @@ fn not_uploaded(cluster: &SimulatedCluster, id: PartitionId) -> Option<String> {
 /// Returns the tiered end offset in the bucket.
 pub(crate) fn tiered_end(cluster: &SimulatedCluster, id: PartitionId) -> Option<Offset> {
     bucket::manifest(cluster, id).map(|log| log.end())
+}
+
+/// As [`tiered_end`], for a manifest with segments.
+pub(crate) fn uploaded_end(cluster: &SimulatedCluster, id: PartitionId) -> Option<Offset> {
+    Some(bucket::manifest(cluster, id)?.segments().last()?.end)
+}
+
+/// Returns the offset of each key's value in the leader of a compacted partition.
+pub(crate) fn latest_values(
+    cluster: &SimulatedCluster,
+    id: PartitionId,
+) -> Option<BTreeMap<Vec<u8>, Offset>> {
+    let mut latest = BTreeMap::new();
+    for batch in
+        WholeLog::of_leader(cluster, id)?.batches().filter(|batch| !batch.header().attributes.is_control())
+    {
+        for record in DecompressedBatch::new(&batch).ok()?.records().map_while(Result::ok) {
+            let (key, offset) =
+                (record.key?.to_vec(), batch.header().base_offset.plus(record.offset_delta.into()));
+            match record.value {
+                Some(_) => latest.insert(key, offset),
+                None => latest.remove(&key),
+            };
+        }
+    }
+    Some(latest)
 }
 
 /// Returns the replicas in service of the topics that are, or may become, tiered.
