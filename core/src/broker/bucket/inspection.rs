@@ -39,10 +39,13 @@ pub enum Purpose {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fault {
+    /// It is missing or damaged.
     #[error("the manifest is {0}")]
     Manifest(&'static str),
+    /// The manifest is older than the segments with these offsets.
     #[error("the manifest lacks the segments with the offsets {} to {}", .0.start, .0.end.plus(-1))]
     Unlisted(Range<Offset>),
+    /// No intact segment has these offsets.
     #[error("the segments with the offsets {} to {} are missing or damaged", .0.start, .0.end.plus(-1))]
     Missing(Range<Offset>),
 }
