@@ -119,12 +119,14 @@ async fn a_sole_replica_waits_for_its_disk_across_restarts_and_returns_whole() {
         start(&mut cluster, 1).await;
         cluster.clock.sleep(Duration::from_secs(10)).await;
         assert_eq!(offline(&cluster, 1), [DIRS[0]]);
+        assert!(!cluster.broker(1).storage_state().unwrap().sync_failed, "the other disk has lost nothing");
         assert!(!append(&cluster, &cluster.replica(1).unwrap()).await, "an empty log has taken its place");
     }
     cluster.kill(1);
     cluster.disks[&1].heal();
     start(&mut cluster, 1).await;
     cluster.clock.sleep(Duration::from_secs(10)).await;
+    assert!(cluster.broker(1).storage_state().unwrap().sync_failed);
     cluster.write("after").await;
     let values = values(&cluster.replica(1).unwrap());
     assert_eq!([values.first().unwrap(), values.last().unwrap()], ["before", "after"]);
@@ -139,4 +141,20 @@ async fn a_node_exits_with_its_last_disk() {
         assert!(!append(&cluster, &cluster.broker(1).replica(partition).unwrap()).await);
     }
     assert!(cluster.broker(1).fatal().borrow().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn unclean_elections_among_offline_replicas_are_paced() {
+    let cluster = with_two_disks(3).await;
+    cluster
+        .set_config(
+            (crate::metadata::configs::resource_type::TOPIC, "orders"),
+            "unclean.leader.election.enable",
+            "true",
+        )
+        .await;
+    (1..=3).for_each(|node| cluster.broker(node).fail_directory(DIRS[0].as_ref(), "a fault"));
+    cluster.clock.sleep(Duration::from_secs(30)).await;
+    let epoch = cluster.state(&cluster.broker(1).image()).leader_epoch;
+    assert!(epoch.0 < 20, "{epoch}");
 }

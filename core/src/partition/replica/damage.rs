@@ -183,6 +183,17 @@ impl Replica {
             && partition.leader == self.node
             && partition.recovering;
         let is_inaccessible = matches!(state.log.unusable(), Some(Unusable::Inaccessible(_)));
+        let are_all_lost =
+            || partition.replicas.iter().all(|node| *node == self.node || partition.has_lost_log(*node));
+        if is_damaged
+            && is_new_epoch
+            && partition.leader == self.node
+            && partition.recovering
+            && are_all_lost()
+        {
+            // Its successor may be out of service too, and give the leadership back.
+            state.damage_recovery.delay = WithdrawalDelay::after_failed_truncation();
+        }
         if !is_damaged || is_inaccessible || !(can_refetch || is_unclean_leader) {
             return;
         }
@@ -192,9 +203,18 @@ impl Replica {
             *stage = Stage::Replaceable;
             return;
         }
-        if state.is_copying() || (can_refetch && state.awaits_copy()) {
-            return;
+        if !(state.is_copying() || (can_refetch && state.awaits_copy())) {
+            self.truncate_at_damage(state, partition.leader, can_refetch, is_unclean_leader);
         }
+    }
+
+    fn truncate_at_damage(
+        &self,
+        state: &mut State,
+        leader: NodeId,
+        can_refetch: bool,
+        is_unclean_leader: bool,
+    ) {
         let truncated = state.log.truncate_at_damage();
         (state.damage_recovery.work, state.damage_recovery.delay) = Default::default();
         match truncated.map(|_| self.reload_producers(state)) {
@@ -207,7 +227,6 @@ impl Replica {
                         "{topic}-{index}: truncated the damaged log; the records from offset {end} on are lost"
                     );
                 } else {
-                    let leader = partition.leader;
                     tracing::warn!(
                         "{topic}-{index}: truncated the damaged log to offset {end}; fetching the rest from node {leader}"
                     );
