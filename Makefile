@@ -225,6 +225,13 @@ kubernetes: ## the Helm chart on the control plane of Kubernetes, under load (NA
 	$(RELEASES) && $(if $(filter 0,$(shell id -u)),,sudo) .deps/python/bin/python -B tests/kubernetes/main.py \
 		--binary $(or $(BINARY),$(TARGET)/debug/quorate) --last-release-binary $$last --older-release-binary $$older $(ARGS) $(NAME)
 
+.PHONY: power-cuts
+power-cuts: ## cuts the power of a cluster on ext4 and XFS, on loop devices (ARGS="--cuts 50 --seed 1"); uses sudo
+	tests/install.sh power-cuts
+	$(if $(BINARY),,$(TEST) --test cli --no-run)
+	$(if $(filter 0,$(shell id -u)),,sudo) .deps/python/bin/python -B tests/power_cuts/main.py \
+		--binary $(or $(BINARY),$(TARGET)/debug/quorate) $(ARGS)
+
 compare: deps test-programs ## compares every version of every API with Apache Kafka from its jars (APIS="Fetch" selects APIs)
 	$(TARGET)/debug/compare $(APIS)
 

@@ -8,6 +8,7 @@
 # `tests/install.sh testcontainers` adds the programs that start the container image with Testcontainers.
 # `tests/install.sh apicurio` adds that schema registry.
 # `tests/install.sh compose` adds Docker Compose.
+# `tests/install.sh power-cuts` adds the programs that create ext4 and XFS.
 # `tests/install.sh screenshots` adds the font that the console prefers.
 # `tests/install.sh lint` installs only the linters of tests/lint/run.sh and cargo-deny.
 # `tests/install.sh helm` installs only Helm, and `tests/install.sh kubernetes` only the programs of tests/kubernetes.
@@ -404,6 +405,13 @@ migration)
     java_program kafka-3.9
     ;;
 mirror-maker) java_program mirror-maker ;;
+power-cuts)
+    missing=
+    for pair in ext4:e2fsprogs xfs:xfsprogs; do
+        [ -x "/usr/sbin/mkfs.${pair%%:*}" ] || missing="$missing ${pair##*:}"
+    done
+    install_missing
+    ;;
 screenshots) screenshot_font ;;
 testcontainers) testcontainers ;;
 tiered)
