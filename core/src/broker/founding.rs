@@ -1,9 +1,5 @@
 //! The reasons for which a controller does not serve a new cluster: it may be one whose disks are missing.
 
-use std::collections::BTreeSet;
-
-use parking_lot::Mutex;
-
 use super::node::NodeContext;
 use crate::{ids::NodeId, metadata::configs::keys::QUORATE_CLUSTER_CREATE_ENABLE};
 
@@ -12,14 +8,10 @@ const NODES_MAX: usize = 20;
 const REMEDY: &str = "If the disks of the controllers are not mounted, stop them, and mount the disks. If the metadata is lost, see \
                       docs/recovery.md";
 
-/// The nodes of another cluster that have connected before this one had a topic.
-#[derive(Default)]
-pub(super) struct ForeignNodes(Mutex<BTreeSet<NodeId>>);
-
 impl NodeContext {
     /// Records a node of another cluster. One that connects to a cluster in use is at fault itself.
     pub(super) fn record_foreign_node(&self, node: NodeId) {
-        let (image, mut nodes) = (self.image(), self.foreign_nodes.0.lock());
+        let (image, mut nodes) = (self.image(), self.foreign_nodes.lock());
         if self.config.roles.controller
             && image.topics.is_empty()
             && !image.brokers.contains_key(&node)
@@ -42,7 +34,7 @@ impl NodeContext {
                 QUORATE_CLUSTER_CREATE_ENABLE.name
             ));
         }
-        let mut nodes = self.foreign_nodes.0.lock();
+        let mut nodes = self.foreign_nodes.lock();
         nodes.retain(|node| !image.brokers.contains_key(node));
         let names = Vec::from_iter(nodes.iter().map(ToString::to_string)).join(", ");
         (!nodes.is_empty()).then(|| {

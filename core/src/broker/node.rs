@@ -1,6 +1,7 @@
 //! The context that all parts of a node share. It exists before them, so that listeners can read it and subscribe to it.
 
 use std::{
+    collections::BTreeSet,
     net::IpAddr,
     path::PathBuf,
     sync::{
@@ -11,6 +12,7 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, Guard};
+use parking_lot::Mutex;
 use quorate_consensus::activation::ApplyProgress;
 use quorate_protocol::apis::ApiKey;
 use uuid::Uuid;
@@ -18,7 +20,6 @@ use uuid::Uuid;
 use super::{
     bucket::{self, Bucket},
     config::BrokerConfig,
-    founding::ForeignNodes,
     mirror_sources::Sources,
     monitored_disk::MonitoredDisk,
     security::{AclsNotLoaded, Security},
@@ -63,7 +64,8 @@ pub struct NodeContext {
     pub quotas: QuotaTable,
     pub(crate) mirror_sources: Sources,
     pub(super) bucket: OnceLock<Arc<Bucket>>,
-    pub(super) foreign_nodes: ForeignNodes,
+    /// The nodes of another cluster that have connected before this one had a topic.
+    pub(super) foreign_nodes: Mutex<BTreeSet<NodeId>>,
     image: PublishedImage,
     /// True once a controller's image has caught up with the metadata log. That of a broker has when it is unfenced.
     pub(super) has_caught_up: watch::Sender<bool>,
@@ -146,6 +148,16 @@ impl<P, N: HasPart<P>> HasPart<P> for &N {
     }
 }
 
+impl bucket::VerifyingNode for NodeContext {
+    fn owner_timeout(&self) -> Duration {
+        self.value(keys::QUORATE_TIERED_OWNER_TIMEOUT_MS)
+    }
+
+    fn current_epoch(&self) -> Option<Epoch> {
+        self.has_current_image().then(|| self.image().epoch)
+    }
+}
+
 impl NodeContext {
     pub(super) fn new(config: BrokerConfig, security: Security, mut runtime: Runtime) -> Arc<Self> {
         let disk =
@@ -159,7 +171,7 @@ impl NodeContext {
             runtime,
             mirror_sources: Sources::default(),
             bucket: OnceLock::new(),
-            foreign_nodes: ForeignNodes::default(),
+            foreign_nodes: Mutex::default(),
             image: PublishedImage::default(),
             has_caught_up: watch::Sender::default(),
             generation: watch::Sender::default(),

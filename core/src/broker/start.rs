@@ -282,7 +282,7 @@ fn spawn(broker: &Broker, parts: &Parts, opened: OpenedDirectories) {
     parts.metadata_log.spawn();
     if let Some(bucket) = broker.bucket().cloned() {
         let node = broker.node.clone();
-        tasks.spawn(async move { bucket.verify(&node).await });
+        tasks.spawn(async move { bucket.verify(node.id(), &node.runtime, &*node).await });
     }
     tasks.spawn(roles::follow(parts.controller_server.clone()));
     if broker.config.roles.controller && broker.value(keys::CONTROLLER_QUORUM_AUTO_JOIN_ENABLE) {

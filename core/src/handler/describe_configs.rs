@@ -233,9 +233,7 @@ impl Describer<'_> {
             let is_inherited = setting.source != Source::Group;
             match (key.kind, &mut setting.value) {
                 (Kind::OneOf([only]), Some(value)) if is_inherited => *value = (*only).to_owned(),
-                (Kind::List(_), Some(value)) => {
-                    *value = distinct(items(value), |item| *item).join(",")
-                }
+                (Kind::List(_), Some(value)) => *value = distinct(items(value), |item| *item).join(","),
                 _ => {}
             }
             let is_shown = setting.source != Source::Default || !is_internal_key(key);

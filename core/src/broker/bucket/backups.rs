@@ -6,10 +6,16 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use thiserror::Error;
+use uuid::Uuid;
 
 use super::Bucket;
 use crate::{
-    metadata::{Image, generation, internal_topics::CONSUMER_OFFSETS},
+    metadata::{
+        Image,
+        configs::{items, keys::QUORATE_TIERED_DRILL_IMPORTS},
+        generation,
+        internal_topics::CONSUMER_OFFSETS,
+    },
     runtime::{Backoff, Moment},
     tiered::{
         backup::{BYTES_MAX, OffsetsBackup},
@@ -206,6 +212,16 @@ pub(in crate::broker) async fn load_all_offsets(
     let loads: Vec<_> = shards.iter().map(|shard| load_offsets(bucket, *shard)).collect();
     let loaded = shards.iter().copied().zip(try_join_all(loads).await?);
     Ok(loaded.filter_map(|(shard, backup)| Some((shard, backup?))).collect())
+}
+
+/// The item of `quorate.tiered.drill.imports` for a shard that has imported the offsets of a restore.
+pub(in crate::broker) fn import_item(restore: Uuid, shard: i32) -> String {
+    format!("{:08x}:{shard}", restore.as_fields().0)
+}
+
+pub(in crate::broker) fn is_imported_in_drill(image: &Image, restore: Uuid, shard: i32) -> bool {
+    let imports = image.cluster_configs.get(QUORATE_TIERED_DRILL_IMPORTS.name);
+    imports.is_some_and(|imports| items(imports).contains(&&*import_item(restore, shard)))
 }
 
 /// The error for offsets that a restore needs.

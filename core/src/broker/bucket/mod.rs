@@ -30,6 +30,7 @@ use bytes::Bytes;
 
 pub(super) use finding::missing_url;
 pub use metrics::{BucketMetrics, OperationMetrics};
+pub(super) use verification::VerifyingNode;
 
 use self::{
     requests::{Lane, Operation, Request, Requests},

@@ -17,9 +17,9 @@ use super::{
     requests::{Lane, Operation, Request},
 };
 use crate::{
-    broker::node::NodeContext,
-    metadata::{Image, configs::keys::QUORATE_TIERED_OWNER_TIMEOUT_MS, tiered::BucketClaim},
-    runtime::{Backoff, Moment, watch},
+    ids::{Epoch, NodeId},
+    metadata::{Image, tiered::BucketClaim},
+    runtime::{Backoff, Moment, Runtime, watch},
     tiered::{
         envelope::FormatError,
         keys, marker,
@@ -32,6 +32,13 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 /// Between two verifications of a bucket in which some requests fail.
 const INTERVAL_MIN: Duration = Duration::from_secs(2);
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
+
+/// The state of the node that a verification depends on.
+pub(in crate::broker) trait VerifyingNode: Sync {
+    fn owner_timeout(&self) -> Duration;
+    /// Returns `None` until the image has caught up: one from the disk may have the epoch in which the disk was copied.
+    fn current_epoch(&self) -> Option<Epoch>;
+}
 
 pub(super) struct Verification {
     state: watch::Sender<State>,
@@ -188,11 +195,11 @@ impl Bucket {
     }
 
     /// Runs until the node stops.
-    pub(in crate::broker) async fn verify(&self, node: &NodeContext) {
+    pub(in crate::broker) async fn verify(&self, id: NodeId, runtime: &Runtime, node: &dyn VerifyingNode) {
         let verifier =
-            Verifier { bucket: self, node, key: keys::probe(node.id()), verified_at: None, lasting: None };
+            Verifier { bucket: self, runtime, node, key: keys::probe(id), verified_at: None, lasting: None };
         tokio::select! { biased;
-            () = node.runtime.tasks.stopping() => {}
+            () = runtime.tasks.stopping() => {}
             () = verifier.run() => {}
         }
     }
@@ -206,7 +213,8 @@ impl State {
 
 struct Verifier<'a> {
     bucket: &'a Bucket,
-    node: &'a NodeContext,
+    runtime: &'a Runtime,
+    node: &'a dyn VerifyingNode,
     key: String,
     /// The time of the last verification of all objects, unless one has failed since or the image has changed.
     verified_at: Option<Moment>,
@@ -223,7 +231,7 @@ struct Lasting {
 
 impl Verifier<'_> {
     async fn run(mut self) {
-        let (verification, runtime) = (&self.bucket.verification, &self.node.runtime);
+        let (verification, runtime) = (&self.bucket.verification, self.runtime);
         let (mut states, backoff) =
             (verification.state.subscribe(), BACKOFF.with_jitter(runtime.rng.clone()));
         loop {
@@ -237,7 +245,7 @@ impl Verifier<'_> {
                 Ok(()) => self.record_success(&owner),
                 Err(finding) => self.record(&owner, &finding),
             }
-            let interval = self.node.value(QUORATE_TIERED_OWNER_TIMEOUT_MS) / READS_PER_TIMEOUT;
+            let interval = self.node.owner_timeout() / READS_PER_TIMEOUT;
             let pause = self
                 .lasting
                 .as_ref()
@@ -251,7 +259,7 @@ impl Verifier<'_> {
 
     /// Writes nothing into a bucket that this cluster does not own, and cannot claim.
     async fn examine(&mut self, owner: &Owner) -> Result<(), Finding> {
-        let (bucket, now) = (self.bucket, self.node.runtime.clock.now());
+        let (bucket, now) = (self.bucket, self.runtime.clock.now());
         let interval =
             if bucket.verification.is_suspected.load(Relaxed) { INTERVAL_MIN } else { INTERVAL_MAX };
         let recent = self.verified_at.take().filter(|verified_at| now.since(*verified_at) < interval);
@@ -284,7 +292,7 @@ impl Verifier<'_> {
             state.is_foreign = matches!((&found, &compared), (Some(Ok(_)), Err(Finding::Wrong(_))));
         });
         if is_claimable {
-            probe::run_once(bucket, &self.key, &self.node.runtime.rng).await?;
+            probe::run_once(bucket, &self.key, &self.runtime.rng).await?;
         }
         bucket.verification.update(owner, |state| state.is_claimable = is_claimable);
         compared
@@ -300,14 +308,13 @@ impl Verifier<'_> {
             // The damage may be that of one response. The active controller replaces the object otherwise.
             Some(Err(_)) => return Err(Finding::Unproven),
         };
-        // An image from the disk may have the epoch in which the disk was copied.
-        let is_current = |stored: Ownership| node.has_current_image() && stored.epoch == node.image().epoch.0;
+        let is_current = |stored: Ownership| node.current_epoch() == Some(Epoch(stored.epoch));
         let is_proven = stored.is_some_and(|stored| bucket.is_proven() || is_current(stored));
         if let Some(Err(finding)) = stored.map(|stored| owner.compare_owner(&stored, is_proven)) {
             bucket.verification.update(owner, |state| state.is_verified = false);
             return Err(finding);
         }
-        probe::run_once(bucket, &self.key, &node.runtime.rng).await?;
+        probe::run_once(bucket, &self.key, &self.runtime.rng).await?;
         let had_rival = bucket.rival().is_some();
         bucket.verification.update(owner, |state| {
             (state.is_verified, state.is_proven) = (true, state.is_proven || is_proven);
@@ -341,7 +348,7 @@ impl Verifier<'_> {
     }
 
     fn record(&mut self, owner: &Owner, finding: &Finding) {
-        let (kind, now) = (discriminant(finding), self.node.runtime.clock.now());
+        let (kind, now) = (discriminant(finding), self.runtime.clock.now());
         self.lasting.take_if(|lasting| lasting.kind != kind);
         let lasting =
             self.lasting.get_or_insert(Lasting { kind, since: now, repetitions: 0, is_logged: false });

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use bytes::{Bytes, BytesMut};
 use quorate_protocol::{
-    bodies::{EnvelopeRequest, EnvelopeResponse},
+    bodies::{self, EnvelopeRequest, EnvelopeResponse, RequestBody},
     errors::ErrorCode,
     header::{self, InternalFields, RequestHeader},
     primitives::Malformed,
@@ -38,6 +38,14 @@ pub struct ClientIdentity {
 }
 
 impl ControllerClient {
+    /// Sends a request of this node in an API of clients.
+    pub(crate) async fn request<R: RequestBody>(&self, request: &R) -> Result<R::Response, ForwardError> {
+        let request = ControllerRequest::encode(request)?;
+        let deadline = self.node.runtime.clock.now().plus(self.node.config.timings.request);
+        let body = self.forward(&request, &Requester::node(), deadline).await?;
+        Ok(bodies::decode_response::<R>(body, request.version)?)
+    }
+
     /// Forwards a client's request, and returns the encoded response once this node's image contains the changes.
     pub(crate) async fn forward(
         &self,

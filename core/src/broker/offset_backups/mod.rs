@@ -5,7 +5,7 @@
 //! ```
 //! The object is the only record of an import. So a coordinator that fails before the last step leaves the import to the next.
 
-pub(super) mod drill;
+mod drill;
 mod export;
 mod import;
 #[cfg(test)]

@@ -10,7 +10,7 @@ use super::{
     shard::{Offsets, Shard},
 };
 use crate::{
-    broker::bucket::backups::{BACKOFF, BackupError, Duty, unreadable_offsets},
+    broker::bucket::backups::{BACKOFF, BackupError, Duty, is_imported_in_drill, unreadable_offsets},
     coordinator::group::request::ConfirmRestores,
     metadata::{
         Image, configs::keys::QUORATE_TIERED_BACKUP_INTERVAL_MS, internal_topics::CONSUMER_OFFSETS,
@@ -126,7 +126,7 @@ impl Uploader<'_> {
         let (shard, index) = (self.shard, self.shard.id.index);
         self.duty.record_success(None);
         let (recorded, missing): (BTreeSet<_>, _) =
-            pending.iter().partition(|id| drill::has_imported(image, **id, index));
+            pending.iter().partition(|id| is_imported_in_drill(image, **id, index));
         self.imported.extend(recorded);
         if !missing.is_empty() {
             let stored =

@@ -4,7 +4,6 @@ mod alter_partition;
 mod dormant;
 mod durability_changes;
 mod fetcher;
-mod forwarding;
 mod isr_joins;
 mod load_queue;
 mod loader;

@@ -1,6 +1,7 @@
 //! A replica of a partition on this node: its log, its role and its producer states under one lock. Watchers follow its
 //! progress. A replica has no task: the node's tasks take long work from the [`WorkQueues`].
 
+mod alter_partition;
 mod attach;
 mod backup;
 mod clean;
@@ -92,14 +93,8 @@ pub use super::transactions::{TransactionError, VerificationGuard};
 pub use crate::log::producer_states::OpenTransaction;
 
 use super::{
-    first_records::FirstRecords,
-    isr::{AlterPartition, AlterPartitionResult, FollowUp},
-    leader::LeaderState,
-    outages::Outages,
-    settings::Settings,
-    traffic::Traffic,
-    wakeups,
-    work_queue::WorkQueue,
+    first_records::FirstRecords, leader::LeaderState, outages::Outages, settings::Settings, traffic::Traffic,
+    wakeups, work_queue::WorkQueue,
 };
 
 pub struct Replica {
@@ -455,48 +450,6 @@ impl Replica {
         guard.log.age_cached_tail();
         guard.producers.expire(now, settings.producer_expiration);
         self.advance_and_notify(guard, now);
-    }
-
-    /// Returns the pending AlterPartition request once.
-    pub fn take_alter_partition(&self) -> Option<AlterPartition> {
-        self.in_alter_partition.store(false, Ordering::Release);
-        let mut state = self.state.lock();
-        let report = state.take_report(self.node, &self.settings.load());
-        match &mut state.role {
-            Role::Leader(leader) => report.or_else(|| leader.take_alter_partition()),
-            _ => report,
-        }
-    }
-
-    /// Enqueues the replica again for an AlterPartition request that must be repeated.
-    pub fn retry_alter_partition(self: &Arc<Self>) {
-        self.enqueue(&self.in_alter_partition, &self.queues.alter_partition);
-    }
-
-    /// Handles the result of an AlterPartition request. After [`FollowUp::Retry`], the caller waits and calls
-    /// [`Replica::retry_alter_partition`].
-    pub fn complete_alter_partition(
-        self: &Arc<Self>,
-        request: &AlterPartition,
-        result: &AlterPartitionResult,
-    ) -> FollowUp {
-        let mut guard = self.state.lock();
-        if request.log.is_some() {
-            let follow_up = guard.complete_report(request, result);
-            if follow_up != FollowUp::Retry {
-                self.advance_and_notify(guard, self.clock.now());
-            }
-            return follow_up;
-        }
-        let high_watermark = guard.high_watermark;
-        let Role::Leader(leader) = &mut guard.role else { return FollowUp::Done };
-        let follow_up = leader.complete_alter_partition(request, result, high_watermark);
-        // The caller enqueues the replica again after a backoff.
-        if follow_up == FollowUp::Retry {
-            return follow_up;
-        }
-        self.advance_and_notify(guard, self.clock.now());
-        follow_up
     }
 
     /// Does something with the log that changes no offset but the start: checkpoints, sizes, a snapshot at a clean end.

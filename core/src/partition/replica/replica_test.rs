@@ -8,7 +8,11 @@ use crate::{
     ids::{PartitionEpoch, ProducerId, TopicId},
     log::{FileCache, LogContext, PageCache, RecoveryOptions, SyncScope},
     metadata::image::DurabilityLevel,
-    partition::{last_request::LastRequest, leader::LeaderLimits},
+    partition::{
+        isr::{AlterPartitionResult, FollowUp},
+        last_request::LastRequest,
+        leader::LeaderLimits,
+    },
     runtime::{
         Rng,
         simulated::{Crash, SimulatedDisk},

@@ -6,10 +6,7 @@ use uuid::Uuid;
 
 use super::context::Context;
 use crate::{
-    broker::{
-        bucket::backups::{self, BACKOFF, BackupError, Duty},
-        offset_backups::drill,
-    },
+    broker::bucket::backups::{self, BACKOFF, BackupError, Duty},
     metadata::{
         Image, backup,
         configs::keys::QUORATE_TIERED_BACKUP_CREDENTIALS,
@@ -135,7 +132,7 @@ async fn is_imported(
     imported: &mut BTreeSet<i32>,
 ) -> Result<bool, BackupError> {
     for shard in backups::shards(context.bucket, &context.node.image_arc()).await? {
-        if imported.contains(&shard) || drill::has_imported(&context.node.image(), id, shard) {
+        if imported.contains(&shard) || backups::is_imported_in_drill(&context.node.image(), id, shard) {
             continue;
         }
         if !backups::load_offsets(context.bucket, shard)

@@ -52,7 +52,8 @@ pub(super) async fn alter_group_configs(
             .with_configs(changes.iter().map(config).collect())
     });
     let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
-    let results = replication.forward(&request).await?.responses;
+    let results =
+        replication.controller.request(&request).await.map_err(|error| error.to_string())?.responses;
     let Some(failed) = results.iter().find(|result| !ErrorCode(result.error_code).is_none()) else {
         return Ok(());
     };
