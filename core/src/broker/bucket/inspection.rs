@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use super::{
     Bucket,
-    load::{self, LoadError},
+    load::{self, DAMAGED_READS, LoadError},
     stored_segments::{StoredSegments, Upload},
 };
 use crate::{
@@ -166,8 +166,9 @@ async fn read_manifest(
 ) -> Result<(RemoteLog, Option<Version>, Option<Fault>), StoreError> {
     let (key, empty) =
         (keys::manifest(owner.partition, owner.tiered_epoch), |start| RemoteLog::empty(owner, topic, start));
-    let mut damaged = None;
+    let mut reads = 0;
     loop {
+        reads += 1;
         let object = match bucket.get(&key, OBJECT_BYTES_MAX).await {
             Err(error) if error.kind == StoreErrorKind::NotFound => {
                 return Ok((empty(Offset(0)), None, None));
@@ -188,8 +189,7 @@ async fn read_manifest(
             Err(error @ LoadError::Format { error: FormatError::NewerRelease(_), .. }) => {
                 return Err(StoreError::new(StoreErrorKind::Rejected, error.to_string()));
             }
-            // The damage may be that of one response.
-            Err(_) if damaged.replace(()).is_none() => {}
+            Err(_) if reads < DAMAGED_READS => {}
             Err(_) => return Ok((empty(log_start), Some(object.version), Some(Fault::Manifest("damaged")))),
         }
     }

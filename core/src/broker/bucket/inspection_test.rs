@@ -91,3 +91,14 @@ async fn a_damaged_batch_is_found_by_its_checksum() {
     assert_eq!(repair(&cluster, &log, Purpose::Verification).await.1, []);
     assert_eq!(repair(&cluster, &log, Purpose::Checksums).await.1, [Fault::Missing(Offset(0)..Offset(1))]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_repair_drops_no_segment_for_damaged_responses() {
+    for end in [".log", ".meta"] {
+        let (cluster, log, key) = stopped().await;
+        cluster.bucket.memory.remove(&key);
+        cluster.bucket.damaged_reads.lock().extend([end; 3]);
+        assert_eq!(repair(&cluster, &log, Purpose::Restore).await, (0..3, vec![Fault::Manifest("missing")]));
+        assert!(cluster.bucket.damaged_reads.lock().is_empty());
+    }
+}

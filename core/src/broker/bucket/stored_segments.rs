@@ -6,7 +6,7 @@ use quorate_protocol::batch::Batches;
 
 use super::{
     Bucket,
-    load::{self, LoadError},
+    load::{self, DAMAGED_READS, LoadError},
 };
 use crate::{
     ids::{LeaderEpoch, Offset},
@@ -114,8 +114,11 @@ impl<'a> StoredSegments<'a> {
     ) -> Result<(String, SegmentMeta), LoadError> {
         let [log, key] = [ObjectKind::Log, ObjectKind::Meta]
             .map(|kind| ObjectName::new(base, writer, attempt, kind).key(self.owner));
-        let object = load::get(self.bucket, &key, META_BYTES_MAX).await?;
-        Ok((log, SegmentMeta::decode(&object.bytes).map_err(|error| LoadError::Format { key, error })?))
+        let read = || async {
+            let object = load::get(self.bucket, &key, META_BYTES_MAX).await?;
+            SegmentMeta::decode(&object.bytes).map_err(|error| LoadError::Format { key: key.clone(), error })
+        };
+        Ok((log, repeat_damaged(read).await?))
     }
 
     /// Epochs never fall, so it reads the first and the last block, and those between only where the epoch changes.
@@ -141,6 +144,10 @@ impl<'a> StoredSegments<'a> {
 
     /// Reads and verifies consecutive blocks.
     async fn epochs_in(&self, key: &str, blocks: &[Block]) -> Result<Epochs, LoadError> {
+        repeat_damaged(|| self.read_blocks(key, blocks)).await
+    }
+
+    async fn read_blocks(&self, key: &str, blocks: &[Block]) -> Result<Epochs, LoadError> {
         let damaged = || LoadError::Format { key: key.to_owned(), error: FormatError::Damaged };
         let Some((first, last)) = blocks.first().zip(blocks.last()) else { return Err(damaged()) };
         let bytes =
@@ -162,6 +169,19 @@ impl<'a> StoredSegments<'a> {
         epochs.dedup_by_key(|(epoch, _)| *epoch);
         Ok(epochs)
     }
+}
+
+async fn repeat_damaged<T, F>(read: impl Fn() -> F) -> Result<T, LoadError>
+where
+    F: Future<Output = Result<T, LoadError>>,
+{
+    for _ in 1..DAMAGED_READS {
+        match read().await {
+            Err(LoadError::Format { .. }) => {}
+            result => return result,
+        }
+    }
+    read().await
 }
 
 fn unless_damaged<T>(result: Result<T, LoadError>) -> Result<Option<T>, StoreError> {

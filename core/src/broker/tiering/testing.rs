@@ -55,11 +55,22 @@ pub(crate) struct FaultyStore {
     faults: Mutex<Vec<(&'static str, Fault)>>,
     late: Mutex<Vec<(String, Bytes, Condition)>>,
     requests: Mutex<Vec<String>>,
+    /// The next reads of keys with these ends return a flipped bit.
+    pub(crate) damaged_reads: Mutex<Vec<&'static str>>,
 }
 
 impl FaultyStore {
     pub(crate) fn inject(&self, key_end: &'static str, fault: Fault) {
         self.faults.lock().push((key_end, fault));
+    }
+
+    fn damage(&self, key: &str, bytes: Bytes) -> Bytes {
+        let mut ends = self.damaged_reads.lock();
+        let Some(at) = ends.iter().position(|end| key.ends_with(end)) else { return bytes };
+        ends.remove(at);
+        let mut damaged = bytes.to_vec();
+        damaged[bytes.len() - 1] ^= 1;
+        damaged.into()
     }
 
     pub(crate) fn has_faults(&self) -> bool {
@@ -111,12 +122,14 @@ impl ObjectStore for FaultyStore {
 
     async fn get(&self, key: &str, bytes_max: u64) -> Result<Object, StoreError> {
         self.receive("get", key).await?;
-        self.memory.get(key, bytes_max).await
+        let mut object = self.memory.get(key, bytes_max).await?;
+        object.bytes = self.damage(key, object.bytes);
+        Ok(object)
     }
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
         self.receive("get", key).await?;
-        self.memory.get_range(key, range).await
+        Ok(self.damage(key, self.memory.get_range(key, range).await?))
     }
 
     async fn put(&self, key: &str, bytes: Bytes, condition: Condition) -> Result<Version, StoreError> {
@@ -199,6 +212,7 @@ impl TieredCluster {
             faults: Mutex::default(),
             late: Mutex::default(),
             requests: Mutex::default(),
+            damaged_reads: Mutex::default(),
         });
         cluster.store = Some(bucket.clone());
         cluster.configure = |config| {
