@@ -317,6 +317,27 @@ async fn an_emptied_log_does_not_end_in_an_older_epoch() {
     );
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_log_start_checkpoint_beyond_the_end_deletes_nothing() {
+    for (checkpoint, start, is_damaged) in [(60, 60, false), (61, 0, true), (6000, 0, true)] {
+        let mut bench = Bench::new(1);
+        let (mut log, _) = bench.open(RecoveryOptions::unknown());
+        fill(&mut log, 60);
+        sync(&mut log, SyncScope::Full).await;
+        let options = RecoveryOptions {
+            log_start: Some(Offset(checkpoint)),
+            high_watermark: Some(Offset(30)),
+            is_complete: true,
+            ..known(30)
+        };
+        let (mut log, report) = bench.crash(log, Crash::PowerLoss, options);
+        assert_eq!((report.damage.is_some(), log.is_usable()), (is_damaged, !is_damaged));
+        assert_eq!(log.truncate_at_damage().unwrap(), Offset(60));
+        assert_eq!(log.start_offset(), Offset(start));
+        assert!(log.read(read_request(start)).is_ok());
+    }
+}
+
 fn prefetch_and_read(log: &mut Log, from: i64) -> Result<FetchDataInfo, ReadError> {
     let target = PrefetchTarget::Batches { from: Offset(from), max_bytes: 1000 };
     let mut prefetch = log.begin_prefetch(target).unwrap();

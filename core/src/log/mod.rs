@@ -66,6 +66,7 @@ mod scan;
 mod search;
 mod segment;
 mod segments;
+mod start_recovery;
 mod state;
 mod stray;
 mod sync;

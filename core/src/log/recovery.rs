@@ -60,8 +60,7 @@ impl Log {
     ) -> Result<(Self, RecoveryReport), OpenError> {
         let log = Self::blank(dir, config, context, options);
         let high_watermark = options.high_watermark.unwrap_or_default();
-        let has_committed = options.page_cache == PageCache::Kept || options.is_complete;
-        let expected_end = if has_committed { high_watermark } else { Offset::default() };
+        let expected_end = if options.has_committed() { high_watermark } else { Offset::default() };
         let report = RecoveryReport { high_watermark, ..RecoveryReport::default() };
         let mut loader = LogLoader { log, options, expected_end, has_gaps: false, report };
         match loader.run() {
@@ -171,10 +170,12 @@ impl LogLoader {
         }
         let (mut found, unindexed) = self.segments(&names)?;
         self.log.kept = KeptSegments::load(&self.log.files, &names)?;
+        let lowered = self.log.checkpointed.load_marker(&self.log.files)?;
+        let unconfirmed = self.take_unconfirmed_start(lowered.is_some() || found.is_empty());
         self.remove_deleted_segments(&mut found)?;
         let first = found.first().map_or(self.options.log_start.unwrap_or_default(), |(base, _)| *base);
         let mut recovery_point = self.options.recovery_point.unwrap_or_default();
-        if let Some(lowered) = self.log.checkpointed.load_marker(&self.log.files)? {
+        if let Some(lowered) = lowered {
             self.log.compaction.truncated(lowered);
             recovery_point = recovery_point.min(lowered);
             self.expected_end = self.expected_end.min(lowered);
@@ -199,6 +200,7 @@ impl LogLoader {
         // remaining batches. All of them are read then.
         let known = recovery_point < first || self.read_epochs(&found, resume, trusted)?;
         let whole = known && self.check_all(&found, resume, trusted)?;
+        let whole = whole && unconfirmed.is_none_or(|start| self.confirm_start(start));
         self.finish(resume, trusted, whole)?;
         self.log.load_tiers(&names)?;
         self.rebuild_missing_indexes(&unindexed);
@@ -257,16 +259,6 @@ impl LogLoader {
             found.push((base, size.ok_or_else(too_large).map_err(LoadError::Error)?));
         }
         Ok((found, unindexed))
-    }
-
-    /// Removes segments below the log start offset: their deletion was not synced, and their content may not be either.
-    fn remove_deleted_segments(&self, found: &mut Vec<(Offset, u32)>) -> io::Result<()> {
-        let start = self.options.log_start.unwrap_or_default();
-        let deleted = found.iter().skip(1).take_while(|(base, _)| *base <= start).count();
-        for (base, _) in found.drain(..deleted) {
-            remove_segment(&self.log.files, base)?;
-        }
-        Ok(())
     }
 
     /// Checks the segments from the one with the recovery point on. Returns false if one is damaged.
@@ -512,7 +504,7 @@ impl LogLoader {
         Ok(())
     }
 
-    fn report_damage(
+    pub(super) fn report_damage(
         &mut self,
         base: Offset,
         mut position: u32,
@@ -578,7 +570,7 @@ pub(super) fn is_far(base: Offset, next: Offset) -> bool {
     next.0.saturating_sub(base.0) > i64::from(i32::MAX)
 }
 
-fn remove_segment(files: &Files, base: Offset) -> io::Result<()> {
+pub(super) fn remove_segment(files: &Files, base: Offset) -> io::Result<()> {
     files.remove_all(base, FileKind::SEGMENT)?;
     files.remove(base, FileKind::Snapshot)
 }

@@ -58,6 +58,11 @@ impl RecoveryOptions {
             rewrite: false,
         }
     }
+
+    /// Returns whether the files must still have every record that was committed at the last checkpoint.
+    pub(super) fn has_committed(&self) -> bool {
+        self.page_cache == PageCache::Kept || self.is_complete
+    }
 }
 
 /// A torn tail that recovery truncated.

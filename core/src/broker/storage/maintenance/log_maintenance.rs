@@ -226,13 +226,13 @@ fn collect_and_write(directory: &LogDirectory, running: &[Arc<Replica>]) -> io::
                 if log.unusable().is_some() || !log.is_dir_synced() {
                     return None;
                 }
-                // The log may have been truncated since. After a crash of the process, the files must reach this offset.
+                // The log may have been truncated since. After a crash of the process, the files must reach these offsets.
                 let high_watermark = high_watermark.min(log.written_end());
                 let recovery_point = log.recovery_point_to_checkpoint(high_watermark);
                 let first_dirty = log.is_compacted().then(|| log.first_dirty_offset());
                 Some(Checkpoint {
                     recovery_point,
-                    log_start: log.start_offset(),
+                    log_start: log.start_offset().min(log.written_end()),
                     high_watermark,
                     first_dirty,
                 })
