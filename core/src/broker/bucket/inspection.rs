@@ -9,6 +9,7 @@ use thiserror::Error;
 
 use super::{
     Bucket,
+    gaps::{self, add_range, gap},
     load::{self, DAMAGED_READS, LoadError},
     stored_segments::{StoredSegments, Upload},
 };
@@ -88,10 +89,15 @@ impl Inspection {
         let stored = StoredSegments::list(bucket, owner).await?;
         let (mut content, is_intact) = (Rebuild::of(&log), version.is_some() && fault.is_none());
         content.last_writer = content.last_writer.max(stored.last_writer);
-        let mut missing = Vec::new();
-        for (at, segment) in log.segments().iter().enumerate() {
+        let untrimmed = content.untrimmed.take();
+        if let Some(offsets) = untrimmed.clone() {
+            gaps::widen(&mut content, offsets, now_ms);
+        }
+        let returned = gaps::fill(&mut content, &stored, now_ms).await?;
+        let (listed, mut missing) = (content.clone(), Vec::new());
+        for (at, segment) in listed.segments.iter().enumerate() {
             // A new leader and a new replica need the index of the last one.
-            let is_last = at + 1 == log.segments().len();
+            let is_last = at + 1 == listed.segments.len();
             if !stored.has(segment, is_last, purpose == Purpose::Checksums).await? {
                 add_range(&mut missing, segment.base..segment.end);
             }
@@ -99,18 +105,19 @@ impl Inspection {
         let first_upload = if is_intact { (log.revision().writer, log.settled_attempts()) } else { (0, 0) };
         extend(&mut content, &mut missing, &stored, (first_upload, is_intact), now_ms).await?;
         let is_uploading = purpose != Purpose::Restore
-            && matches!(content.segments.get(log.segments().len()..), Some([only]) if only.writer == log.revision().writer);
-        let mut faults =
-            Vec::from_iter(fault.or(
-                (version.is_none() && !content.segments.is_empty()).then_some(Fault::Manifest("missing")),
-            ));
+            && matches!(content.segments.get(listed.segments.len()..), Some([only]) if only.writer == log.revision().writer);
+        let is_missing = version.is_none() && !content.segments.is_empty();
+        let mut faults = Vec::from_iter(fault.or(is_missing.then_some(Fault::Manifest("missing"))));
+        faults.extend(returned.into_iter().map(Fault::Unlisted));
         if is_intact && is_uploading {
-            content = Rebuild::of(&log);
-        } else if is_intact && content.end() > log.end() {
-            faults.push(Fault::Unlisted(log.end()..content.end()));
+            content = listed;
+        } else if is_intact && content.end() > listed.end() {
+            faults.push(Fault::Unlisted(listed.end()..content.end()));
         }
-        if purpose == Purpose::Restore {
+        if purpose == Purpose::Restore || untrimmed.is_some() {
+            let whole = content.log_start..content.end();
             trim(&mut content, &missing, &stored).await?;
+            content.untrimmed = Some(whole).filter(|whole| *whole != (content.log_start..content.end()));
         }
         let needs_repair = !faults.is_empty() || content.segments != log.segments();
         faults.extend(missing.into_iter().map(Fault::Missing));
@@ -223,11 +230,8 @@ async fn extend(
         if is_first {
             content.log_start = content.log_start.max(segment.base);
         } else if content.end() < segment.base {
-            // Its keys do not exist, so a read gets an error instead of skipping the records.
-            let (gap, RemoteSegment { max_timestamp, newest_ms, .. }) =
-                (content.end()..segment.base, segment);
-            content.segments.push(RemoteSegment::new(gap.clone(), 1, max_timestamp, newest_ms, 0, 0));
-            add_range(missing, gap);
+            add_range(missing, content.end()..segment.base);
+            content.segments.push(gap(content.end()..segment.base, segment.newest_ms));
         }
         content.leader_epoch =
             epochs.iter().map(|(epoch, _)| *epoch).fold(content.leader_epoch, LeaderEpoch::max);
@@ -256,11 +260,4 @@ async fn trim(
     content.log_start =
         content.segments.first().map_or(content.log_start, |first| first.base.max(content.log_start));
     Ok(())
-}
-
-fn add_range(ranges: &mut Vec<Range<Offset>>, range: Range<Offset>) {
-    match ranges.last_mut() {
-        Some(last) if last.end == range.start => last.end = range.end,
-        _ => ranges.push(range),
-    }
 }

@@ -10,7 +10,7 @@ use crate::{
     broker::tiering::testing::{DELETE_DELAY, TieredCluster},
     ids::Offset,
     runtime::Runtime,
-    tiered::manifest::RemoteLog,
+    tiered::manifest::{Manifest, RemoteLog},
 };
 
 /// Returns a stopped cluster with three segments of one record, and their manifest.
@@ -64,6 +64,27 @@ async fn a_restore_gives_up_the_missing_segments_only_at_both_ends() {
         let faults = vec![Fault::Missing(segment.base..segment.end)];
         assert_eq!(repair(&cluster, &log, Purpose::Verification).await, (0..3, faults.clone()));
         assert_eq!(repair(&cluster, &log, Purpose::Restore).await, (offsets, faults));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn segments_that_are_put_back_return_to_a_rebuilt_manifest() {
+    for (at, loses_manifest) in [(0, false), (1, true), (2, false)] {
+        let (cluster, log, manifest) = stopped().await;
+        let (segment, memory) = (&log.segments()[at], &cluster.bucket.memory);
+        let (key, offsets) = (log.log_key(segment), segment.base..segment.end);
+        let bytes = memory.objects()[&key].clone();
+        memory.remove(&key);
+        if loses_manifest {
+            memory.remove(&manifest);
+        }
+        repair(&cluster, &log, Purpose::Restore).await;
+        assert_eq!(repair(&cluster, &log, Purpose::Restore).await.1, [Fault::Missing(offsets.clone())]);
+        memory.insert(&key, bytes);
+        assert_eq!(repair(&cluster, &log, Purpose::Restore).await, (0..3, vec![Fault::Unlisted(offsets)]));
+        let rebuilt =
+            RemoteLog::assemble(Manifest::decode(&memory.objects()[&manifest]).unwrap(), &[]).unwrap();
+        assert_eq!((rebuilt.segments(), rebuilt.epochs()), (log.segments(), log.epochs()));
     }
 }
 

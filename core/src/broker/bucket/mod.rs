@@ -2,6 +2,7 @@
 
 pub(super) mod backups;
 mod finding;
+pub(super) mod gaps;
 pub mod inspection;
 pub(crate) mod load;
 mod metrics;

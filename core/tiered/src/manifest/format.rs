@@ -57,6 +57,10 @@ pub(super) struct StoredHead {
     pub(super) kept_writers: u32,
     #[prost(fixed64, tag = "19")]
     pub(super) takeover: u64,
+    #[prost(int64, tag = "20")]
+    pub(super) untrimmed_start: i64,
+    #[prost(int64, tag = "21")]
+    pub(super) untrimmed_end: i64,
 }
 
 #[derive(Message)]
@@ -132,6 +136,8 @@ impl Manifest {
             settled_attempts: stored.settled_attempts,
             kept_writers: stored.kept_writers,
             takeover: stored.takeover,
+            untrimmed: Some(Offset(stored.untrimmed_start)..Offset(stored.untrimmed_end))
+                .filter(|range| !range.is_empty()),
             log_start: Offset(stored.log_start),
             end: Offset(stored.end),
             epochs: stored
@@ -194,6 +200,8 @@ impl RemoteLog {
             settled_attempts: self.settled_attempts(),
             kept_writers: self.head.kept_writers,
             takeover: self.head.takeover,
+            untrimmed_start: self.head.untrimmed.as_ref().map_or(0, |range| range.start.0),
+            untrimmed_end: self.head.untrimmed.as_ref().map_or(0, |range| range.end.0),
             log_start: self.log_start().0,
             end: self.end().0,
             size_bytes: self.size_bytes(),

@@ -123,6 +123,8 @@ struct Head {
     kept_writers: u32,
     /// See [`RemoteLog::takeover`].
     takeover: u64,
+    /// See [`Rebuild::untrimmed`].
+    untrimmed: Option<Range<Offset>>,
     log_start: Offset,
     end: Offset,
     epochs: Vec<(LeaderEpoch, Offset)>,

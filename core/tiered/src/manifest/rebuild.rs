@@ -1,5 +1,7 @@
 //! A manifest that does not follow from its predecessor: after a repair, and after a takeover by the operator.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use quorate_consensus::ids::{LeaderEpoch, Offset};
 
@@ -21,6 +23,8 @@ pub struct Rebuild {
     pub segments: Vec<RemoteSegment>,
     /// As in [`RemoteLog::with_segment`].
     pub epochs: Vec<(LeaderEpoch, Offset)>,
+    /// The offsets before a restore gave up the missing segments at both ends. Those may return until a leader fences the manifest.
+    pub untrimmed: Option<Range<Offset>>,
 }
 
 impl Rebuild {
@@ -33,6 +37,7 @@ impl Rebuild {
             log_start: log.log_start(),
             segments: log.segments().to_vec(),
             epochs: log.epochs().to_vec(),
+            untrimmed: log.head.untrimmed.clone(),
         }
     }
 
@@ -61,6 +66,7 @@ impl RemoteLog {
         let mut head =
             Head { kept_writers, log_start, end, epochs: Vec::new(), pages: Vec::new(), ..self.next_head() };
         head.revision = Revision { leader_epoch, writer, writer_id, ..head.revision };
+        head.untrimmed.clone_from(&content.untrimmed);
         // Two rebuilds of one manifest have the same writer, and must not have the same keys.
         head.settled_attempts = (writer_id >> 34) as u32;
         extend_epochs(&mut head.epochs, within(&content.epochs, log_start, end))?;
@@ -99,6 +105,7 @@ mod tests {
                 leader_epoch: LeaderEpoch(4),
                 last_writer: 3,
                 log_start: Offset(5),
+                untrimmed: Some(Offset(1)..Offset(30_000)),
                 segments: (0..count).map(|at| segment(at * 10, 2)).collect(),
                 epochs: vec![
                     (LeaderEpoch(1), Offset(0)),

@@ -30,6 +30,7 @@ impl RemoteLog {
             settled_attempts: 0,
             kept_writers: 0,
             takeover: 0,
+            untrimmed: None,
             log_start,
             end: log_start,
             epochs: Vec::new(),
@@ -97,7 +98,7 @@ impl RemoteLog {
 
     pub(super) fn next_head(&self) -> Head {
         let revision = Revision { sequence: self.revision().sequence.saturating_add(1), ..self.revision() };
-        Head { revision, ..self.head.clone() }
+        Head { revision, untrimmed: None, ..self.head.clone() }
     }
 }
 
