@@ -6,7 +6,7 @@
 //!  probes/<node id>                           for the test of conditional writes
 //!  backup/metadata, backup/offsets/<shard>    for a restore
 //!  backup/topics/<topic id>/<partition>       the same
-//!  topics/<topic id>/<tiered epoch>/<partition>/manifest, *.log, *.meta, *.page
+//!  topics/<topic id>/<tiered epoch>/<partition>/manifest, manifest.*, *.log, *.meta, *.page
 //! ```
 
 use quorate_consensus::ids::{NodeId, PartitionId, TopicId};
@@ -67,6 +67,12 @@ pub fn partition_prefix(partition: PartitionId, tiered_epoch: u32) -> String {
 #[must_use]
 pub fn manifest(partition: PartitionId, tiered_epoch: u32) -> String {
     format!("{}manifest", partition_prefix(partition, tiered_epoch))
+}
+
+/// The last manifest with this [takeover](crate::ownership::Ownership::takeover), which the next takeover has replaced.
+#[must_use]
+pub fn replaced_manifest(partition: PartitionId, tiered_epoch: u32, takeover: u64) -> String {
+    format!("{}.{takeover:016x}", manifest(partition, tiered_epoch))
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ pub struct Ownership {
     /// The most losses of metadata in the history of an owner, or of a cluster whose claim an owner has answered.
     #[prost(uint64, tag = "3")]
     pub losses: u64,
-    /// The token with which an operator has last taken the bucket over; 0 if none has.
+    /// The token with which a cluster has last taken the bucket from one with other records; 0 if none has.
     #[prost(fixed64, tag = "4")]
     pub takeover: u64,
     /// The [`Challenge::nonce`] that was answered last.
@@ -36,6 +36,9 @@ pub struct Ownership {
     /// Another cluster is configured with this bucket, and runs.
     #[prost(bool, tag = "7")]
     pub has_rival: bool,
+    /// The [`Ownership::takeover`] under which the cluster of the last takeover had owned the bucket before.
+    #[prost(fixed64, tag = "8")]
+    pub continues: u64,
 }
 
 /// The object `challenge`. The default is the question of a command, which only needs an answer.
@@ -100,10 +103,19 @@ mod tests {
             answered: 5,
             timeout_ms: 6,
             has_rival: true,
+            continues: 8,
         };
         let fixed = |tag: u8, value: u64| [&[tag][..], &value.to_le_bytes()].concat();
         let head = b"QUOROWNR\0\0\0\x01".to_vec();
-        let fields = [head, fixed(9, 1), vec![16, 2, 24, 3], fixed(33, 4), fixed(41, 5), vec![48, 6, 56, 1]];
+        let fields = [
+            head,
+            fixed(9, 1),
+            vec![16, 2, 24, 3],
+            fixed(33, 4),
+            fixed(41, 5),
+            vec![48, 6, 56, 1],
+            fixed(65, 8),
+        ];
         assert_eq!(
             (content(owner.to_object()), Ownership::from_object(&owner.to_object())),
             (fields.concat(), Ok(owner))

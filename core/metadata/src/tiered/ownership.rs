@@ -13,6 +13,9 @@ use crate::{
 /// no key, so no request describes or sets it, and every release stores it unchanged.
 pub const TOKENS: &str = "quorate.tiered.owner.tokens";
 
+/// Begins the entry of [`TOKENS`] that has the takeover under which the cluster has last owned the bucket.
+const TAKEOVER: &str = "takeover:";
+
 /// Each controller that ends before its write leaves a token.
 const TOKENS_MAX: usize = 8;
 
@@ -36,7 +39,26 @@ pub fn add_token(image: &Image, stored: Option<u64>, new: u64) -> Command {
     if tokens.len() >= TOKENS_MAX {
         tokens.remove(1);
     }
-    let value = Vec::from_iter(tokens.into_iter().chain([new]).map(token_text)).join(",");
+    tokens.push(new);
+    set(&tokens, last_takeover(image))
+}
+
+/// Returns the takeover under which this cluster has last owned the bucket; 0 before the first one.
+#[must_use]
+pub fn last_takeover(image: &Image) -> u64 {
+    let text = image.cluster_configs.get(TOKENS).and_then(|list| list.split_once(TAKEOVER));
+    text.and_then(|(_, text)| u64::from_str_radix(text, 16).ok()).unwrap_or(0)
+}
+
+/// Returns the command that sets [`last_takeover`].
+#[must_use]
+pub fn record_takeover(image: &Image, takeover: u64) -> Command {
+    set(&tokens(image), takeover)
+}
+
+fn set(tokens: &[u64], takeover: u64) -> Command {
+    let takeover = (takeover != 0).then(|| format!("{TAKEOVER}{}", token_text(takeover)));
+    let value = Vec::from_iter(tokens.iter().copied().map(token_text).chain(takeover)).join(",");
     let change = ConfigChange { name: TOKENS.to_owned(), value, operation: ConfigOperation::Set.into() };
     Command::SetConfigs(SetConfigs { target: Some(ConfigTarget::Cluster(NoOp {})), changes: vec![change] })
 }
@@ -65,8 +87,10 @@ mod tests {
             metadata.accept(command);
         }
         assert_eq!(tokens(&metadata.image), [2, 14, 15, 16, 17, 18, 19, 20]);
+        let command = record_takeover(&metadata.image, 9);
+        metadata.accept(command);
         let command = add_token(&metadata.image, Some(19), 21);
         metadata.accept(command);
-        assert_eq!(tokens(&metadata.image), [19, 20, 21]);
+        assert_eq!((tokens(&metadata.image), last_takeover(&metadata.image)), (vec![19, 20, 21], 9));
     }
 }

@@ -29,6 +29,7 @@ pub(super) struct Owner {
     pub(super) losses: u64,
     pub(super) is_drill: bool,
     tokens: Vec<u64>,
+    pub(super) last_takeover: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +60,7 @@ impl Owner {
             losses: generation::losses(image),
             is_drill: ownership::is_drill(image),
             tokens: ownership::tokens(image),
+            last_takeover: ownership::last_takeover(image),
         })
     }
 
@@ -148,7 +150,7 @@ impl Finding {
             ),
             Self::Unproven => format!(
                 "the active controller has not confirmed yet that this cluster owns {location}: check that a controller is active, \
-                 and that it can write to the bucket"
+                 that it runs Quorate 0.4.0 or later, and that it can write to the bucket"
             ),
             Self::Rival(token) => format!(
                 "{location} is owned by a restore or a copy of this cluster, so this one only reads it. To make this one the \

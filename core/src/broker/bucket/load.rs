@@ -41,14 +41,28 @@ pub(crate) async fn load_head(
     Ok(load_versioned(bucket, partition, tiered_epoch).await?.map(|(manifest, _)| manifest))
 }
 
-/// As [`load_head`], with all pages.
+/// As [`load_head`], with all pages, and see [`own`].
 pub(crate) async fn load(
     bucket: &Bucket,
     partition: PartitionId,
     tiered_epoch: u32,
 ) -> Result<Option<RemoteLog>, LoadError> {
     let Some(manifest) = load_head(bucket, partition, tiered_epoch).await? else { return Ok(None) };
+    let manifest = own(bucket, &manifest).await?.unwrap_or(manifest);
     load_pages(bucket, manifest).await.map(Some)
+}
+
+/// Returns this cluster's last manifest if a takeover by another one has replaced it with `current`.
+pub(crate) async fn own(bucket: &Bucket, current: &Manifest) -> Result<Option<Manifest>, LoadError> {
+    let ((last, earlier), Owner { partition, tiered_epoch, .. }) = (bucket.own_takeovers(), current.owner());
+    let is_foreign = |takeover: &u64| ![0, *takeover].contains(&current.takeover());
+    for takeover in [last].into_iter().chain(earlier).take_while(is_foreign) {
+        let key = keys::replaced_manifest(partition, tiered_epoch, takeover);
+        if let Some((replaced, _)) = load_key(bucket, key, partition, tiered_epoch).await? {
+            return Ok(Some(replaced));
+        }
+    }
+    Ok(None)
 }
 
 pub(crate) async fn load_versioned(
@@ -56,7 +70,15 @@ pub(crate) async fn load_versioned(
     partition: PartitionId,
     tiered_epoch: u32,
 ) -> Result<Option<(Manifest, Version)>, LoadError> {
-    let key = keys::manifest(partition, tiered_epoch);
+    load_key(bucket, keys::manifest(partition, tiered_epoch), partition, tiered_epoch).await
+}
+
+async fn load_key(
+    bucket: &Bucket,
+    key: String,
+    partition: PartitionId,
+    tiered_epoch: u32,
+) -> Result<Option<(Manifest, Version)>, LoadError> {
     let object = match get(bucket, &key, OBJECT_BYTES_MAX).await {
         Err(LoadError::Missing { .. }) => return Ok(None),
         object => object?,

@@ -39,7 +39,10 @@ use self::{
 };
 use crate::{
     runtime::Runtime,
-    tiered::store::{Condition, Depth, Listing, Object, ObjectStore, StoreError, StoreErrorKind, Version},
+    tiered::{
+        keys,
+        store::{Condition, Depth, Listing, Object, ObjectStore, StoreError, StoreErrorKind, Version},
+    },
 };
 
 /// Limits the memory of a listing to some hundred megabytes. A partition with a segment for each minute of a year has fewer.
@@ -93,7 +96,7 @@ impl Bucket {
 
     /// Reads a whole object of at most `bytes_max`.
     pub async fn get(&self, key: &str, bytes_max: u64) -> Result<Object, StoreError> {
-        let request = Request::new(Operation::Get, Lane::Read, key).of_at_most(bytes_max);
+        let request = Request::new(Operation::Get, lane(key, Lane::Read), key).of_at_most(bytes_max);
         let object = self.send(request, || self.store.get(key, bytes_max)).await?;
         self.requests.count_read(object.bytes.len());
         Ok(object)
@@ -119,8 +122,8 @@ impl Bucket {
             condition => condition,
         };
         let request = match condition {
-            Condition::None => Request::new(Operation::Put, Lane::Upload, key),
-            _ => Request::new(Operation::Put, Lane::Commit, key).once(),
+            Condition::None => Request::new(Operation::Put, lane(key, Lane::Upload), key),
+            _ => Request::new(Operation::Put, lane(key, Lane::Commit), key).once(),
         };
         let put = || self.store.put(key, bytes.clone(), condition.clone());
         let written = self.send(request.of(bytes.len() as u64), put).await;
@@ -208,4 +211,8 @@ impl Bucket {
     {
         self.requests.send(request, attempt, || self.verification.suspect()).await
     }
+}
+
+fn lane(key: &str, usual: Lane) -> Lane {
+    if [keys::OWNER, keys::CHALLENGE].contains(&key) { Lane::Ownership } else { usual }
 }

@@ -10,10 +10,12 @@ use crate::{
         bucket_restore::check_owner_has_stopped, cluster_test::client_identity,
         replication::replication_test::delete, tiering::testing::TieredCluster,
     },
+    ids::Offset,
     metadata::{configs::resource_type::BROKER, tiered::ownership::token_text},
     runtime::Runtime,
     tiered::{
         keys,
+        manifest::Rebuild,
         ownership::{Challenge, Ownership},
     },
 };
@@ -25,10 +27,10 @@ fn owner(cluster: &TieredCluster) -> Ownership {
     Ownership::from_object(&cluster.bucket.memory.objects()[keys::OWNER]).unwrap()
 }
 
-/// Makes a copy of the cluster, which does not run, the owner.
+/// Makes a restore of the cluster, which does not run, the owner.
 async fn lose_bucket(cluster: &TieredCluster) {
     let mut copy = owner(cluster);
-    copy.token = 7;
+    (copy.token, copy.losses) = (7, copy.losses + 1);
     cluster.bucket.memory.insert(keys::OWNER, copy.to_object());
     cluster.clock.sleep(Duration::from_secs(3)).await;
 }
@@ -95,4 +97,55 @@ async fn a_restore_is_refused_while_the_owner_runs() {
     assert!(refusal.contains("--drill"), "{refusal}");
     cluster.kill(1);
     check_owner_has_stopped(&bucket, &runtime).await.unwrap();
+}
+
+/// Returns a cluster whose three records are only in the bucket.
+async fn with_remote_records() -> TieredCluster {
+    let cluster = TieredCluster::new(1, 1, &[("local.retention.ms", "1")]).await;
+    for value in ["a", "b", "c"] {
+        cluster.upload(value).await;
+    }
+    cluster.eventually("the disk has no record", || cluster.status(1).local_start == Offset(3)).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_owner_takes_the_bucket_and_its_log_start_back_from_a_copy_that_it_has_not_answered() {
+    let cluster = with_remote_records().await;
+    let (log, mut copy) = (cluster.manifest(), owner(&cluster));
+    copy.token = 7;
+    cluster.bucket.memory.insert(keys::OWNER, copy.to_object());
+    cluster.bucket.memory.insert(&cluster.manifest_key(), log.with_log_start(Offset(3)).encode());
+    cluster.clock.sleep(SETTLED).await;
+    assert_ne!(owner(&cluster).token, 7);
+    assert_eq!((cluster.manifest().segments(), cluster.status(1).log_start), (log.segments(), Offset(0)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_that_takes_the_bucket_back_continues_its_own_manifest() {
+    let cluster = with_remote_records().await;
+    let (log, memory) = (cluster.manifest(), &cluster.bucket.memory);
+    lose_bucket(&cluster).await;
+    let (mut other, place) = (Rebuild::of(&log), log.owner());
+    other.segments[2].attempt += 1;
+    let replaced = |takeover| keys::replaced_manifest(place.partition, place.tiered_epoch, takeover);
+    let foreign = log.rebuilt(&other, 0).unwrap().0.with_takeover(7).encode();
+    memory.insert(&replaced(0), log.encode());
+    memory.insert(&cluster.manifest_key(), foreign.clone());
+    cluster.set_config((BROKER, ""), "quorate.tiered.take.over", &token_text(7)).await;
+    cluster.clock.sleep(SETTLED).await;
+    assert_eq!((cluster.manifest().segments(), &memory.objects()[&replaced(7)]), (log.segments(), &foreign));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_leaves_an_older_manifest_to_the_repair() {
+    let cluster = with_remote_records().await;
+    let (log, key) = (cluster.manifest(), cluster.manifest_key());
+    let mut older = Rebuild::of(&log);
+    older.segments.truncate(1);
+    let older = log.rebuilt(&older, 0).unwrap().0.encode();
+    cluster.bucket.memory.insert(&key, older.clone());
+    cluster.write("d").await;
+    cluster.reports(1, "bucket verify --repair").await;
+    assert_eq!(cluster.bucket.memory.objects()[&key], older);
 }

@@ -20,6 +20,8 @@ const THROTTLED_PAUSE: Duration = Duration::from_secs(1);
 
 /// The timeout of a request without a body. A body adds the time that it takes at [`BYTES_PER_SECOND_MIN`].
 const TIMEOUT_MIN: Duration = Duration::from_secs(10);
+/// A second attempt still lets the owner answer in time.
+const OWNERSHIP_TIMEOUT_FIRST: Duration = Duration::from_secs(2);
 const TIMEOUT_MAX: Duration = Duration::from_secs(600);
 const BYTES_PER_SECOND_MIN: u64 = 256 * 1024;
 /// The assumed size of an object whose size is unknown. It grows fourfold with each timeout.
@@ -43,6 +45,8 @@ pub(super) enum Lane {
     Cleanup,
     /// One request at a time, which does not wait behind those that an outage blocks.
     Verification,
+    /// The owner's answers, which are due within seconds.
+    Ownership,
 }
 
 #[derive(Clone, Copy)]
@@ -75,6 +79,9 @@ impl<'a> Request<'a> {
     }
 
     fn timeout(&self, timeouts: u32) -> Duration {
+        if let (Lane::Ownership, Operation::Get) = (self.lane, self.operation) {
+            return OWNERSHIP_TIMEOUT_FIRST * (1 << (2 * timeouts));
+        }
         let bytes = (UNKNOWN_BYTES << (2 * timeouts)).clamp(self.bytes_min, self.bytes_max);
         (TIMEOUT_MIN + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)).min(TIMEOUT_MAX)
     }
@@ -90,7 +97,7 @@ pub(super) struct Requests {
     clock: Clock,
     backoff: Backoff,
     /// In the order of [`Lane`].
-    lanes: [Semaphore; 5],
+    lanes: [Semaphore; 6],
     /// In the order of [`Operation`].
     counters: [Counters; 4],
     bytes_read: AtomicU64,
@@ -103,7 +110,7 @@ impl Requests {
             clock: runtime.clock.clone(),
             backoff: BACKOFF.with_jitter(runtime.rng.clone()),
             // A connection to S3 carries 50 to 100 MB/s, and each request in flight takes one.
-            lanes: [48, 16, 16, 16, 1].map(Semaphore::new),
+            lanes: [48, 16, 16, 16, 1, 4].map(Semaphore::new),
             counters: Default::default(),
             bytes_read: AtomicU64::new(0),
             bytes_written: AtomicU64::new(0),

@@ -61,6 +61,8 @@ struct State {
     is_proven: bool,
     /// The last content of `owner` that has permitted writes.
     ownership: Ownership,
+    /// The time at which it was last read, if it was proven.
+    owned_at: Option<Moment>,
     problem: Option<String>,
 }
 
@@ -159,14 +161,31 @@ impl Bucket {
         self.verification.state.borrow().ownership
     }
 
+    /// The time at which this process has last seen its cluster as the owner.
+    pub(in crate::broker) fn owned_at(&self) -> Option<Moment> {
+        let state = self.verification.state.borrow();
+        state.owned_at.filter(|_| state.is_proven)
+    }
+
+    /// The takeover under which this cluster has last owned the bucket, and the one before it if that is known.
+    pub(in crate::broker) fn own_takeovers(&self) -> (u64, Option<u64>) {
+        let state = self.verification.state.borrow();
+        match state.ownership {
+            Ownership { takeover: 0, .. } => {
+                (state.owner.as_ref().map_or(0, |owner| owner.last_takeover), None)
+            }
+            Ownership { takeover, continues, .. } => (takeover, Some(continues)),
+        }
+    }
+
     /// Reports that another cluster is configured with this bucket, which this one owns.
     #[must_use]
     pub fn rival(&self) -> Option<String> {
         let state = self.verification.state.borrow();
         (state.is_verified && state.ownership.has_rival).then(|| {
             format!(
-                "another cluster runs with {} too. It writes nothing there, because this cluster is the owner: stop it, or give \
-                 it a prefix of its own",
+                "another cluster runs with {} too. It writes nothing there, because this cluster is the owner: stop it. \
+                 A copy that needs the uploaded records needs a copy of the prefix too",
                 self.location()
             )
         })
@@ -319,6 +338,7 @@ impl Verifier<'_> {
         bucket.verification.update(owner, |state| {
             (state.is_verified, state.is_proven) = (true, state.is_proven || is_proven);
             state.ownership = stored.unwrap_or(state.ownership);
+            state.owned_at = is_proven.then(|| self.runtime.clock.now());
         });
         bucket.rival().filter(|_| !had_rival).inspect(|rival| tracing::warn!("{rival}"));
         Ok(())

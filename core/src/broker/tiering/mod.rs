@@ -17,6 +17,7 @@ mod problem;
 mod scan;
 pub(super) mod status;
 mod sweep;
+mod takeover;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]

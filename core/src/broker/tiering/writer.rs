@@ -9,19 +9,20 @@ use super::{
     commit::{Committed, Proposal},
     leadership::{Context, Leadership},
     problem::Problem,
+    takeover,
     upload::{self, Uncommitted},
 };
 use crate::{
     broker::bucket::load::{self, LoadError},
-    ids::{LeaderEpoch, base64_id},
+    ids::base64_id,
     metadata::tiered::ownership::is_drill,
     partition::replica::{AttachError, Tiers, UploadError},
     runtime::Moment,
     tiered::{
         keys,
-        manifest::{Rebuild, RemoteLog},
+        manifest::RemoteLog,
         segment::{META_BYTES_MAX, SegmentMeta},
-        store::{Condition, Version},
+        store::Version,
     },
 };
 
@@ -178,16 +179,15 @@ impl Writer {
         (self.committed, self.proposal, self.is_stopped) = (None, None, false);
         self.takeover = context.bucket.ownership().takeover;
         let (log, version) = self.stored(tiers).await?;
-        let (writer_id, previous) =
-            (context.node.runtime.rng.next_u64(), version.map(|version| (log.revision(), version)));
+        let (runtime, previous) = (&context.node.runtime, version.map(|version| (log.revision(), version)));
         let fenced = if self.takeover == 0 || self.takeover == log.takeover() {
-            log.fenced(epoch, writer_id)?
+            let fenced = log.fenced(epoch, runtime.rng.next_u64())?;
+            check_is_current(&log, tiers)?;
+            fenced
         } else {
-            let (rebuilt, pages) = log.rebuilt(&own_part(&log, tiers, epoch), writer_id)?;
-            for (name, page) in pages {
-                context.bucket.put(&name.key(log.owner()), page, Condition::None).await?;
-            }
-            rebuilt.with_takeover(self.takeover)
+            takeover::successor((&context.bucket, runtime), &log, tiers, epoch)
+                .await?
+                .with_takeover(self.takeover)
         };
         // The number of a writer returns if an older manifest is put back. Its keys must not.
         self.attempts = fenced.settled_attempts() + context.node.runtime.rng.below(1 << 30) as u32;
@@ -199,6 +199,8 @@ impl Writer {
     async fn load(&mut self, tiers: &Tiers) -> Result<(), Problem> {
         self.takeover = self.context.bucket.ownership().takeover;
         let (log, version) = self.stored(tiers).await?;
+        let owner = log.owner();
+        let log = load::load(&self.context.bucket, owner.partition, owner.tiered_epoch).await?.unwrap_or(log);
         self.committed = Some(Committed { log: Arc::new(log), version: version.unwrap_or_default() });
         Ok(())
     }
@@ -320,16 +322,13 @@ fn may_create_manifest(tiers: &Tiers) -> bool {
     !tiers.has_remote_only_records && tiers.tiered_end.is_none_or(|end| end <= tiers.log_start)
 }
 
-/// Returns the manifest without what another owner has done to it, as far as this log can replace that. A held leader may lack
-/// records of its own cluster, and takes the manifest as it is.
-fn own_part(log: &RemoteLog, tiers: &Tiers, epoch: LeaderEpoch) -> Rebuild {
-    let mut own = Rebuild::of(log);
-    own.leader_epoch = epoch;
-    if !tiers.is_recovering {
-        let end =
-            tiers.tiered_end.filter(|_| log.log_start() <= tiers.local_start).unwrap_or(tiers.local_start);
-        own.log_start = own.log_start.min(end);
-        own.segments.retain(|segment| segment.base < end && log.log_start() < end);
+/// A fence would mark the later segments as given up, and no repair would list them again.
+fn check_is_current(log: &RemoteLog, tiers: &Tiers) -> Result<(), Problem> {
+    let (end, local_start) = (log.end(), tiers.local_start);
+    if !tiers.is_recovering && tiers.has_remote_only_records && end < local_start {
+        let reason =
+            format!("the bucket ends at offset {end}, and the records below {local_start} were uploaded");
+        return Err(Problem::Diverged(reason));
     }
-    own
+    Ok(())
 }

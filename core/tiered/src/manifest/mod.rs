@@ -154,6 +154,12 @@ impl Manifest {
         self.head.revision
     }
 
+    /// As [`RemoteLog::takeover`].
+    #[must_use]
+    pub fn takeover(&self) -> u64 {
+        self.head.takeover
+    }
+
     /// The leader epoch of its writer.
     #[must_use]
     pub fn leader_epoch(&self) -> LeaderEpoch {

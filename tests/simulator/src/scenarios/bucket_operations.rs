@@ -83,7 +83,7 @@ pub(crate) async fn lose_ownership(cluster: &mut SimulatedCluster) -> Result<(),
     };
     let owner = store.object(keys::OWNER).and_then(|object| Ownership::from_object(&object).ok());
     let mut owner = owner.ok_or_else(|| Violation::new(78, "the bucket has no owner"))?;
-    owner.token = RIVAL;
+    (owner.token, owner.losses) = (RIVAL, owner.losses + 1);
     store.insert(keys::OWNER.to_owned(), owner.to_object());
     cluster.note("another cluster owns the bucket");
     advance(cluster, SETTLE_TIME).await?;

@@ -1,7 +1,8 @@
 //! Makes this cluster the [owner](crate::tiered::ownership) of its bucket, and answers the challenges of others.
 //!
 //! A cluster may replace the owner if it has the owner's token, if it has recovered from a loss since, or if its operator has
-//! requested that. An answer to its claim voids all three, so a copy cannot wait for a later outage of the owner.
+//! requested that. An answer to its claim voids all three, so a copy cannot wait for a later outage of the owner. Silence is no
+//! proof either: an owner that has been running takes the bucket back from a copy whose claim it has missed.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::{
     metadata::{
         configs::keys::QUORATE_TIERED_OWNER_TIMEOUT_MS,
         generation,
-        tiered::ownership::{add_token, is_drill, takes_over, tokens},
+        tiered::ownership::{add_token, is_drill, last_takeover, record_takeover, takes_over, tokens},
     },
     runtime::Moment,
     tiered::{
@@ -28,6 +29,10 @@ use crate::{
 
 /// A cluster that is not the owner reports itself once in this many timeouts. The owner forgets it after three such intervals.
 const REPORT_TIMEOUTS: u32 = 2;
+
+/// An owner that was last confirmed longer ago may have been replaced on purpose. A copy deletes nothing before the default of
+/// `quorate.tiered.delete.delay.ms`.
+const RECLAIM_TIME: Duration = Duration::from_secs(240);
 
 struct Keeper<'a> {
     context: &'a Context<'a>,
@@ -77,6 +82,10 @@ impl Keeper<'_> {
         match bucket.read_owner().await? {
             Some(StoredOwner { content: Ok(owner), version }) if is_own(self.context, &owner) => {
                 self.pending.take_if(|token| *token == owner.token);
+                let image = self.context.node.image_arc();
+                if owner.takeover != last_takeover(&image) {
+                    self.context.propose_command(record_takeover(&image, owner.takeover)).await;
+                }
                 self.answer(owner, version).await
             }
             Some(stored) => self.replace(stored).await,
@@ -104,15 +113,24 @@ impl Keeper<'_> {
             (stored.content.clone().unwrap_or(bucket.ownership()), generation::losses(&image));
         let (has_token, is_requested) =
             (tokens(&image).contains(&owner.token), takes_over(&image, owner.token));
+        let (known, now) = (bucket.ownership(), node.runtime.clock.now());
+        let has_missed_claim = stored.content.is_ok()
+            && !has_token
+            && (owner.takeover, owner.losses) == (known.takeover, known.losses)
+            && bucket.owned_at().is_some_and(|owned_at| now.since(owned_at) < RECLAIM_TIME);
+        if has_missed_claim {
+            // The commit of a token shows that the stored one is not that of this controller's successor.
+            self.pending = None;
+        }
         let may_replace = match &stored.content {
-            Ok(_) => has_token || is_requested || losses > owner.losses,
+            Ok(_) => has_token || is_requested || has_missed_claim || losses > owner.losses,
             Err(error) => !matches!(error, FormatError::NewerRelease(_)),
         };
         if !may_replace {
             return self.report().await;
         }
         let token = self.token(Some(owner.token)).await?;
-        if !(has_token && bucket.is_proven() && stored.content.is_ok()) {
+        if !(has_missed_claim || (has_token && bucket.is_proven() && stored.content.is_ok())) {
             let mut claim = Challenge::default();
             (claim.is_rival, claim.claim, claim.losses) = (true, token, losses);
             owner.answered = bucket.challenge(claim, &node.runtime).await?;
@@ -125,11 +143,17 @@ impl Keeper<'_> {
             }
         }
         (owner.token, owner.losses) = (token, losses.max(owner.losses));
-        if is_requested && !has_token {
+        if has_missed_claim || (is_requested && !has_token) {
+            owner.continues = bucket.own_takeovers().0;
             (owner.takeover, owner.losses, owner.has_rival) = (token, owner.losses.saturating_add(1), false);
         }
         self.write(owner, Condition::Matches(stored.version)).await?;
-        if !has_token {
+        if has_missed_claim {
+            tracing::warn!(
+                "a copy of this cluster had taken {}, and this cluster has taken it back",
+                bucket.location()
+            );
+        } else if !has_token {
             tracing::info!(
                 "this cluster has taken over {}, whose last owner has not answered",
                 bucket.location()

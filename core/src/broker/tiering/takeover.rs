@@ -1,0 +1,57 @@
+//! The first manifest after a takeover of the bucket. It has this cluster's records alone, and the replaced one stays for the cluster
+//! that may take the bucket back.
+
+use super::problem::Problem;
+use crate::{
+    broker::bucket::{Bucket, gaps, load},
+    ids::LeaderEpoch,
+    partition::replica::Tiers,
+    runtime::Runtime,
+    tiered::{
+        keys,
+        manifest::{Rebuild, RemoteLog},
+        store::{Condition, StoreErrorKind},
+    },
+};
+
+/// Returns the successor of `current` for the leader of `epoch`. Its pages are stored.
+pub(super) async fn successor(
+    (bucket, runtime): (&Bucket, &Runtime),
+    current: &RemoteLog,
+    tiers: &Tiers,
+    epoch: LeaderEpoch,
+) -> Result<RemoteLog, Problem> {
+    let owner = current.owner();
+    let own = load::load(bucket, owner.partition, owner.tiered_epoch).await?;
+    if own.is_some() {
+        let key = keys::replaced_manifest(owner.partition, owner.tiered_epoch, current.takeover());
+        match bucket.put(&key, current.encode(), Condition::Absent).await {
+            Err(error) if error.kind != StoreErrorKind::ConditionFailed => return Err(error.into()),
+            _ => {}
+        }
+    }
+    let mut content = Rebuild::of(own.as_ref().unwrap_or(current));
+    // A held leader may lack records of its own cluster, and takes the manifest as it is.
+    if !tiers.is_recovering {
+        let (end, now_ms) = (tiers.tiered_end.unwrap_or(tiers.local_start), runtime.clock.wall_ms());
+        let start = content.log_start;
+        content.segments.retain(|segment| segment.base < end && start < end);
+        if tiers.has_remote_only_records {
+            gaps::widen(&mut content, tiers.log_start..end, now_ms);
+            gaps::fill_from_own(bucket, owner, &mut content, now_ms).await?;
+            // The log uploads the others again.
+            content.segments.pop_if(|last| gaps::is_gap(last) && last.base >= tiers.local_start);
+            if let Some(last) = content.segments.last_mut().filter(|last| gaps::is_gap(last)) {
+                last.end = last.end.min(tiers.local_start);
+            }
+        } else if start > tiers.local_start || content.segments.is_empty() {
+            (content.segments, content.log_start) = (Vec::new(), tiers.local_start);
+        }
+    }
+    (content.leader_epoch, content.untrimmed) = (epoch, None);
+    let (rebuilt, pages) = current.rebuilt(&content, runtime.rng.next_u64())?;
+    for (name, page) in pages {
+        bucket.put(&name.key(owner), page, Condition::None).await?;
+    }
+    Ok(rebuilt)
+}
