@@ -15,6 +15,7 @@ use super::{
         inspection::{Inspection, Purpose},
         load::load_head,
     },
+    lost_configs,
     metadata_log::commands::CommandError,
 };
 use crate::{
@@ -112,7 +113,12 @@ impl BucketBackup {
         let stored = object.map(|object| MetadataBackup::decode(&object.bytes));
         let head = stored.clone().and_then(Result::ok).unwrap_or_default();
         let (metadata, omitted_credentials) = match (file, stored) {
-            (Some(file), _) => (file, 0),
+            (Some(mut file), _) => {
+                let repeated =
+                    lost_configs::repeat(bucket, Arc::make_mut(&mut file.image), file.created_ms).await;
+                repeated.map_err(|error| unavailable(bucket, &error))?;
+                (file, 0)
+            }
             (None, None) => return Err(no_backup(bucket)),
             (None, Some(Err(error))) => return Err(unreadable_metadata(bucket, &error)),
             (None, Some(Ok(_))) => {
@@ -140,6 +146,11 @@ impl BucketBackup {
             position: (head.losses, head.index),
             owner_losses: owner.and_then(|owner| owner.content.ok()).map_or(0, |owner| owner.losses),
         })
+    }
+
+    /// Returns the partitions of the selected compacted topics that have no backup. A leader also writes one for an empty log.
+    pub fn missing_backups(&self) -> impl Iterator<Item = PartitionId> {
+        backed_up(&self.metadata.image).filter(|id| !self.partitions.contains_key(id))
     }
 
     /// Makes the restored cluster a drill, which neither writes to the bucket nor connects to the brokers in the backup.
@@ -284,18 +295,18 @@ pub async fn inspect(
     inspected.map_err(|error| unavailable(bucket, &error))
 }
 
+fn backed_up(image: &Image) -> impl Iterator<Item = PartitionId> {
+    let topics = image.topics.values().filter(|topic| is_backed_up(image, topic));
+    topics.flat_map(|topic| {
+        (0..).take(topic.partitions.len()).map(|index| PartitionId { topic: topic.id, index })
+    })
+}
+
 async fn read_partition_backups(
     bucket: &Bucket,
     image: &Image,
 ) -> Result<Vec<(PartitionId, UploadedLog)>, CommandError> {
-    let mut reads = Vec::new();
-    for topic in image.topics.values().filter(|topic| is_backed_up(image, topic)) {
-        reads.extend(
-            (0..)
-                .take(topic.partitions.len())
-                .map(|index| read_partition_backup(bucket, PartitionId { topic: topic.id, index })),
-        );
-    }
+    let reads = Vec::from_iter(backed_up(image).map(|id| read_partition_backup(bucket, id)));
     let logs: Vec<_> = stream::iter(reads).buffer_unordered(CONCURRENT_BACKUPS_MAX).try_collect().await?;
     Ok(logs.into_iter().flatten().collect())
 }

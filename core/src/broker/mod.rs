@@ -20,6 +20,7 @@ mod facade;
 mod founding;
 pub(crate) mod inter_broker;
 pub(crate) mod internal_topics;
+mod lost_configs;
 mod lost_topics;
 pub mod metadata_log;
 mod mirror;

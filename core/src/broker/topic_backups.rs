@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use bytes::Bytes;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::sync::Semaphore;
 
@@ -17,10 +18,15 @@ use crate::{
     metadata::{
         Image,
         configs::keys::{QUORATE_TIERED_BACKUP_INTERVAL_MS, topic::QUORATE_TIERED_BACKUP_ENABLE},
+        generation,
         tiered::{is_backed_up, ownership::is_drill},
     },
     partition::replica::Replica,
-    tiered::{backup::PartitionBackup, keys, store::Version},
+    tiered::{
+        backup::PartitionBackup,
+        keys,
+        store::{StoreErrorKind, Version},
+    },
 };
 
 #[cfg(test)]
@@ -30,6 +36,8 @@ mod tests;
 /// Limits the logs in memory.
 const CONCURRENT_PARTITIONS_MAX: usize = 2;
 
+const HEAD_BYTES: usize = 64;
+
 /// The backup of one partition during one leader epoch.
 struct Uploader<'a> {
     replication: &'a Replication,
@@ -37,8 +45,16 @@ struct Uploader<'a> {
     id: PartitionId,
     epoch: LeaderEpoch,
     duty: Duty,
-    /// The version of this leader's last upload, and the high watermark before it.
-    uploaded: Option<(Version, Offset)>,
+    uploaded: Option<Uploaded>,
+}
+
+/// The last upload of a leader.
+struct Uploaded {
+    version: Version,
+    /// The log start offset, the high watermark and the size of the log before it. Compaction changes only the size.
+    log: (Offset, Offset, Option<u64>),
+    /// The first bytes of the object, which have its writer and its time.
+    head: Bytes,
 }
 
 /// Starts a thread with the first such topic, if the node has a bucket.
@@ -160,9 +176,9 @@ impl Uploader<'_> {
             self.duty.read().await?.map(|object| PartitionBackup::from_object(&object.bytes)).transpose();
         let stored = stored
             .map_err(|error| unreadable_partition(self.bucket, &keys::partition_backup(self.id), &error))?;
-        let (owned, epoch, PartitionBackup { batches, end, .. }) =
+        let (owned, epoch, PartitionBackup { batches, end, log_start, .. }) =
             (replica.clone(), self.epoch, stored.unwrap_or_default());
-        if self.run_blocking(move || owned.import_backup(epoch, &batches)).await? > 0 {
+        if self.run_blocking(move || owned.import_backup(epoch, (&batches, Offset(log_start)))).await? > 0 {
             tracing::info!(
                 "{}-{}: the records below offset {end} are restored from the bucket",
                 replica.topic,
@@ -173,15 +189,25 @@ impl Uploader<'_> {
     }
 
     async fn export(&mut self, replica: Arc<Replica>) -> Result<(), BackupError> {
-        let (node, high_watermark) = (&self.replication.node, replica.progress().high_watermark);
-        if self.uploaded.as_ref().is_some_and(|(_, uploaded)| *uploaded == high_watermark) {
-            return Ok(());
+        let (node, progress) = (&self.replication.node, replica.progress());
+        let size = replica.inspect_log(|log, _| log.size_bytes()).ok();
+        let log = (progress.log_start, progress.high_watermark, size);
+        if let Some(uploaded) = self.uploaded.as_ref().filter(|uploaded| uploaded.log == log) {
+            match self.bucket.get_range(&keys::partition_backup(self.id), 0..uploaded.head.len() as u64).await
+            {
+                Ok(head) if head == uploaded.head => return Ok(()),
+                Err(error) if !matches!(error.kind, StoreErrorKind::NotFound | StoreErrorKind::Invalid) => {
+                    return Err(error.into());
+                }
+                // An operator has deleted it, or another owner has replaced it.
+                _ => self.uploaded = None,
+            }
         }
         let mut own = PartitionBackup::default();
         (own.losses, own.leader_epoch, own.created_ms) =
             (self.bucket.losses(&node.image()), self.epoch.0, node.runtime.clock.wall_ms());
         let version = match self.uploaded.take() {
-            Some((version, _)) => Some(version),
+            Some(uploaded) => Some(uploaded.version),
             None => self.replaceable_version(&own, &replica).await?,
         };
         let name = format!("{}-{}", replica.topic, self.id.index);
@@ -189,7 +215,7 @@ impl Uploader<'_> {
             let Some((batches, end)) = replica.export_backup(PartitionBackup::LOG_BYTES_MAX)? else {
                 return Ok(None);
             };
-            (own.batches, own.end) = (batches.into(), end.0);
+            (own.batches, own.log_start, own.end) = (batches.into(), progress.log_start.0, end.0);
             Ok(Some(own.to_object()))
         };
         let object = self.run_blocking(encode).await?.ok_or_else(|| {
@@ -199,7 +225,8 @@ impl Uploader<'_> {
                 QUORATE_TIERED_BACKUP_ENABLE.name
             ))
         })?;
-        self.uploaded = Some((self.duty.replace(version, object).await?, high_watermark));
+        let head = object.iter().take(HEAD_BYTES).copied().collect();
+        self.uploaded = Some(Uploaded { version: self.duty.replace(version, object).await?, log, head });
         Ok(())
     }
 
@@ -207,7 +234,7 @@ impl Uploader<'_> {
     async fn replaceable_version(
         &self,
         own: &PartitionBackup,
-        replica: &Replica,
+        replica: &Arc<Replica>,
     ) -> Result<Option<Version>, BackupError> {
         let (progress, Some(object)) = (replica.progress(), self.duty.read().await?) else { return Ok(None) };
         match PartitionBackup::from_object(&object.bytes) {
@@ -216,6 +243,15 @@ impl Uploader<'_> {
             }
             Ok(stored) if progress.high_watermark < progress.log_end.min(Offset(stored.end)) => {
                 return Err(BackupError::Unavailable("the followers have yet to copy the log".to_owned()));
+            }
+            Ok(stored) if stored.losses < generation::losses(&self.replication.node.image()) => {
+                let replica = replica.clone();
+                if !self.run_blocking(move || replica.continues_backup(&stored.batches)).await? {
+                    return Err(self.duty.unusable(
+                        "it has records from before the restore that the log lacks. Restore onto empty disks again to get them, \
+                         or delete the object to give them up",
+                    ));
+                }
             }
             Ok(_) => {}
             Err(error) => self.duty.may_replace(&error)?,

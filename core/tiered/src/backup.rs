@@ -61,6 +61,8 @@ pub struct PartitionBackup {
     /// All batches below the high watermark.
     #[prost(bytes = "bytes", tag = "5")]
     pub batches: Bytes,
+    #[prost(int64, tag = "6")]
+    pub log_start: i64,
 }
 
 /// The object `backup/offsets/<shard>`.

@@ -13,7 +13,7 @@ use quorate_core::{
         },
         bucket_restore::{self, BucketBackup},
     },
-    metadata::{Image, configs::keys::QUORATE_TIERED_URL},
+    metadata::configs::keys::QUORATE_TIERED_URL,
 };
 use serde_json::json;
 
@@ -64,9 +64,10 @@ pub(crate) fn run(BucketCommand::Verify(args): &BucketCommand) -> Result<(), Fai
 }
 
 async fn verify(bucket: &Bucket, runtime: &Runtime, args: &VerifyArgs) -> Result<(), Failure> {
-    let image = BucketBackup::read_backups(bucket, None).await?.metadata.image;
+    let backup = BucketBackup::read_backups(bucket, None).await?;
     let purpose = if args.checksums { Purpose::Checksums } else { Purpose::Verification };
-    let inspections = bucket_restore::inspect(bucket, &image, purpose, runtime.clock.wall_ms()).await?;
+    let inspections =
+        bucket_restore::inspect(bucket, &backup.metadata.image, purpose, runtime.clock.wall_ms()).await?;
     let (segments, repairs) = (
         inspections.iter().map(|found| found.segments).sum::<usize>(),
         inspections.iter().filter(|found| found.needs_repair()).count(),
@@ -75,11 +76,11 @@ async fn verify(bucket: &Bucket, runtime: &Runtime, args: &VerifyArgs) -> Result
         json!({ "partition_count": inspections.len(), "segment_count": segments, "rebuilt_count": 0 }),
     );
     outputln!(
-        "The backups are intact. {} have {}.",
-        plural(inspections.len(), "tiered partition"),
-        plural(segments, "segment")
+        "Checked the backups, and {} in {}.",
+        plural(segments, "segment"),
+        plural(inspections.len(), "tiered partition")
     );
-    print_faults(&inspections, &image);
+    print_faults(&inspections, &backup);
     if repairs > 0 && !args.repair {
         return Err(Failure::new(format!("{} must be rebuilt: add --repair", plural(repairs, "manifest"))));
     }
@@ -99,17 +100,23 @@ async fn verify(bucket: &Bucket, runtime: &Runtime, args: &VerifyArgs) -> Result
              'quorate topic delete-records'",
         ));
     }
+    if backup.missing_backups().next().is_some() {
+        return Err(Failure::new(
+            "backups of topics are missing: their leaders write them within quorate.tiered.backup.interval.ms",
+        ));
+    }
     Ok(())
 }
 
-pub(super) fn print_faults(inspections: &[Inspection], image: &Image) {
-    let name = |found: &Inspection| {
-        image.topics.get(&found.owner.partition.topic).map(|topic| topic.name.to_string()).unwrap_or_default()
+pub(super) fn print_faults(inspections: &[Inspection], backup: &BucketBackup) {
+    let faults = inspections
+        .iter()
+        .flat_map(|found| found.faults.iter().map(|fault| (found.owner.partition, fault.to_string())));
+    let faults = faults.chain(backup.missing_backups().map(|id| (id, "its backup is missing".to_owned())));
+    let name = |topic| {
+        backup.metadata.image.topics.get(&topic).map(|topic| topic.name.to_string()).unwrap_or_default()
     };
-    let faults = inspections.iter().flat_map(|found| {
-        found.faults.iter().map(move |fault| (name(found), found.owner.partition.index, fault.to_string()))
-    });
-    let faults = Vec::from_iter(faults);
+    let faults = Vec::from_iter(faults.map(|(id, fault)| (name(id.topic), id.index, fault)));
     let items = faults
         .iter()
         .map(|(topic, partition, fault)| json!({ "topic": topic, "partition": partition, "fault": fault }));

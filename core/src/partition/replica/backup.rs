@@ -11,7 +11,7 @@ use quorate_protocol::{
     transaction::TransactionResult,
 };
 
-use super::{Replica, Role, State, mirror_state::marker_of};
+use super::{Replica, Role, State, mirror_state::marker_of, truncate::Truncating};
 use crate::{
     ids::{LeaderEpoch, Offset},
     log::{AppendError, PrefetchTarget, ReadPace, ReadRequest},
@@ -37,14 +37,14 @@ impl Replica {
     pub(crate) fn import_backup(
         self: &Arc<Self>,
         epoch: LeaderEpoch,
-        batches: &[u8],
+        (batches, log_start): (&[u8], Offset),
     ) -> Result<usize, String> {
         let batches = Batches::of(batches).collect::<Result<Vec<_>, _>>().map_err(text)?;
         let mut guard = self.state.lock();
         let imported = guard
             .is_held_in(epoch)
             .filter(|is_held| *is_held)
-            .map(|_| self.append_backup(&mut guard, epoch, &batches));
+            .map(|_| self.append_backup(&mut guard, epoch, &batches, log_start));
         if !guard.is_stopped() {
             self.advance_and_notify(guard, self.clock.now());
         }
@@ -56,6 +56,7 @@ impl Replica {
         state: &mut MutexGuard<'_, State>,
         epoch: LeaderEpoch,
         batches: &[Batch<'_>],
+        log_start: Offset,
     ) -> Result<usize, String> {
         let end = state.log.end_offset();
         let (present, missing) =
@@ -81,12 +82,36 @@ impl Replica {
         if !markers.is_empty() {
             state.write_markers(&markers, self.clock.wall_ms()).map_err(text)?;
         }
+        if end == Offset(0) && state.log.end_offset() < log_start {
+            let _truncating = Truncating::begin(self);
+            state.log.truncate_fully_and_start_at(log_start).map_err(text)?;
+            state.log.assign_epoch_start_offset(epoch);
+        }
+        if is_prefix || end == Offset(0) {
+            state.high_watermark = state.high_watermark.max(log_start);
+            state.log.raise_log_start(log_start);
+        }
         let end = state.log.end_offset();
         if let Role::Leader(leader) = &mut state.role {
             leader.restart_at(end);
             leader.release();
         }
         Ok(missing.len())
+    }
+
+    /// Returns whether the log has the last one of these batches, or has deleted it. Blocks.
+    pub(crate) fn continues_backup(&self, batches: &[u8]) -> Result<bool, String> {
+        let Some(last) = Batches::of(batches).map_while(Result::ok).last() else { return Ok(true) };
+        let (end, mut state) = (last.header().next_offset(), self.state.lock());
+        // Compaction may have removed the batch. The epochs after a loss differ from all earlier ones.
+        if end <= state.log.end_offset()
+            && state.log.epochs().epoch_for_offset(end.plus(-1)) == Some(last.header().leader_epoch)
+        {
+            return Ok(true);
+        }
+        let own = state.log.last_batch_below(end).map_err(text)?;
+        Ok(end <= state.log.log_start()
+            || own.is_some_and(|own| (own.next_offset(), own.crc) == (end, last.header().crc)))
     }
 
     /// Returns the batches below the high watermark and their end, or `None` if they exceed `bytes_max`. Blocks.
@@ -123,7 +148,7 @@ impl State {
     /// Returns whether a new leader with this state may have lost its log, or a part of its import.
     pub(super) fn awaits_backup(&self, wanted: &Partition, settings: &Settings) -> bool {
         let follows_loss = is_loss_between(LeaderEpoch(0), wanted.leader_epoch);
-        let may_be_lost = match self.log.epochs().epoch_for_offset(self.log.log_start()) {
+        let may_be_lost = match self.log.epochs().entries().first().map(|first| first.epoch) {
             _ if self.log.end_offset() == Offset(0) => {
                 follows_loss || wanted.recovering || self.log.has_dir()
             }

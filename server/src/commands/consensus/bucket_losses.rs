@@ -58,7 +58,7 @@ pub(super) fn print(
     if tiered.len() > LISTED_MAX {
         outputln!("  and {}", plural(tiered.len() - LISTED_MAX, "more topic"));
     }
-    bucket::print_faults(&backup.inspections, image);
+    bucket::print_faults(&backup.inspections, backup);
     if backup.inspections.iter().any(Inspection::needs_repair) {
         outputln!(
             "{}",

@@ -5,24 +5,13 @@ use std::{collections::BTreeSet, time::Duration};
 
 use super::context::Context;
 use crate::{
+    broker::lost_configs,
     ids::TopicId,
-    metadata::{
-        Command,
-        command::{ConfigChange, ConfigOperation, ConfigTarget, SetConfigs},
-        configs::keys::topic::REMOTE_STORAGE_ENABLE,
-        generation,
-        settings::is_cleanup_paused,
-    },
-    partition::settings::Settings,
-    tiered::{
-        keys,
-        store::{Depth, StoreError},
-    },
+    metadata::{generation, settings::is_cleanup_paused},
+    tiered::store::StoreError,
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Limits the entries for a prefix whose name no broker has chosen.
-const EPOCHS_MAX: u32 = 1000;
 
 pub(super) async fn run(context: &Context<'_>) {
     let (node, mut applied, mut examined) = (context.node, context.node.applied(), BTreeSet::new());
@@ -46,43 +35,24 @@ pub(super) async fn run(context: &Context<'_>) {
 
 /// Returns false if a change was not applied.
 async fn examine(context: &Context<'_>, topics: &BTreeSet<TopicId>) -> Result<bool, StoreError> {
-    for prefix in context.bucket.list_all(keys::TOPICS, Depth::Children).await?.prefixes {
-        let Some((id, _)) =
-            keys::parse_topic_prefix(&format!("{prefix}1/")).filter(|(id, _)| topics.contains(id))
-        else {
-            continue;
-        };
-        let epochs = context.bucket.list_all(&prefix, Depth::Children).await?.prefixes;
-        let highest =
-            epochs.iter().filter_map(|prefix| keys::parse_topic_prefix(prefix)).map(|(_, epoch)| epoch).max();
-        if !raise_epoch(context, id, highest.unwrap_or(0)).await {
+    for (id, epoch) in lost_configs::highest_epochs(context.bucket, topics).await? {
+        if !raise_epoch(context, id, epoch).await {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-/// Repeats the lost changes: each time that tiering is enabled, the topic gets its next epoch.
 async fn raise_epoch(context: &Context<'_>, id: TopicId, epoch: u32) -> bool {
     let node = context.node;
     loop {
         let image = node.image_arc();
         let (last, Some(topic)) = (image.tiered.last_epoch(id), image.topics.get(&id)) else { return true };
-        if !(1..=EPOCHS_MAX).contains(&epoch.saturating_sub(last))
-            || Settings::of(&image, topic, node.id(), &node.config.file).compacted
-        {
+        let Some(command) = lost_configs::next_change(&image, id, epoch, (node.id(), &node.config.file))
+        else {
             return true;
-        }
-        let enables = image.tiered.epoch(id).is_none();
-        let change = ConfigChange {
-            name: REMOTE_STORAGE_ENABLE.name.to_owned(),
-            value: enables.to_string(),
-            operation: ConfigOperation::Set.into(),
         };
-        let command = Command::SetConfigs(SetConfigs {
-            target: Some(ConfigTarget::Topic(id.0.into())),
-            changes: vec![change],
-        });
+        let enables = image.tiered.epoch(id).is_none();
         if !context.propose_command(command).await || node.image().tiered.epoch(id).is_some() != enables {
             return false;
         }

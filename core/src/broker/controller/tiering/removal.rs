@@ -182,10 +182,14 @@ async fn delete_former_backups(context: &Context<'_>) -> Result<(), StoreError> 
 async fn unknown_prefixes(context: &Context<'_>) -> Result<Vec<String>, StoreError> {
     let before = context.node.image().tiered.clone();
     let mut prefixes = context.bucket.list_all(TOPICS, Depth::Children).await?.prefixes;
-    let states = [before, context.node.image().tiered.clone()];
+    let image = context.node.image_arc();
+    let states = [before, image.tiered.clone()];
     prefixes.retain(|prefix| {
         let id = parse_topic_prefix(&format!("{prefix}1/")).map(|(id, _)| id);
-        id.is_some_and(|id| !states.iter().any(|state| state.has_objects(id)))
+        // A topic that the image has is tiered again.
+        id.is_some_and(|id| {
+            !image.topics.contains_key(&id) && !states.iter().any(|state| state.has_objects(id))
+        })
     });
     Ok(prefixes)
 }
