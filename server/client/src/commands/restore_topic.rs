@@ -37,7 +37,7 @@ pub(super) async fn run(args: &TopicRestoreArgs, mut cluster: ClusterClient) -> 
     request.topic = args.topic.clone().unwrap_or_default();
     request.new_name = args.new_name.clone().unwrap_or_default();
     request.validate_only = true;
-    let topics = send(&mut cluster, &request).await?;
+    let (topics, faults) = send(&mut cluster, &request).await?;
     let Some(topic) = topics.first().filter(|_| !request.topic.is_empty()) else {
         json::print(json!({ "topics": Vec::from_iter(topics.iter().map(topic_json)) }));
         text!("{}", listing(&topics));
@@ -56,7 +56,9 @@ pub(super) async fn run(args: &TopicRestoreArgs, mut cluster: ClusterClient) -> 
     json::print(
         json!({ "new_name": name, "partitions": Vec::from_iter(partitions), "dry_run": args.dry_run, "restored": false }),
     );
+    json::print(json!({ "faults": faults }));
     output!("{}", losses(topic, name));
+    faults.iter().for_each(|fault| output!("{fault}\n"));
     if args.dry_run {
         return Ok(());
     }
@@ -71,19 +73,23 @@ pub(super) async fn run(args: &TopicRestoreArgs, mut cluster: ClusterClient) -> 
     Ok(())
 }
 
+/// Also returns the faults in the bucket.
 async fn send(
     cluster: &mut ClusterClient,
     request: &RestoreTopicRequest,
-) -> Result<Vec<DeletedTopic>, String> {
+) -> Result<(Vec<DeletedTopic>, Vec<String>), String> {
     let attempt = async |cluster: &mut ClusterClient| {
         let response = cluster.send_own(request, MetadataVersion::TieredStorage, TIMEOUT).await?;
-        match (response.error, response.message) {
+        match (response.error, &response.message) {
             (error, Some(message)) if EXPLAINED_ERRORS.contains(&error) => {
                 Err(AttemptError::Fatal(format!("nothing was restored. {message}")))
             }
             (error, message) => AttemptError::check(error, "the restore", message.as_deref()),
         }?;
-        Ok(response.topics)
+        Ok((
+            response.topics,
+            response.message.iter().flat_map(|text| text.lines()).map(str::to_owned).collect(),
+        ))
     };
     cluster.retry(attempt).await
 }

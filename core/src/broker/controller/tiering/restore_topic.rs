@@ -38,17 +38,22 @@ pub(in crate::broker::controller) const API: Declaration<ForwardedHandler> = Dec
 
 /// A listing has the topics that were deleted last.
 const LISTED_TOPICS_MAX: usize = 1000;
+const LISTED_FAULTS_MAX: usize = 100;
 const MANIFESTS_AT_ONCE: usize = 32;
 
 impl Forwarded for RestoreTopicRequest {
     const SINCE: Option<MetadataVersion> = Some(MetadataVersion::TieredStorage);
 
     async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
-        let served =
-            if request.topic.is_empty() { list(client).await } else { restore(client, request).await };
+        let mut faults = None;
+        let served = if request.topic.is_empty() {
+            list(client).await
+        } else {
+            restore(client, request, &mut faults).await
+        };
         request.respond(served.map(|(index, topics)| {
             let mut response = RestoreTopicResponse::default();
-            response.topics = topics;
+            (response.topics, response.message) = (topics, faults);
             (index, response)
         }))
     }
@@ -71,7 +76,12 @@ async fn list(client: &ClientRequest<'_>) -> Served {
     Ok((image.index, topics.iter().take(LISTED_TOPICS_MAX).map(|topic| describe(node, topic)).collect()))
 }
 
-async fn restore(client: &ClientRequest<'_>, request: &RestoreTopicRequest) -> Served {
+/// `faults` gets a line for each one in the bucket.
+async fn restore(
+    client: &ClientRequest<'_>,
+    request: &RestoreTopicRequest,
+    faults: &mut Option<String>,
+) -> Served {
     let (node, image) = (&client.context.server.node, &client.context.image);
     let found = match find_restorable(image, &request.topic) {
         Ok(found) => found,
@@ -88,6 +98,11 @@ async fn restore(client: &ClientRequest<'_>, request: &RestoreTopicRequest) -> S
     let partitions = inspected.map_err(|_| unreadable("it has not responded in time"))??;
     let heads = Vec::from_iter(partitions.iter().map(|one| (one.offsets.end, one.leader_epoch)));
     topic.partitions = partitions.iter().map(partition).collect();
+    let found_faults =
+        partitions.iter().flat_map(|one| one.faults.iter().map(|fault| (one.owner.partition.index, fault)));
+    let lines =
+        found_faults.take(LISTED_FAULTS_MAX).map(|(index, fault)| format!("partition {index}: {fault}"));
+    *faults = lines.reduce(|text, line| text + "\n" + &line);
 
     let name = if request.new_name.is_empty() { &topic.name } else { &request.new_name };
     let plan = |image: &Image| plan_restore(&client.topics(image), &found, name, &heads);
