@@ -19,6 +19,7 @@ use super::{
     handlers::{Handler, Handlers},
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
+use crate::log::Unusable;
 use crate::metadata::{configs::keys::CORDONED_LOG_DIRS, cordon};
 
 pub(super) const API: Declaration<Handler> = Declaration {
@@ -58,6 +59,7 @@ fn respond(handlers: &Handlers, request: &Request, requested: &DescribeLogDirsRe
     };
     let mut directories: BTreeMap<PathBuf, BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>> =
         handlers.broker.log_dirs().into_iter().map(|path| (path, BTreeMap::new())).collect();
+    let offline = BTreeSet::from_iter(handlers.broker.offline_directories().map(|(dir, _)| dir.to_owned()));
     let futures = handlers.broker.partitions.moves.future_replicas();
     let running = handlers.broker.partitions.list_replicas(&handlers.broker, |topic, index, directory| {
         if let Some(topics) = directories.get_mut(directory).filter(|_| is_requested(topic, index)) {
@@ -82,10 +84,12 @@ fn respond(handlers: &Handlers, request: &Request, requested: &DescribeLogDirsRe
     }
     for replica in running.values().filter(|replica| is_requested(&replica.topic, replica.partition.index)) {
         let described = replica.inspect_log(|log, _| {
-            (log.dir().parent().map(PathBuf::from).unwrap_or_default(), log.size_bytes())
+            // The directory of a log that was not opened is unknown while one is offline.
+            let is_known = offline.is_empty() || !matches!(log.unusable(), Some(Unusable::Unopened(_)));
+            is_known.then(|| (log.dir().parent().map(PathBuf::from).unwrap_or_default(), log.size_bytes()))
         });
         // A log that is being truncated is left out, as one that is being loaded.
-        let Ok((directory, size)) = described else { continue };
+        let Ok(Some((directory, size))) = described else { continue };
         let progress = replica.progress();
         let partition = DescribeLogDirsPartition::default()
             .with_partition_index(replica.partition.index)
@@ -94,7 +98,6 @@ fn respond(handlers: &Handlers, request: &Request, requested: &DescribeLogDirsRe
         let topics = directories.entry(directory).or_default();
         topics.entry(replica.topic.clone()).or_default().push(partition);
     }
-    let offline = BTreeSet::from_iter(handlers.broker.offline_directories().map(|(dir, _)| dir.to_owned()));
     directories.extend(offline.iter().map(|dir| (dir.clone(), BTreeMap::new())));
     let results = directories.into_iter().map(|(path, topics)| {
         let disk = &handlers.broker.runtime.disk;

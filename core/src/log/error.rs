@@ -56,7 +56,7 @@ pub enum Unusable {
 }
 
 impl Unusable {
-    /// True if the records must be fetched from another replica. After a disk failure the process ends instead.
+    /// True if the records must be fetched from another replica. After a disk failure the process ends, or the log becomes inaccessible.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged(_) | Self::Unopened(_) | Self::Inaccessible(_) | Self::Diverged(_))

@@ -245,6 +245,14 @@ impl Log {
         }
     }
 
+    /// Takes the log out of service because its log directory is offline. That replaces any other reason, whose remedy needs the disk.
+    pub(crate) fn mark_offline(&mut self) {
+        if !matches!(self.unusable(), Some(Unusable::Inaccessible(_) | Unusable::Unopened(_))) {
+            self.availability = Availability::default();
+            self.take_out_of_service("its log directory has failed", "repair or replace the disk");
+        }
+    }
+
     /// Takes the log out of service if its files are the cause. The disk has recorded any other one.
     pub(super) fn failure(&mut self, source: io::Error) -> DiskFailure {
         let is_inaccessible = match source.kind() {

@@ -8,6 +8,7 @@ mod isr_joins;
 mod load_queue;
 mod loader;
 pub(crate) mod moves;
+mod offline_partitions;
 pub(crate) mod partitions;
 pub(crate) mod quota;
 mod reconciler;

@@ -14,6 +14,7 @@ use super::{
     load_queue::{Load, Priority},
     loader::{IN_OFFLINE_DIRECTORY, Loader},
     moves::{Switch, mover},
+    offline_partitions::{self, OfflinePartitions},
     replica_state::{Action, Event, Loaded, Placement, ReplicaState, StateTable},
 };
 use crate::{
@@ -63,7 +64,7 @@ pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName
         states: StateTable::new(stored),
         joins: IsrJoins::default(),
         lost: BTreeSet::new(),
-        may_lack_directories: replication.storage.dirs.has_unopened,
+        offline: OfflinePartitions::load(&replication),
     };
     let mut applied = node.applied();
     loop {
@@ -77,6 +78,11 @@ pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName
             }
             removed = removals.completed.take() => {
                 removed.into_iter().for_each(|(name, result)| reconciler.complete_removal(&name, result));
+            }
+            () = replication.storage.went_offline.notified(), if reconciler.applied.bootstrap.is_some() => {
+                if let Err(error) = offline_partitions::store(&replication, &reconciler.applied) {
+                    tracing::warn!("the partitions of the offline log directories are not recorded: {error}");
+                }
             }
             switch = replication.partitions.moves.switches.next() => reconciler.switch(switch),
             partition = replication.partitions.repairs.copied.next() => reconciler.continue_repair(partition),
@@ -108,8 +114,7 @@ struct Reconciler {
     joins: IsrJoins,
     /// The sole replicas of tiered topics whose directories are lost, until empty ones replace them.
     lost: BTreeSet<PartitionName>,
-    /// The partitions of the first image may be in a log directory that was offline at the start.
-    may_lack_directories: bool,
+    offline: OfflinePartitions,
 }
 
 impl Reconciler {
@@ -130,7 +135,7 @@ impl Reconciler {
             self.replication.expect_fetch_sessions(image);
             self.replication.partitions.dormant.lock().set_image(image);
             self.apply_changes(&before, image);
-            self.may_lack_directories = false;
+            self.offline = OfflinePartitions::NONE;
             self.publish(&before, image);
         }
         if is_first {
@@ -289,7 +294,7 @@ impl Reconciler {
             placed.may_adopt_stray() && self.replication.storage.dirs.has_stray(placed.id)
         };
         let (state, action) = match (state, event) {
-            (ReplicaState::Absent, Event::Placed(placed)) if self.may_lack_directories => {
+            (ReplicaState::Absent, Event::Placed(placed)) if self.offline.contains(placed.id) => {
                 (ReplicaState::Denied, Action::AddOutOfService(placed, IN_OFFLINE_DIRECTORY.to_owned()))
             }
             (ReplicaState::Absent, Event::Placed(placed))

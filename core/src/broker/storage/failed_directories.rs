@@ -50,8 +50,8 @@ pub(in crate::broker) fn set_offline(dir: &Path, health: &DiskHealth) -> bool {
     if is_changed {
         tracing::error!(
             target: LOGGER,
-            "the log directory {} is offline: {}. Other replicas take over its partitions, and the other directories keep \
-             serving. Repair or replace the disk, and start this node again",
+            "the log directory {} is offline: {}. Its partitions move to their other in-sync replicas, and the other directories \
+             keep serving. Repair or replace the disk, and start this node again",
             dir.display(),
             health.failure().unwrap_or_default()
         );
@@ -89,6 +89,7 @@ impl Storage {
             self.dirs.directories.iter().find(|directory| is_changed && directory.path == dir)
         {
             directory.shared.wal.abandon();
+            self.went_offline.notify_one();
             // A replica that is added meanwhile notices it when it gets its role.
             let replicas = self.replicas.all().into_iter();
             replicas

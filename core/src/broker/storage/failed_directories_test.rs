@@ -8,7 +8,7 @@ use crate::{
         cluster_test::{SimulatedCluster, live},
         replication::replication_test::values,
     },
-    ids::{DirectoryId, NodeId, PartitionId},
+    ids::{DirectoryId, LeaderEpoch, NodeId, Offset, PartitionId},
     partition::replica::{Acks, Replica},
     runtime::simulated::Fault,
 };
@@ -35,10 +35,17 @@ async fn with_two_disks(nodes: i32) -> SimulatedCluster {
         start(&mut cluster, node).await;
     }
     cluster.until("all brokers run", |image| live(image) == nodes as usize).await;
+    create(&cluster, "orders", nodes).await;
+    cluster.write("before").await;
+    assert!(write_other(&cluster).await);
+    cluster
+}
+
+async fn create(cluster: &SimulatedCluster, name: &'static str, replicas: i32) {
     let topic = CreatableTopic::default()
-        .with_name(topic_name("orders"))
+        .with_name(topic_name(name))
         .with_num_partitions(2)
-        .with_replication_factor(nodes as i16);
+        .with_replication_factor(replicas as i16);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(5000);
     let deadline = cluster.clock.now().plus(Duration::from_secs(5));
     cluster
@@ -46,9 +53,6 @@ async fn with_two_disks(nodes: i32) -> SimulatedCluster {
         .forward(&request, &crate::broker::cluster_test::client_identity(), deadline)
         .await
         .unwrap();
-    cluster.write("before").await;
-    assert!(write_other(&cluster).await);
-    cluster
 }
 
 fn other(cluster: &SimulatedCluster) -> PartitionId {
@@ -107,8 +111,19 @@ async fn the_replicas_of_a_failed_disk_withdraw_and_the_others_serve() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_withdraws_after_its_log_has_failed_during_a_change() {
+    let cluster = with_two_disks(3).await;
+    let (node, leader) = cluster.leader().await;
+    cluster.disks[&node].inject(DIRS[0], Fault::FailWrite, u32::MAX);
+    cluster.disks[&node].inject(DIRS[0], Fault::FailSync, u32::MAX);
+    assert!(leader.with_log(|log, _| log.truncate_to(Offset(0))).is_err());
+    cluster.until("another node leads", |image| cluster.state(image).leader != NodeId(node)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sole_replica_waits_for_its_disk_across_restarts_and_returns_whole() {
     let mut cluster = with_two_disks(1).await;
+    create(&cluster, "unused", 1).await;
     cluster.clock.sleep(Duration::from_secs(10)).await;
     cluster.disks[&1].inject(DIRS[0], Fault::FailSync, u32::MAX);
     assert!(!append(&cluster, &cluster.replica(1).unwrap()).await);
@@ -121,6 +136,9 @@ async fn a_sole_replica_waits_for_its_disk_across_restarts_and_returns_whole() {
         assert_eq!(offline(&cluster, 1), [DIRS[0]]);
         assert!(!cluster.broker(1).storage_state().unwrap().sync_failed, "the other disk has lost nothing");
         assert!(!append(&cluster, &cluster.replica(1).unwrap()).await, "an empty log has taken its place");
+        assert!(cluster.replica(1).unwrap().read_local(Offset(0), (LeaderEpoch::NONE, 0), 100).is_err());
+        let unused = PartitionId { topic: cluster.broker(1).image().topic("unused").unwrap().id, index: 0 };
+        assert!(!cluster.broker(1).replica(unused).unwrap().progress().is_out_of_service);
     }
     cluster.kill(1);
     cluster.disks[&1].heal();

@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use super::{
     Replicas, Storage,
-    identity::disk_check::is_disk_failure,
+    identity::{broker_epoch_file, disk_check::is_disk_failure},
     layout::{
         checkpoints::PartitionName,
         log_directory::{LogDirectory, OpenedDirectory},
@@ -59,7 +59,9 @@ impl OpenedDirectories {
             let health = node.disk.health_of(path).cloned().unwrap_or_default();
             match LogDirectory::open(&node.runtime, path, id, previous, limits, health.clone()) {
                 Ok(directory) => opened.0.push(directory),
-                Err(WalError::Io(error)) if is_disk_failure(&error) && node.can_spare(path) => {
+                Err(WalError::Io(error))
+                    if (is_disk_failure(&error) || health.failure().is_some()) && node.can_spare(path) =>
+                {
                     health.record_failure(error.to_string(), false);
                 }
                 Err(error) => return Err(LogDirectoryError { dir: path.display().to_string(), error }),
@@ -128,8 +130,19 @@ impl Storage {
             run.previous.clone(),
         );
         dirs.has_unopened = node.config.roles.broker && opened.0.len() < node.config.log_dirs.len();
+        let paths = Vec::from_iter(dirs.directories.iter().map(|directory| directory.path.clone()));
+        let previous_epoch = broker_epoch_file::oldest(&*node.runtime.disk, &paths);
         let log_cleaner = LogCleaner::new(&node.runtime);
-        Arc::new(Self { log_cleaner, node, run, dirs: Arc::new(dirs), replicas, reconciled_losses: 0.into() })
+        Arc::new(Self {
+            log_cleaner,
+            node,
+            run,
+            dirs: Arc::new(dirs),
+            replicas,
+            previous_epoch,
+            went_offline: tokio::sync::Notify::new(),
+            reconciled_losses: 0.into(),
+        })
     }
 
     /// Spawns the tasks of the directories and the log cleaner. Returns the names that are in use on the disks.

@@ -55,6 +55,10 @@ impl Replica {
             }
         }
         let is_leader = matches!(state.role, Role::Leader(_));
+        // A log that was not opened looks empty.
+        if let Some(reason) = state.log.unusable().filter(|_| is_leader) {
+            return Err(reason.clone().into());
+        }
         let below = if is_leader { state.log.end_offset() } else { state.high_watermark };
         if from >= below {
             return Ok(LocalRead::End(from));

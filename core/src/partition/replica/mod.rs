@@ -464,7 +464,7 @@ impl Replica {
     fn advance_and_notify(self: &Arc<Self>, mut guard: MutexGuard<'_, State>, now: Moment) {
         let (settings, _wakeups) = (self.settings.load(), wakeups::defer());
         if guard.log.health().is_offline() && !guard.is_stopped() {
-            guard.log.take_out_of_service("its log directory has failed", "repair or replace the disk");
+            guard.log.mark_offline();
         }
         guard.tolerate_failed_read(now);
         guard.delay_withdrawal(now);

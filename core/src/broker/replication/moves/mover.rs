@@ -31,6 +31,8 @@ enum MoveError {
     Cancelled,
     #[error("the node stops")]
     Stopped,
+    #[error("one of its log directories has failed")]
+    DiskFailed,
     #[error("{free} bytes are free, and {needed} are needed for the log and quorate.log.reserve.bytes")]
     NoSpace { free: u64, needed: u64 },
     #[error(transparent)]
@@ -261,6 +263,12 @@ impl<'a> Mover<'a> {
             && !self.request.replica.is_stopped();
         if self.node.runtime.tasks.is_stopping() || self.node.fatal().borrow().is_some() {
             return Err(MoveError::Stopped);
+        }
+        if [&self.request.source, &self.request.destination]
+            .iter()
+            .any(|one| one.shared.health.failure().is_some())
+        {
+            return Err(MoveError::DiskFailed);
         }
         if is_requested { Ok(()) } else { Err(MoveError::Cancelled) }
     }
