@@ -1,4 +1,4 @@
-//! Refuses to start in an empty directory whose disk is not mounted. The system declares such disks, and the node remembers them in
+//! Refuses to start in a directory whose disk is not mounted. The system declares such disks, and the node remembers them in
 //! a file on another one. An empty directory on a mounted disk is a new one.
 
 use std::{
@@ -11,7 +11,7 @@ use quorate_consensus::runtime::{RealDisk, replace_file};
 
 use crate::{config::ServerConfig, process::exit::Failure};
 
-const MOUNTED: &str = "/proc/self/mounts";
+const MOUNTED: &str = "/proc/self/mountinfo";
 const FSTAB: &str = "/etc/fstab";
 const MOUNT_UNITS: &str = "/etc/systemd/system";
 
@@ -45,11 +45,11 @@ impl Mounts {
             .and_then(|file| std::path::absolute(file).ok())
             .map(|file| file.with_added_extension("mounts"));
         let memories = beside.into_iter().chain(state_dir.map(|dir| dir.join("quorate.mounts"))).collect();
-        Self { dirs, mounted: parse_table(&read(MOUNTED)), memories }
+        Self { dirs, mounted: parse_mounted(&read(MOUNTED)), memories }
     }
 
     /// # Errors
-    /// If an unused directory is at or below a mount point that lacks its disk.
+    /// If a directory is at or below a mount point that lacks its disk.
     pub(super) fn check(&self) -> Result<(), Failure> {
         let declared = parse_table(&read(FSTAB)).into_iter().map(|(point, _)| (point, PathBuf::from(FSTAB)));
         let units = fs::read_dir(MOUNT_UNITS).into_iter().flatten().flatten().map(|entry| entry.path());
@@ -63,13 +63,14 @@ impl Mounts {
     fn problem(&self, declared: &[(PathBuf, PathBuf)]) -> Option<String> {
         let is_absent =
             |point: &Path| point != "/" && self.mounted.iter().all(|(mounted, _)| mounted != point);
-        self.dirs.iter().filter(|dir| !self.mounted.is_empty() && !is_in_use(dir)).find_map(|dir| {
+        self.dirs.iter().filter(|_| !self.mounted.is_empty()).find_map(|dir| {
             let remembered = self.memories.iter().filter_map(|file| Some((load(file).remove(dir)?, file.clone())));
-            let expected = declared.iter().filter(|(point, _)| dir.starts_with(point)).cloned();
+            // A declared disk may be optional, and the directory has always been below its mount point.
+            let expected = declared.iter().filter(|(point, _)| dir.starts_with(point) && !is_in_use(dir)).cloned();
             let (point, source) = expected.chain(remembered).find(|(point, _)| is_absent(point))?;
             Some(format!(
-                "{} is empty, and no disk is mounted at {}, although {source} has one there. Mount it, and start again. To start \
-                 empty without that disk, remove it from {source}",
+                "{} lacks its disk: nothing is mounted at {}, although {source} lists a disk there. Mount the disk, and start \
+                 again. To start without it, remove that entry from {source}",
                 dir.display(),
                 point.display(),
                 source = source.display()
@@ -136,6 +137,25 @@ fn parse_table(text: &str) -> Vec<(PathBuf, String)> {
     mounts.filter(|(point, kind)| point.is_absolute() && kind != "autofs").collect()
 }
 
+/// Parses `mountinfo`. A directory that is bound onto itself, as systemd does with each one that a service may write, is no disk.
+fn parse_mounted(text: &str) -> Vec<(PathBuf, String)> {
+    let rows = Vec::from_iter(rows(text));
+    let mounts = BTreeMap::from_iter(rows.iter().filter_map(|row| {
+        let [id, parent, device, root, point, rest @ ..] = &row[..] else { return None };
+        let kind = rest.iter().skip_while(|field| **field != "-").nth(1)?;
+        Some((*id, (*parent, *device, unescape(root), unescape(point), *kind)))
+    }));
+    let disks = mounts.iter().filter(|(id, (parent, device, root, point, kind))| {
+        let is_bound = mounts.get(parent).is_some_and(|(_, below, parent_root, parent_point, _)| {
+            parent != *id
+                && below == device
+                && point.strip_prefix(parent_point).is_ok_and(|rest| parent_root.join(rest) == *root)
+        });
+        !is_bound && *kind != "autofs"
+    });
+    disks.map(|(_, (.., point, kind))| (point.clone(), (*kind).to_owned())).collect()
+}
+
 fn parse_unit(text: &str) -> Option<PathBuf> {
     let values =
         text.lines().filter_map(|line| line.split_once('=').filter(|(key, _)| key.trim() == "Where"));
@@ -179,7 +199,7 @@ mod tests {
         fs::create_dir_all(&dir).unwrap();
         fs::write(dir.join("meta.properties"), "").unwrap();
         with_disk.remember();
-        assert_eq!(without.problem(&[]), None, "the files were copied to the system's disk");
+        assert!(without.problem(&[]).is_some(), "old files are below the mount point");
         fs::remove_dir_all(&dir).unwrap();
         assert_eq!(with_disk.problem(&[]), None, "erased on purpose");
         assert!(without.problem(&[]).unwrap().contains(memory.to_str().unwrap()));
@@ -190,6 +210,14 @@ mod tests {
         let table = "# /dev/sda /old ext4\r\n\nUUID=1\t/mnt/a\\040b/ xfs nofail 0 2\r\n/swap none swap\nsystemd-1 /auto autofs\n";
         assert_eq!(parse_table(table), [(PathBuf::from("/mnt/a b"), "xfs".to_owned())]);
         assert_eq!(parse_unit("[Mount]\n#Where=/old\nWhere = /mnt/a\r\n"), Some("/mnt/a".into()));
+    }
+
+    #[test]
+    fn a_directory_that_is_bound_onto_itself_is_no_disk() {
+        let table = "1 1 8:1 / / rw - ext4 sda1 rw\n2 1 8:1 /mnt/a /mnt/a rw shared:1 - ext4 sda1 rw\n\
+                     3 1 8:17 / /mnt/b rw - xfs sdb1 rw\n4 3 8:17 / /mnt/b rw - xfs sdb1 rw\n5 1 8:1 /srv /data rw - ext4 sda1 rw\n";
+        let points = Vec::from_iter(parse_mounted(table).into_iter().map(|(point, _)| point));
+        assert_eq!(points, ["/", "/mnt/b", "/data"].map(PathBuf::from));
     }
 
     #[test]
