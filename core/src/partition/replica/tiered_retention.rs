@@ -224,7 +224,11 @@ impl State {
             self.apply_total_retention(settings, now_ms)?;
         }
         let TierSettings { local_retention_ms: age_ms_max, local_retention_bytes, .. } = tiers;
-        let excess_bytes = local_retention_bytes.map_or(0, |max| self.log.size_bytes().saturating_sub(max));
+        // The total retention may have raised the start, and its segments are not deleted yet.
+        let excess_bytes = match local_retention_bytes {
+            Some(max) => self.log.bytes_from(self.log.start_offset())?.saturating_sub(max),
+            None => 0,
+        };
         let retention = Retention { now_ms, age_ms_max, excess_bytes, is_local: true };
         let end = self.log.expired_end(self.log.start_offset(), self.high_watermark, retention)?;
         let has_expired = end == self.log.end_offset() && self.first_pending() < end;
