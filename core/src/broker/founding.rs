@@ -80,13 +80,20 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_broker_of_another_cluster_is_a_problem_only_of_a_new_one() {
-        let cluster = SimulatedCluster::of_three().await;
-        let mut hello = cluster.broker(1).hello(ConnectionPurpose::Observe);
-        (hello.cluster, hello.node) = (uuid::Uuid::max(), NodeId(7));
-        assert!(!service::hello(cluster.broker(1), &hello).error.is_none());
-        cluster.create(2, "orders").await.unwrap();
-        assert!(!service::hello(cluster.broker(2), &hello).error.is_none());
-        assert!(cluster.broker(1).founding_problem().unwrap().contains("theirs: 7"));
-        assert_eq!(cluster.broker(2).founding_problem(), None);
+        for is_new in [true, false] {
+            let cluster = SimulatedCluster::of_three().await;
+            let mut hello = cluster.broker(1).hello(ConnectionPurpose::Observe);
+            (hello.cluster, hello.node) = (uuid::Uuid::max(), NodeId(7));
+            if !is_new {
+                cluster.create(2, "orders").await.unwrap();
+                cluster.clock.sleep(Duration::from_secs(1)).await;
+            }
+            (1..=3).for_each(|node| assert!(!service::hello(cluster.broker(node), &hello).error.is_none()));
+            assert_eq!(
+                cluster.broker(1).founding_problem().is_some_and(|problem| problem.contains("theirs: 7")),
+                is_new
+            );
+            assert_eq!(cluster.create(2, "other").await.unwrap().topics[0].error_code != 0, is_new);
+        }
     }
 }

@@ -137,6 +137,12 @@ fn admit(
         }
         let name = client.caller.check_or_cluster(Operation::Create, &topic.name);
         let name = name.map_err(|error| RequestError::new(error, "Authorization failed."))?;
+        if let Some(problem) = client.context.server.node.founding_problem() {
+            return Err(RequestError::new(
+                ErrorCode::POLICY_VIOLATION,
+                format!("No topic is created, because {problem}."),
+            ));
+        }
         requests.push(topic_request(name, topic, TopicId(client.part_id(part))));
         Ok(())
     });
