@@ -92,7 +92,7 @@ impl ConfigPlanner<'_> {
             }
         }
         if plan.deletes_others {
-            // The pause after a loss and a drill end only by their names.
+            // The pause after a loss ends only by its name, and the others are no settings of the operator.
             let kept =
                 [keys::QUORATE_LOG_CLEANUP_PAUSED.name, keys::QUORATE_TIERED_DRILL.name, ownership::TOKENS];
             let set = self.overrides(&target).into_iter().flat_map(Configs::keys);
@@ -102,6 +102,7 @@ impl ConfigPlanner<'_> {
                 others.map(|name| change(name, ConfigOperation::Delete, String::new())).collect();
             changes.extend(deleted);
         }
+        self.check_drill(&changes)?;
         self.check_limits(&target, &changes)?;
         self.check_result(&target, &changes)?;
         if let ConfigTarget::Broker(node) = target {
@@ -117,6 +118,20 @@ impl ConfigPlanner<'_> {
         key.scope == ConfigScope::ClusterOnly
             && name != MIN_ISR
             && key.read(value).is_ok_and(|value| Some(value) == self.effective_value(target, key))
+    }
+
+    /// A drill that ended would carry out its deletions in the bucket, and a cluster that became one would stop its uploads.
+    fn check_drill(self, changes: &[ConfigChange]) -> Result<(), RequestError> {
+        let (name, is_drill) = (keys::QUORATE_TIERED_DRILL.name, ownership::is_drill(self.image));
+        match changes
+            .iter()
+            .any(|change| change.name == name && change.value.eq_ignore_ascii_case("true") != is_drill)
+        {
+            true => Err(invalid(format!(
+                "Only 'quorate consensus restore --from-bucket --drill' changes {name}."
+            ))),
+            false => Ok(()),
+        }
     }
 
     /// Rejects connection limits that brokers could not apply.

@@ -48,6 +48,7 @@ impl StoppedNode {
     /// # Errors
     /// If no controller of the cluster is active, or this node has another history.
     pub async fn plan_rejoin(&self) -> Result<Rejoin, CommandError> {
+        self.check_is_no_drill()?;
         let mut survey = Survey::new(self, &[]);
         survey.collect().await;
         // Without an active controller, this node may have the last image of the cluster.

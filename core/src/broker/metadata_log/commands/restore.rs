@@ -4,11 +4,13 @@
 use std::{iter, sync::Arc};
 
 use super::{
-    node::{CommandError, Plan, StoppedNode},
+    node::{CommandError, OpenRegistry, Plan, StoppedNode},
     recover::lower_bound,
     survey::Survey,
 };
-use crate::metadata::{Image, generation::Generation, recovery, report::NodeReport};
+use crate::metadata::{
+    Image, generation::Generation, recovery, report::NodeReport, tiered::ownership::is_drill,
+};
 
 impl StoppedNode {
     /// Checks that the [restored generation](recovery::plan_restore) can replace that of each node. Other controllers may have
@@ -22,6 +24,12 @@ impl StoppedNode {
         backup: Arc<Image>,
         without: &[i32],
     ) -> Result<Plan, CommandError> {
+        if !is_drill(&backup) {
+            self.check_is_no_drill()?;
+        } else if self.needs_consent(&generation) {
+            let message = "a drill needs empty directories, and those of this node have data: give it directories of its own";
+            return Err(CommandError::Refused(message.to_owned()));
+        }
         let mut survey = Survey::new(self, without);
         survey.collect().await;
         survey.check_complete()?;
@@ -37,6 +45,9 @@ impl StoppedNode {
         let registry = self.open_registry(&generation.backend).await?;
         if let Some(registry) = &registry {
             registry.check_cluster(generation.cluster)?;
+            if is_drill(&backup) {
+                check_is_unused(registry, &generation).await?;
+            }
             let started = registry.found.started.as_ref().map(lower_bound).filter(is_other);
             if let Some(NodeReport { number, .. }) =
                 started.filter(|started| started.number >= generation.number)
@@ -52,12 +63,40 @@ impl StoppedNode {
         Ok(Plan { generation, origin: backup, nodes, remotes: survey.remotes(), registry })
     }
 
+    /// The logs of a drill have test records at offsets of the real ones.
+    pub(super) fn check_is_no_drill(&self) -> Result<(), CommandError> {
+        if is_drill(self.image()) {
+            let message = "this node has the data of a drill: empty the directories of all its nodes, and repeat this command";
+            return Err(CommandError::Refused(message.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Returns whether `generation` would replace data of this node, and is not prepared on it yet.
     #[must_use]
     pub fn needs_consent(&self, generation: &Generation) -> bool {
         let latest = self.succession.record().or(self.record.as_ref());
         !self.settled().cluster.is_empty() && !is_in(latest.map(AsRef::as_ref), generation)
     }
+}
+
+/// A drill in the store of the original would replace its log.
+async fn check_is_unused(
+    OpenRegistry { store, found }: &OpenRegistry,
+    drill: &Generation,
+) -> Result<(), CommandError> {
+    let is_used = match &found.started {
+        Some(started) => started.id != drill.id,
+        None => store.has_log(&Image::default()).await.map_err(CommandError::Unavailable)?,
+    };
+    if is_used {
+        return Err(CommandError::Refused(format!(
+            "a drill needs a metadata log of its own, and {} has another one. Leave that cluster running, and give the drill an \
+             unused store, as with consensus.etcd.prefix",
+            drill.backend
+        )));
+    }
+    Ok(())
 }
 
 fn is_in(record: Option<&Generation>, generation: &Generation) -> bool {
