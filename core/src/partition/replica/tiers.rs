@@ -180,7 +180,8 @@ impl Replica {
                 // Each replica deletes its own segments, which may end inside of this one.
                 remote.segment_of(start).map_or(start, |segment| segment.end.plus(-1).max(start))
             }
-            None => starts.iter().filter_map(|(_, start)| *start).min()?,
+            // Only the manifest shows which records have left the local retention.
+            None => state.log.log_start(),
         };
         let has_uploads = state.log.tiered_end().is_none_or(|end| end > kept);
         starts.into_iter().find_map(|(node, start)| match start {
