@@ -145,20 +145,21 @@ impl PartitionDirs {
     /// IO errors; [`io::ErrorKind::InvalidData`], with the remedy, for a directory that an operator has to check.
     pub(crate) fn find(&self, name: &PartitionName, partition: PartitionId) -> io::Result<Found> {
         let mut own: Option<(&Arc<LogDirectory>, PathBuf)> = None;
-        let mut has_other_topic = false;
+        let mut others = Vec::new();
         for (directory, path) in self.existing(name)? {
             let found = read_topic_id(self.disk(), &path);
             let found = found.map_err(|error| with_path(&path.join(PARTITION_METADATA), error))?;
             if found == Some(partition.topic) {
                 if let Some((_, other)) = own.replace((directory, path.clone())) {
                     return Err(invalid(format!(
-                        "the partition is in {} and in {}: move the older directory away, and start this node again",
+                        "the partition is in {} and in {}. The replica is restored from another one that has all records; if \
+                         there is none, move the older directory away, and start this node again",
                         other.display(),
                         path.display()
                     )));
                 }
             } else if found.is_some() {
-                has_other_topic = true;
+                others.push((directory, path));
             } else if !self.may_be_torn(directory, name) && has_records(self.disk(), &path)? {
                 return Err(invalid(format!(
                     "{} has records, and its {PARTITION_METADATA} is missing or damaged. If the records belong to topic id {id}, \
@@ -170,16 +171,30 @@ impl PartitionDirs {
             }
         }
         if let Some((directory, _)) = own {
+            others.iter().try_for_each(|(directory, path)| self.set_aside(directory, path, name))?;
             return Ok(Found::In(directory.clone()));
         }
         let lists_it = |directory: &&Arc<LogDirectory>| {
             let is_deferred =
                 matches!(directory.replayed.lock().get(&partition), Some(Replayed::Deferred { .. }));
-            is_deferred || (!has_other_topic && directory.checkpoints.contains(&name.0, name.1))
+            is_deferred || (others.is_empty() && directory.checkpoints.contains(&name.0, name.1))
         };
         let missing =
             |directory: &Arc<LogDirectory>| directory.path.join(partition_dir_name(&name.0, name.1));
         Ok(self.directories.iter().find(lists_it).map(missing).map_or(Found::Obsolete, Found::Missing))
+    }
+
+    /// Renames the directory of an earlier topic with this name, which was deleted while its disk was offline.
+    fn set_aside(&self, directory: &LogDirectory, path: &Path, name: &PartitionName) -> io::Result<()> {
+        let dir_name = partition_dir_name(&name.0, name.1);
+        let renamed = path.with_file_name(renamed_dir_name(&dir_name, self.runtime.rng.uuid(), STRAY));
+        strays::keep_topic_name(self.disk(), path, &renamed, &name.0)?;
+        self.disk().rename(path, &renamed).map_err(|error| with_path(path, error))?;
+        self.disk().sync_dir(&directory.path)?;
+        Self::unplace_from(directory);
+        directory.strays.add(self.disk(), &renamed);
+        tracing::warn!(target: LOGGER, "{dir_name}: the files of an earlier topic are kept as {}: remove them when they are not needed", renamed.display());
+        directory.checkpoints.remove_durably([name])
     }
 
     /// Returns the logs of `topics`, or of all topics if none is named. Strays that an operator has added count from now on.
