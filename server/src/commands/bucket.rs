@@ -96,8 +96,8 @@ async fn verify(bucket: &Bucket, runtime: &Runtime, args: &VerifyArgs) -> Result
     }
     if inspections.iter().flat_map(|found| &found.faults).any(|fault| matches!(fault, Fault::Missing(_))) {
         return Err(Failure::new(
-            "segments are missing or damaged: restore them from the bucket's versions or a copy, or give up their records with \
-             'quorate topic delete-records'",
+            "segments are missing or damaged: restore them from the bucket's versions or a copy. 'quorate topic delete-records' \
+             gives up all records up to their end, also the intact ones",
         ));
     }
     if backup.missing_backups().next().is_some() {

@@ -64,7 +64,8 @@ pub(super) fn print(
             "{}",
             match is_drill {
                 true =>
-                    "A drill repairs no manifest, so these partitions may not serve: run 'quorate bucket verify --repair'.",
+                    "A drill repairs no manifest, so these partitions may not serve. 'quorate bucket verify --repair FILE' \
+                     rebuilds them in the owner's bucket.",
                 false => "The restore rebuilds these manifests from the segments that exist.",
             }
         );

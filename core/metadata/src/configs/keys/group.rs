@@ -54,7 +54,7 @@ keys! {
     SHARE_ISOLATION_LEVEL: String =
         key("share.isolation.level", OneOf(&["read_committed", "read_uncommitted"]), Some("read_uncommitted"), GroupOnly);
 
-    /// Maximum number of unfinished records that a share-partition has delivered.
+    /// Maximum number of records of a share-partition that are locked or wait for another delivery.
     SHARE_PARTITION_MAX_RECORD_LOCKS: usize = Key {
         kind: Int(100, MAX),
         ..group_override("share.partition.max.record.locks", super::GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS)

@@ -91,7 +91,7 @@ keys! {
     GROUP_SHARE_MIN_SESSION_TIMEOUT_MS: Duration =
         key("group.share.min.session.timeout.ms", Int(1, MAX), Some("45000"), ReadOnly);
 
-    /// Maximum number of unfinished records that a share-partition has delivered.
+    /// Maximum number of records of a share-partition that are locked or wait for another delivery.
     GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS: usize =
         key("group.share.partition.max.record.locks", Int(100, 10000), Some("2000"), ReadOnly);
 
