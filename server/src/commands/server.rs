@@ -60,14 +60,14 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
     // A pipe has no second content, and a named one would block.
     if args.file.as_ref().is_some_and(|file| !file.is_file()) {
         let first = config.clone();
-        return node::run(&config, None, mode, log_filter, Arc::new(move || Ok(first.clone())));
+        return node::run(&config, mode, log_filter, Arc::new(move || Ok(first.clone())));
     }
-    let (file, args) = (args.file.as_deref(), args.clone());
+    let args = args.clone();
     let reload = move || match load(args.file.as_deref(), &args.all_overrides(), config::environment()) {
         Ok((_, config)) => Ok(config),
         Err(failure) => Err(failure.to_string()),
     };
-    node::run(&config, file, mode, log_filter, Arc::new(reload))
+    node::run(&config, mode, log_filter, Arc::new(reload))
 }
 
 /// Loads a node's configuration.
@@ -86,5 +86,5 @@ pub(crate) fn load(
     let sources = Sources { file: path.zip(text.as_deref()), environment, overrides };
     let settings = Settings::gather(&sources).map_err(Failure::config)?;
     let config = ServerConfig::from_settings(&settings).map_err(Failure::config)?;
-    Ok((settings, config))
+    Ok((settings, ServerConfig { path: path.filter(|path| path.is_file()).map(Path::to_owned), ..config }))
 }

@@ -31,6 +31,8 @@ const SERVERS: &Key = &keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.key;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServerConfig {
+    /// The configuration file, if a command has read one.
+    pub(crate) path: Option<PathBuf>,
     /// `node.id`.
     pub(crate) node: NodeId,
     /// `process.roles`.
@@ -131,6 +133,7 @@ impl Reader<'_> {
         let names = listeners.iter().map(|listener| listener.name.as_str());
         let security = SecurityConfig::read(self.settings, names, &mut self.errors);
         ServerConfig {
+            path: None,
             node,
             security,
             store: tiered::store(self.settings, &file, &mut self.errors),

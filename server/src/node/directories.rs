@@ -35,20 +35,9 @@ pub(super) struct NodeDirectories {
     pub(super) _locks: DirectoryLocks,
 }
 
-/// Checks the disks of a node, then locks and opens the directories of those that work. `file` has its configuration.
-pub(super) fn open(
-    config: &ServerConfig,
-    file: Option<&Path>,
-    runtime: &Runtime,
-) -> Result<NodeDirectories, Failure> {
-    let state_dirs =
-        environment().into_iter().find(|(name, _)| name == "STATE_DIRECTORY").map(|(_, dirs)| dirs);
-    let mounts = Mounts::read(
-        config,
-        file,
-        state_dirs.as_ref().and_then(|dirs| dirs.split(':').next()).map(Path::new),
-    );
-    mounts.check()?;
+/// Checks the disks of a node, then locks and opens the directories of those that work.
+pub(super) fn open(config: &ServerConfig, runtime: &Runtime) -> Result<NodeDirectories, Failure> {
+    let mounts = check_mounts(config)?;
     let mut failed = log_dirs::find_failed(runtime, (&config.log_dirs, &config.metadata_dir));
     failed.retain(|_| config.roles.broker);
     let disk = Arc::new(PinnedDisk::open(working(config, &failed).iter().chain([&config.metadata_dir])));
@@ -61,7 +50,16 @@ pub(super) fn open(
 
 /// Locks the log directories until the process ends, so that no other process uses them.
 pub(crate) fn lock(config: &ServerConfig, runtime: &Runtime) -> Result<DirectoryLocks, Failure> {
+    check_mounts(config)?;
     lock_without(config, runtime, &[])
+}
+
+fn check_mounts(config: &ServerConfig) -> Result<Mounts, Failure> {
+    let state_dirs =
+        environment().into_iter().find(|(name, _)| name == "STATE_DIRECTORY").map(|(_, dirs)| dirs);
+    let state_dir = state_dirs.as_ref().and_then(|dirs| dirs.split(':').next()).map(Path::new);
+    let mounts = Mounts::read(config, config.path.as_deref(), state_dir);
+    mounts.check().map(|()| mounts)
 }
 
 /// As [`lock`], for a node that runs without the `failed` directories.

@@ -17,7 +17,7 @@ mod security_check;
 mod started_messages;
 mod status;
 
-use std::{io, path::Path, sync::Arc};
+use std::{io, sync::Arc};
 
 use quorate_client::terminal::signals::{ProcessSignal, Signals};
 use quorate_consensus::runtime::{Runtime, TaskScope};
@@ -93,13 +93,12 @@ fn read_security(config: &ServerConfig) -> Result<(NodeSecurity, Vec<String>), F
     Ok((security, warnings))
 }
 
-/// Runs the node until a shutdown signal. `file` has its configuration.
+/// Runs the node until a shutdown signal.
 ///
 /// # Errors
 /// If it cannot start, or has a fatal error.
 pub(crate) fn run(
     config: &ServerConfig,
-    file: Option<&Path>,
     mode: Mode,
     log_filter: LogFilter,
     load: LoadConfig,
@@ -121,7 +120,7 @@ pub(crate) fn run(
     let entered = tokio_runtime.enter();
     let (network, logins) = network::with_logins(config, security.credentials);
     let runtime = Runtime { network, ..Runtime::real() };
-    let NodeDirectories { disk, mut dirs, failed, _locks } = directories::open(config, file, &runtime)?;
+    let NodeDirectories { disk, mut dirs, failed, _locks } = directories::open(config, &runtime)?;
     let runtime = Runtime { disk: disk.clone(), ..runtime };
     let conflict = match generation::prepare_dirs(config, &runtime, &mut dirs) {
         Ok(()) => generation::conflict(config, &dirs)?,
