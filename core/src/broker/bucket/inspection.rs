@@ -104,12 +104,17 @@ impl Inspection {
         }
         let first_upload = if is_intact { (log.revision().writer, log.settled_attempts()) } else { (0, 0) };
         extend(&mut content, &mut missing, &stored, (first_upload, is_intact), now_ms).await?;
-        let is_uploading = purpose != Purpose::Restore
-            && matches!(content.segments.get(listed.segments.len()..), Some([only]) if only.writer == log.revision().writer);
+        let added = content.segments.get(listed.segments.len()..).unwrap_or_default();
+        let is_uploading = match added {
+            _ if purpose == Purpose::Restore || !is_intact || added.is_empty() => false,
+            [only] if only.writer == log.revision().writer => true,
+            // A leader may have committed them during the listing.
+            _ => read_manifest(bucket, owner, topic).await?.1 != version,
+        };
         let is_missing = version.is_none() && !content.segments.is_empty();
         let mut faults = Vec::from_iter(fault.or(is_missing.then_some(Fault::Manifest("missing"))));
         faults.extend(returned.into_iter().map(Fault::Unlisted));
-        if is_intact && is_uploading {
+        if is_uploading {
             content = listed;
         } else if is_intact && content.end() > listed.end() {
             faults.push(Fault::Unlisted(listed.end()..content.end()));

@@ -153,7 +153,8 @@ impl<'a> StoredSegments<'a> {
         let bytes =
             self.bucket.get_range(key, first.positions.start..last.positions.end).await.map_err(|error| {
                 match error.kind {
-                    StoreErrorKind::NotFound | StoreErrorKind::Invalid => damaged(),
+                    StoreErrorKind::NotFound => LoadError::Missing { key: key.to_owned() },
+                    StoreErrorKind::Invalid => damaged(),
                     _ => error.into(),
                 }
             })?;
