@@ -24,6 +24,17 @@ const VOLATILE: [&str; 2] = ["tmpfs", "ramfs"];
 /// The mount point of each directory.
 type Remembered = BTreeMap<PathBuf, PathBuf>;
 
+/// A mount point in the system's configuration.
+#[derive(Debug, PartialEq, Eq)]
+struct Declared {
+    point: PathBuf,
+    file: PathBuf,
+    /// The directory that is bound there.
+    bound: Option<PathBuf>,
+    /// The system does not mount it by itself, so a directory below may be in use without it.
+    is_optional: bool,
+}
+
 /// The mounts of this machine, and those that its node has had.
 pub(super) struct Mounts {
     /// The directories of the node, each without symbolic links.
@@ -51,22 +62,30 @@ impl Mounts {
     /// # Errors
     /// If a directory is at or below a mount point that lacks its disk.
     pub(super) fn check(&self) -> Result<(), Failure> {
-        let declared = parse_table(&read(FSTAB)).into_iter().map(|(point, _)| (point, PathBuf::from(FSTAB)));
+        let declared = parse_fstab(&read(FSTAB));
         let units = fs::read_dir(MOUNT_UNITS).into_iter().flatten().flatten().map(|entry| entry.path());
         let units = units.filter(|unit| unit.extension().is_some_and(|kind| kind == "mount"));
-        let units = units.filter_map(|unit| Some((parse_unit(&read(&unit))?, unit)));
-        let declared = Vec::from_iter(declared.chain(units).map(|(point, source)| (resolve(&point), source)));
+        let units = units.filter_map(|unit| {
+            Some(Declared {
+                point: resolve(&parse_unit(&read(&unit))?),
+                file: unit,
+                bound: None,
+                is_optional: false,
+            })
+        });
+        let declared = Vec::from_iter(declared.into_iter().chain(units));
         self.problem(&declared).map_or(Ok(()), |problem| Err(Failure::new(problem)))
     }
 
-    /// `declared` has mount points, each with the file that declares it.
-    fn problem(&self, declared: &[(PathBuf, PathBuf)]) -> Option<String> {
+    fn problem(&self, declared: &[Declared]) -> Option<String> {
         let is_absent =
             |point: &Path| point != "/" && self.mounted.iter().all(|(mounted, _)| mounted != point);
         self.dirs.iter().filter(|_| !self.mounted.is_empty()).find_map(|dir| {
             let remembered = self.memories.iter().filter_map(|file| Some((load(file).remove(dir)?, file.clone())));
-            // A declared disk may be optional, and the directory has always been below its mount point.
-            let expected = declared.iter().filter(|(point, _)| dir.starts_with(point) && !is_in_use(dir)).cloned();
+            let bound = declared.iter().find_map(|one| Some(one.bound.as_ref()?.join(dir.strip_prefix(&one.point).ok()?)));
+            let is_above = |one: &&Declared| [dir].into_iter().chain(&bound).any(|path| path.starts_with(&one.point));
+            let expected = declared.iter().filter(is_above).filter(|one| !(one.is_optional && is_in_use(dir)));
+            let expected = expected.map(|one| (one.point.clone(), one.file.clone()));
             let (point, source) = expected.chain(remembered).find(|(point, _)| is_absent(point))?;
             Some(format!(
                 "{} lacks its disk: nothing is mounted at {}, although {source} lists a disk there. Mount the disk, and start \
@@ -130,11 +149,19 @@ fn load(file: &Path) -> Remembered {
     rows(&read(file)).filter_map(|row| Some((unescape(row.first()?), unescape(row.get(1)?)))).collect()
 }
 
-/// Parses the format of `fstab`.
-fn parse_table(text: &str) -> Vec<(PathBuf, String)> {
-    let mounts =
-        rows(text).filter_map(|row| Some((unescape(row.get(1)?), (*row.get(2).unwrap_or(&"")).to_owned())));
-    mounts.filter(|(point, kind)| point.is_absolute() && kind != "autofs").collect()
+fn parse_fstab(text: &str) -> Vec<Declared> {
+    let declared = rows(text).filter_map(|row| {
+        let (source, point) = (unescape(row.first()?), unescape(row.get(1)?));
+        let has = |option| row.get(3).is_some_and(|options| options.split(',').any(|one| one == option));
+        let is_disk = point.is_absolute() && source != point && row.get(2) != Some(&"autofs");
+        is_disk.then(|| Declared {
+            point: resolve(&point),
+            file: FSTAB.into(),
+            bound: (has("bind") || has("rbind")).then(|| resolve(&source)),
+            is_optional: has("noauto"),
+        })
+    });
+    declared.collect()
 }
 
 /// Parses `mountinfo`. A directory that is bound onto itself, as systemd does with each one that a service may write, is no disk.
@@ -142,8 +169,9 @@ fn parse_mounted(text: &str) -> Vec<(PathBuf, String)> {
     let rows = Vec::from_iter(rows(text));
     let mounts = BTreeMap::from_iter(rows.iter().filter_map(|row| {
         let [id, parent, device, root, point, rest @ ..] = &row[..] else { return None };
+        // The options of the file system tell the subvolumes of one device apart.
         let kind = rest.iter().skip_while(|field| **field != "-").nth(1)?;
-        Some((*id, (*parent, *device, unescape(root), unescape(point), *kind)))
+        Some((*id, (*parent, (*device, *rest.last()?), unescape(root), unescape(point), *kind)))
     }));
     let disks = mounts.iter().filter(|(id, (parent, device, root, point, kind))| {
         let is_bound = mounts.get(parent).is_some_and(|(_, below, parent_root, parent_point, _)| {
@@ -195,7 +223,9 @@ mod tests {
         let without =
             Mounts { dirs: vec![dir.clone()], mounted: vec![system], memories: vec![memory.clone()] };
         assert_eq!(without.problem(&[]), None, "the first start");
-        assert!(without.problem(&[(point, FSTAB.into())]).unwrap().contains(FSTAB));
+        assert!(
+            without.problem(&parse_fstab(&format!("UUID=1 {} xfs", escape(&point)))).unwrap().contains(FSTAB)
+        );
         fs::create_dir_all(&dir).unwrap();
         fs::write(dir.join("meta.properties"), "").unwrap();
         with_disk.remember();
@@ -208,7 +238,8 @@ mod tests {
     #[test]
     fn declarations_are_read_as_the_system_does() {
         let table = "# /dev/sda /old ext4\r\n\nUUID=1\t/mnt/a\\040b/ xfs nofail 0 2\r\n/swap none swap\nsystemd-1 /auto autofs\n";
-        assert_eq!(parse_table(table), [(PathBuf::from("/mnt/a b"), "xfs".to_owned())]);
+        let table = parse_fstab(&format!("{table}/var /var none bind,nodev\n"));
+        assert_eq!(Vec::from_iter(table.iter().map(|one| one.point.as_path())), [Path::new("/mnt/a b")]);
         assert_eq!(parse_unit("[Mount]\n#Where=/old\nWhere = /mnt/a\r\n"), Some("/mnt/a".into()));
     }
 
@@ -226,7 +257,7 @@ mod tests {
         for _ in 0..1000 {
             let name = String::from_iter((0..8).map(|_| parts[rng.below(parts.len() as u64) as usize]));
             let path = Path::new("/").join(name);
-            assert_eq!(parse_table(&format!("disk {} xfs\n", escape(&path))), [(path, "xfs".to_owned())]);
+            assert_eq!(parse_fstab(&format!("disk {} xfs\n", escape(&path)))[0].point, path);
         }
     }
 }
