@@ -75,6 +75,12 @@ pub fn replaced_manifest(partition: PartitionId, tiered_epoch: u32, takeover: u6
     format!("{}.{takeover:016x}", manifest(partition, tiered_epoch))
 }
 
+/// The first manifest after the last takeover. It tells the earlier segments of its owner from those of others.
+#[must_use]
+pub fn first_manifest(partition: PartitionId, tiered_epoch: u32) -> String {
+    format!("{}.first", manifest(partition, tiered_epoch))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

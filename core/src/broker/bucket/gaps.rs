@@ -45,6 +45,22 @@ pub(in crate::broker) fn widen(content: &mut Rebuild, offsets: Range<Offset>, no
     }
 }
 
+/// Returns the base offset of the first segment that does not exist, and has records from `offset` on.
+pub(in crate::broker) async fn first_missing(
+    bucket: &Bucket,
+    owner: Owner,
+    content: &Rebuild,
+    offset: Offset,
+) -> Result<Option<Offset>, StoreError> {
+    let stored = StoredSegments::list(bucket, owner).await?;
+    for segment in content.segments.iter().filter(|segment| segment.end > offset) {
+        if !stored.has(segment, false, false).await? {
+            return Ok(Some(segment.base));
+        }
+    }
+    Ok(None)
+}
+
 /// As [`fill`], with the segments of the content's own writers.
 pub(in crate::broker) async fn fill_from_own(
     bucket: &Bucket,

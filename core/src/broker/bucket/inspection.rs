@@ -1,7 +1,8 @@
 //! Compares the manifest of a partition with its segments, and rebuilds it from them. It deletes and overwrites no segment.
 //!
 //! Only committed records are uploaded, and only at the end of the manifest. So the latest upload at an offset has its records,
-//! whether or not a manifest has listed it.
+//! whether or not a manifest has listed it. Only before a takeover may that be the upload of another owner, so a rebuild begins with the
+//! first manifest after it.
 
 use std::ops::Range;
 
@@ -85,31 +86,44 @@ impl Inspection {
         purpose: Purpose,
         now_ms: i64,
     ) -> Result<Self, StoreError> {
-        let (log, version, fault) = read_manifest(bucket, owner, topic).await?;
+        let key = keys::manifest(owner.partition, owner.tiered_epoch);
+        let (mut log, version, fault) = read_manifest(bucket, &key, owner, topic).await?;
+        let (is_intact, mut has_base) = (version.is_some() && fault.is_none(), true);
+        if !is_intact {
+            match read_manifest(
+                bucket,
+                &keys::first_manifest(owner.partition, owner.tiered_epoch),
+                owner,
+                topic,
+            )
+            .await?
+            {
+                (first, Some(_), None) => log = first,
+                _ => has_base = false,
+            }
+        }
         let stored = StoredSegments::list(bucket, owner).await?;
-        let (mut content, is_intact) = (Rebuild::of(&log), version.is_some() && fault.is_none());
+        let mut content = Rebuild::of(&log);
         content.last_writer = content.last_writer.max(stored.last_writer);
         let untrimmed = content.untrimmed.take();
         if let Some(offsets) = untrimmed.clone() {
             gaps::widen(&mut content, offsets, now_ms);
         }
         let returned = gaps::fill(&mut content, &stored, now_ms).await?;
-        let (listed, mut missing) = (content.clone(), Vec::new());
-        for (at, segment) in listed.segments.iter().enumerate() {
-            // A new leader and a new replica need the index of the last one.
-            let is_last = at + 1 == listed.segments.len();
-            if !stored.has(segment, is_last, purpose == Purpose::Checksums).await? {
-                add_range(&mut missing, segment.base..segment.end);
-            }
+        let (listed, mut missing) = (content.clone(), find_missing(&content, &stored, purpose).await?);
+        let first_upload = if has_base { (log.revision().writer, log.settled_attempts()) } else { (0, 0) };
+        extend(&mut content, &mut missing, &stored, (first_upload, has_base), now_ms).await?;
+        if !is_intact {
+            // They may have expired.
+            trim_start(&mut content, &missing);
+            missing.retain(|range| range.end > content.log_start);
         }
-        let first_upload = if is_intact { (log.revision().writer, log.settled_attempts()) } else { (0, 0) };
-        extend(&mut content, &mut missing, &stored, (first_upload, is_intact), now_ms).await?;
         let added = content.segments.get(listed.segments.len()..).unwrap_or_default();
         let is_uploading = match added {
             _ if purpose == Purpose::Restore || !is_intact || added.is_empty() => false,
             [only] if only.writer == log.revision().writer => true,
             // A leader may have committed them during the listing.
-            _ => read_manifest(bucket, owner, topic).await?.1 != version,
+            _ => read_manifest(bucket, &key, owner, topic).await?.1 != version,
         };
         let is_missing = version.is_none() && !content.segments.is_empty();
         let mut faults = Vec::from_iter(fault.or(is_missing.then_some(Fault::Manifest("missing"))));
@@ -173,15 +187,15 @@ impl Inspection {
 /// Returns a log without segments for a manifest that is missing or damaged.
 async fn read_manifest(
     bucket: &Bucket,
+    key: &str,
     owner: Owner,
     topic: &str,
 ) -> Result<(RemoteLog, Option<Version>, Option<Fault>), StoreError> {
-    let (key, empty) =
-        (keys::manifest(owner.partition, owner.tiered_epoch), |start| RemoteLog::empty(owner, topic, start));
+    let empty = |start| RemoteLog::empty(owner, topic, start);
     let mut reads = 0;
     loop {
         reads += 1;
-        let object = match bucket.get(&key, OBJECT_BYTES_MAX).await {
+        let object = match bucket.get(key, OBJECT_BYTES_MAX).await {
             Err(error) if error.kind == StoreErrorKind::NotFound => {
                 return Ok((empty(Offset(0)), None, None));
             }
@@ -192,7 +206,7 @@ async fn read_manifest(
             other => {
                 let error =
                     other.err().unwrap_or(FormatError::Invalid("it is the manifest of another partition"));
-                (Offset(0), Err(LoadError::Format { key: key.clone(), error }))
+                (Offset(0), Err(LoadError::Format { key: key.to_owned(), error }))
             }
         };
         match loaded {
@@ -207,17 +221,33 @@ async fn read_manifest(
     }
 }
 
-/// Appends the segments of the uploads from `first` on. Unless the manifest `is_intact`, the lowest one begins the log.
+async fn find_missing(
+    content: &Rebuild,
+    stored: &StoredSegments<'_>,
+    purpose: Purpose,
+) -> Result<Vec<Range<Offset>>, StoreError> {
+    let mut missing = Vec::new();
+    for (at, segment) in content.segments.iter().enumerate() {
+        // A new leader and a new replica need the index of the last one.
+        let is_last = at + 1 == content.segments.len();
+        if !stored.has(segment, is_last, purpose == Purpose::Checksums).await? {
+            add_range(&mut missing, segment.base..segment.end);
+        }
+    }
+    Ok(missing)
+}
+
+/// Appends the segments of the uploads from `first` on. Unless the content `has_base`, the lowest one begins the log.
 async fn extend(
     content: &mut Rebuild,
     missing: &mut Vec<Range<Offset>>,
     stored: &StoredSegments<'_>,
-    (mut first, is_intact): (Upload, bool),
+    (mut first, has_base): (Upload, bool),
     now_ms: i64,
 ) -> Result<(), StoreError> {
     let listed = Vec::from_iter(stored.listed.iter().copied());
     for same_base in listed.chunk_by(|one, other| one.0 == other.0) {
-        let is_first = !is_intact && content.segments.is_empty();
+        let is_first = !has_base && content.segments.is_empty();
         let mut found = None;
         for place in same_base
             .iter()
@@ -261,8 +291,13 @@ async fn trim(
             content.segments.pop();
         }
     }
+    trim_start(content, missing);
+    Ok(())
+}
+
+fn trim_start(content: &mut Rebuild, missing: &[Range<Offset>]) {
+    let is_missing = |segment: &RemoteSegment| missing.iter().any(|range| range.contains(&segment.base));
     content.segments.drain(..content.segments.iter().take_while(|segment| is_missing(segment)).count());
     content.log_start =
         content.segments.first().map_or(content.log_start, |first| first.base.max(content.log_start));
-    Ok(())
 }

@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 
-use super::Bucket;
+use super::{
+    Bucket,
+    inspection::{Inspection, Purpose},
+};
 use crate::{
     broker::{
         bucket_restore::check_owner_has_stopped, cluster_test::client_identity,
@@ -15,7 +18,7 @@ use crate::{
     runtime::Runtime,
     tiered::{
         keys,
-        manifest::Rebuild,
+        manifest::{ObjectKind, Rebuild},
         ownership::{Challenge, Ownership},
     },
 };
@@ -128,6 +131,10 @@ async fn a_cluster_that_takes_the_bucket_back_continues_its_own_manifest() {
     lose_bucket(&cluster).await;
     let (mut other, place) = (Rebuild::of(&log), log.owner());
     other.segments[2].attempt += 1;
+    for kind in [ObjectKind::Log, ObjectKind::Meta] {
+        let [from, to] = [log.segments()[2], other.segments[2]].map(|segment| segment.name(kind).key(place));
+        memory.insert(&to, memory.objects()[&from].clone());
+    }
     let replaced = |takeover| keys::replaced_manifest(place.partition, place.tiered_epoch, takeover);
     let foreign = log.rebuilt(&other, 0).unwrap().0.with_takeover(7).encode();
     memory.insert(&replaced(0), log.encode());
@@ -135,6 +142,13 @@ async fn a_cluster_that_takes_the_bucket_back_continues_its_own_manifest() {
     cluster.set_config((BROKER, ""), "quorate.tiered.take.over", &token_text(7)).await;
     cluster.clock.sleep(SETTLED).await;
     assert_eq!((cluster.manifest().segments(), &memory.objects()[&replaced(7)]), (log.segments(), &foreign));
+
+    memory.remove(&cluster.manifest_key());
+    let runtime = Runtime { clock: cluster.clock.clone(), ..Runtime::real() };
+    let bucket = Bucket::standalone(cluster.bucket.clone(), &runtime);
+    let found = Inspection::of(&bucket, place, "orders", Purpose::Verification, 0).await.unwrap();
+    found.repair(&bucket, &runtime).await.unwrap();
+    assert_eq!(cluster.manifest().segments(), log.segments());
 }
 
 #[tokio::test(start_paused = true)]
@@ -148,4 +162,35 @@ async fn a_leader_leaves_an_older_manifest_to_the_repair() {
     cluster.write("d").await;
     cluster.reports(1, "bucket verify --repair").await;
     assert_eq!(cluster.bucket.memory.objects()[&key], older);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_that_takes_the_bucket_back_uploads_again_what_the_other_has_deleted() {
+    let cluster = TieredCluster::new(1, 1, &[]).await;
+    let offset = cluster.upload("a").await;
+    lose_bucket(&cluster).await;
+    let log = cluster.manifest();
+    cluster.bucket.memory.remove(&log.log_key(&log.segments()[0]));
+    cluster.set_config((BROKER, ""), "quorate.tiered.take.over", &token_text(7)).await;
+    cluster.clock.sleep(SETTLED).await;
+    let log = cluster.manifest();
+    assert!(
+        log.end() > offset && cluster.bucket.memory.objects().contains_key(&log.log_key(&log.segments()[0]))
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_does_not_fence_the_manifest_of_a_takeover_that_it_has_not_seen() {
+    let cluster = TieredCluster::new(1, 1, &[]).await;
+    cluster.upload("a").await;
+    cluster.set_config((BROKER, ""), "quorate.tiered.owner.timeout.ms", "600000").await;
+    cluster.clock.sleep(SETTLED).await;
+    let (mut other, key) = (owner(&cluster), cluster.manifest_key());
+    (other.token, other.takeover) = (7, 7);
+    let foreign = cluster.manifest().with_log_start(Offset(0)).with_takeover(7).encode();
+    cluster.bucket.memory.insert(keys::OWNER, other.to_object());
+    cluster.bucket.memory.insert(&key, foreign.clone());
+    cluster.write("b").await;
+    cluster.clock.sleep(SETTLED).await;
+    assert_eq!(cluster.bucket.memory.objects()[&key], foreign);
 }

@@ -14,12 +14,24 @@ use crate::{
     },
 };
 
+/// Checks that the bucket still has this `takeover`. A node learns of a later one only after seconds, and must not replace its manifests.
+pub(super) async fn confirm(bucket: &Bucket, takeover: u64) -> Result<(), Problem> {
+    match bucket.read_owner().await?.map(|stored| stored.content) {
+        None => Ok(()),
+        Some(Ok(owner)) if owner.takeover == takeover => Ok(()),
+        Some(_) => {
+            bucket.owner_changed();
+            Err(Problem::Replaced)
+        }
+    }
+}
+
 /// Returns the successor of `current` for the leader of `epoch`. Its pages are stored.
 pub(super) async fn successor(
     (bucket, runtime): (&Bucket, &Runtime),
     current: &RemoteLog,
     tiers: &Tiers,
-    epoch: LeaderEpoch,
+    (epoch, takeover): (LeaderEpoch, u64),
 ) -> Result<RemoteLog, Problem> {
     let owner = current.owner();
     let own = load::load(bucket, owner.partition, owner.tiered_epoch).await?;
@@ -34,10 +46,12 @@ pub(super) async fn successor(
     // A held leader may lack records of its own cluster, and takes the manifest as it is.
     if !tiers.is_recovering {
         let (end, now_ms) = (tiers.tiered_end.unwrap_or(tiers.local_start), runtime.clock.wall_ms());
-        let start = content.log_start;
+        // The other owner may have deleted segments that the log can upload again.
+        let missing = gaps::first_missing(bucket, owner, &content, tiers.local_start).await?;
+        let (start, end) = (content.log_start, missing.map_or(end, |base| base.min(end)));
         content.segments.retain(|segment| segment.base < end && start < end);
         if tiers.has_remote_only_records {
-            gaps::widen(&mut content, tiers.log_start..end, now_ms);
+            gaps::widen(&mut content, tiers.log_start..end.max(tiers.local_start), now_ms);
             gaps::fill_from_own(bucket, owner, &mut content, now_ms).await?;
             // The log uploads the others again.
             content.segments.pop_if(|last| gaps::is_gap(last) && last.base >= tiers.local_start);
@@ -53,5 +67,9 @@ pub(super) async fn successor(
     for (name, page) in pages {
         bucket.put(&name.key(owner), page, Condition::None).await?;
     }
-    Ok(rebuilt)
+    let first = rebuilt.with_takeover(takeover);
+    bucket
+        .put(&keys::first_manifest(owner.partition, owner.tiered_epoch), first.encode(), Condition::None)
+        .await?;
+    Ok(first)
 }

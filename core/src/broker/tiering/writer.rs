@@ -180,14 +180,15 @@ impl Writer {
         self.takeover = context.bucket.ownership().takeover;
         let (log, version) = self.stored(tiers).await?;
         let (runtime, previous) = (&context.node.runtime, version.map(|version| (log.revision(), version)));
+        if self.takeover != log.takeover() {
+            takeover::confirm(&context.bucket, self.takeover).await?;
+        }
         let fenced = if self.takeover == 0 || self.takeover == log.takeover() {
             let fenced = log.fenced(epoch, runtime.rng.next_u64())?;
             check_is_current(&log, tiers)?;
             fenced
         } else {
-            takeover::successor((&context.bucket, runtime), &log, tiers, epoch)
-                .await?
-                .with_takeover(self.takeover)
+            takeover::successor((&context.bucket, runtime), &log, tiers, (epoch, self.takeover)).await?
         };
         // The number of a writer returns if an older manifest is put back. Its keys must not.
         self.attempts = fenced.settled_attempts() + context.node.runtime.rng.below(1 << 30) as u32;
