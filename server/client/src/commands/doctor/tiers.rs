@@ -74,17 +74,14 @@ fn totals(nodes: &BTreeMap<i32, NodeTiers>) -> (TierUsage, u64, Option<u64>) {
 fn summary(nodes: &BTreeMap<i32, NodeTiers>) -> String {
     let (sum, topics, age) = totals(nodes);
     let backup = age.map(|age| format!(", the backup is {} old", duration(Duration::from_millis(age))));
+    let uploads = match nodes.values().any(|node| node.is_drill) {
+        true => "; this is a drill, which only reads the bucket".to_owned(),
+        false => format!(", upload lag {}{}", size(sum.lag_bytes), backup.unwrap_or_default()),
+    };
     format!(
-        "{} with {} in the bucket, upload lag {}{}{}{}",
+        "{} with {} in the bucket{uploads}{}",
         plural(topics, "tiered topic"),
         size(sum.remote_bytes),
-        size(sum.lag_bytes),
-        backup.unwrap_or_default(),
-        if nodes.values().any(|node| node.is_drill) {
-            "; this is a drill, which only reads the bucket"
-        } else {
-            ""
-        },
         match without_backup(nodes) {
             [] => String::new(),
             names => format!(
