@@ -231,6 +231,9 @@ impl State {
         };
         let retention = Retention { now_ms, age_ms_max, excess_bytes, is_local: true };
         let end = self.log.expired_end(self.log.start_offset(), self.high_watermark, retention)?;
+        if let Some(tiers) = self.tiers.as_mut().filter(|_| end > self.log.start_offset()) {
+            tiers.expired_end = end;
+        }
         let has_expired = end == self.log.end_offset() && self.first_pending() < end;
         let is_roll_due = (has_expired && trigger == Trigger::Interval) || self.is_roll_due(&tiers, now_ms);
         if is_roll_due

@@ -64,6 +64,8 @@ pub(super) struct ReplicaTiers {
     /// The log start offset and the end of the deletable records at the last request of a retention.
     pub(super) requested_retention: Option<(Offset, Offset)>,
     pub(super) is_retention_queued: bool,
+    /// The records below have left the local retention while this replica had them.
+    pub(super) expired_end: Offset,
 }
 
 impl ReplicaTiers {
@@ -106,6 +108,7 @@ impl Replica {
             (tiers, _) => {
                 *tiers = settings.map(|settings| {
                     Box::new(ReplicaTiers {
+                        expired_end: Offset(0),
                         is_frozen: unknown_epoch.is_some(),
                         settings,
                         since_ms: self.clock.wall_ms(),
@@ -165,24 +168,28 @@ impl Replica {
     /// the bucket, or was short of space, lacks them. Blocks.
     pub(crate) fn disable_conflict(&self) -> Option<String> {
         let mut state = self.state.lock();
-        let ReplicaTiers { settings, remote, .. } = *state.tiers.clone()?;
+        let ReplicaTiers { settings, remote, expired_end, .. } = *state.tiers.clone()?;
         let Ok(leader) = state.leading(LeaderEpoch::NONE) else {
             return Some("it has no leader that serves".to_owned());
         };
         let starts =
             Vec::from_iter(leader.local_starts().chain([(self.node, Some(state.log.start_offset()))]));
-        let kept = match &remote {
+        let start = match &remote {
             Some(remote) => {
                 let limits = (settings.local_retention_ms, settings.local_retention_bytes);
-                let start = state
-                    .retention_start(remote, limits, self.clock.wall_ms())
-                    .unwrap_or(state.log.log_start());
-                // Each replica deletes its own segments, which may end inside of this one.
-                remote.segment_of(start).map_or(start, |segment| segment.end.plus(-1).max(start))
+                state.retention_start(remote, limits, self.clock.wall_ms()).ok()
             }
             // Only the manifest shows which records have left the local retention.
-            None => state.log.log_start(),
+            None => None,
         };
+        // The end of the uploads lifts the local retention, and is no wish to keep what that has deleted.
+        let start = start
+            .max(settings.is_copy_disabled.then_some(expired_end))
+            .unwrap_or_default()
+            .max(state.log.log_start());
+        // Each replica deletes its own segments, which may end inside of this one.
+        let segment = remote.as_ref().and_then(|remote| remote.segment_of(start));
+        let kept = segment.map_or(start, |segment| segment.end.plus(-1).max(start));
         let has_uploads = state.log.tiered_end().is_none_or(|end| end > kept);
         starts.into_iter().find_map(|(node, start)| match start {
             None => has_uploads.then(|| format!("its replica on broker {node} is not in sync, and may lack records")),
