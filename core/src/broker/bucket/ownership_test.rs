@@ -178,19 +178,3 @@ async fn a_cluster_that_takes_the_bucket_back_uploads_again_what_the_other_has_d
         log.end() > offset && cluster.bucket.memory.objects().contains_key(&log.log_key(&log.segments()[0]))
     );
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_leader_does_not_fence_the_manifest_of_a_takeover_that_it_has_not_seen() {
-    let cluster = TieredCluster::new(1, 1, &[]).await;
-    cluster.upload("a").await;
-    cluster.set_config((BROKER, ""), "quorate.tiered.owner.timeout.ms", "600000").await;
-    cluster.clock.sleep(SETTLED).await;
-    let (mut other, key) = (owner(&cluster), cluster.manifest_key());
-    (other.token, other.takeover) = (7, 7);
-    let foreign = cluster.manifest().with_log_start(Offset(0)).with_takeover(7).encode();
-    cluster.bucket.memory.insert(keys::OWNER, other.to_object());
-    cluster.bucket.memory.insert(&key, foreign.clone());
-    cluster.write("b").await;
-    cluster.clock.sleep(SETTLED).await;
-    assert_eq!(cluster.bucket.memory.objects()[&key], foreign);
-}

@@ -73,3 +73,21 @@ pub(super) async fn successor(
         .await?;
     Ok(first)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::tiered::{memory::MemoryStore, ownership::Ownership};
+
+    #[tokio::test]
+    async fn only_the_takeover_in_the_bucket_is_confirmed() {
+        let (store, mut owner) = (Arc::new(MemoryStore::default()), Ownership::default());
+        owner.takeover = 7;
+        store.insert(keys::OWNER, owner.to_object());
+        let bucket = Bucket::standalone(store, &Runtime::real());
+        assert!(matches!(confirm(&bucket, 0).await, Err(Problem::Replaced)));
+        assert!(matches!(confirm(&bucket, 7).await, Ok(())));
+    }
+}
