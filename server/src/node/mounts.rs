@@ -169,8 +169,8 @@ fn parse_mounted(text: &str) -> Vec<(PathBuf, String)> {
     let rows = Vec::from_iter(rows(text));
     let mounts = BTreeMap::from_iter(rows.iter().filter_map(|row| {
         let [id, parent, device, root, point, rest @ ..] = &row[..] else { return None };
-        // The options of the file system tell the subvolumes of one device apart.
         let kind = rest.iter().skip_while(|field| **field != "-").nth(1)?;
+        // The options of the file system tell the subvolumes of one device apart.
         Some((*id, (*parent, (*device, *rest.last()?), unescape(root), unescape(point), *kind)))
     }));
     let disks = mounts.iter().filter(|(id, (parent, device, root, point, kind))| {

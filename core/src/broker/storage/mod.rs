@@ -45,11 +45,11 @@ pub(crate) struct Storage {
     pub(super) dirs: Arc<PartitionDirs>,
     pub(super) log_cleaner: LogCleaner,
     replicas: Arc<dyn Replicas>,
-    /// The losses of metadata at the last call of [`Self::record_reconciled`].
     /// The broker epoch of the previous run, in the log directories that work.
     pub(super) previous_epoch: Option<crate::ids::BrokerEpoch>,
     /// A log directory has gone offline.
     pub(super) went_offline: tokio::sync::Notify,
+    /// The losses of metadata at the last call of [`Self::record_reconciled`].
     reconciled_losses: AtomicU64,
 }
 

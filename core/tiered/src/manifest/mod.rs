@@ -1,4 +1,4 @@
-//! The manifest of a partition, which alone decides which records are in the bucket.
+//! The manifest of a partition, which lists its records in the bucket.
 //!
 //! ```text
 //!        log start                                                    tiered end

@@ -1,4 +1,4 @@
-//! A manifest that does not follow from its predecessor: after a repair, and after a takeover by the operator.
+//! A manifest that does not follow from its predecessor: after a repair, and after a takeover.
 
 use std::ops::Range;
 
