@@ -1,4 +1,4 @@
-//! Recovery of the log start offset. Its checkpoint has no checksum, and deletes the records below it.
+//! Recovery of the log start offset. Its checkpoint deletes the records below it, and that of an earlier release has no checksum.
 
 use std::io;
 

@@ -163,6 +163,7 @@ async fn a_file_of_a_log_directory_takes_nothing_out_of_service() {
         "recovery-point-offset-checkpoint",
         "replication-offset-checkpoint",
         "log-start-offset-checkpoint",
+        "quorate.log-start-offsets",
         ".kafka_cleanshutdown",
         "file-0",
         "gone-0.f00d-delete",

@@ -15,6 +15,7 @@ use std::{
 
 use parking_lot::Mutex;
 
+use super::log_start_copy;
 use crate::{
     ids::Offset,
     runtime::{Disk, is_path_error, read_file, replace_file},
@@ -72,6 +73,8 @@ struct File {
     current: Offsets,
     /// The content on disk.
     written: Offsets,
+    /// The file and its [copy](log_start_copy) may differ. `written` then has the partitions of both.
+    is_torn: bool,
 }
 
 /// The number of removals so far. A checkpoint that was collected before a removal may belong to the removed partition.
@@ -96,11 +99,35 @@ impl Checkpoints {
     pub(crate) fn load(&self) -> io::Result<()> {
         let mut state = self.state.lock();
         for (name, file) in state.files() {
-            file.current = read_offsets(&*self.disk, &self.dir.join(name))?;
-            file.written = file.current.clone();
+            *file = self.read(name)?;
         }
         state.removals += 1;
         Ok(())
+    }
+
+    fn read(&self, name: &str) -> io::Result<File> {
+        let path = self.dir.join(name);
+        let content = match read_file(&*self.disk, &path, FILE_BYTES_MAX) {
+            Ok(content) => content,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(File::default()),
+            Err(error) if is_path_error(&error) => return Ok(unread(&path, &error)),
+            Err(error) => return Err(error),
+        };
+        let offsets = str::from_utf8(&content).ok().and_then(decode);
+        let copy = match name {
+            LOG_STARTS => log_start_copy::load(&*self.disk, &self.dir, &content, FILE_BYTES_MAX)?,
+            _ => None,
+        };
+        let copy = copy.as_deref().and_then(decode);
+        let is_torn = name == LOG_STARTS && copy != offsets;
+        if is_torn && copy.is_some() {
+            tracing::info!(target: LOGGER, "{} is outdated or damaged: using {}", path.display(), log_start_copy::NAME);
+        }
+        let Some(current) = copy.or_else(|| offsets.clone()) else {
+            return Ok(unread(&path, &"damaged file"));
+        };
+        let written = offsets.into_iter().flatten().chain(current.clone()).collect();
+        Ok(File { current, written, is_torn })
     }
 
     pub(crate) fn get(&self, topic: &str, partition: i32) -> StoredCheckpoint {
@@ -180,10 +207,17 @@ impl Checkpoints {
 
     fn save(&self, state: &mut State) -> io::Result<()> {
         for (name, file) in state.files() {
-            if file.current != file.written {
-                replace_file(&*self.disk, &self.dir.join(name), encode(&file.current).as_bytes())?;
-                file.written = file.current.clone();
+            if file.current == file.written && !file.is_torn {
+                continue;
             }
+            let mut text = encode(&file.current);
+            if name == LOG_STARTS {
+                text = log_start_copy::store(&*self.disk, &self.dir, &text)?;
+                file.written.extend(file.current.clone());
+                file.is_torn = true;
+            }
+            replace_file(&*self.disk, &self.dir.join(name), text.as_bytes())?;
+            (file.written, file.is_torn) = (file.current.clone(), false);
         }
         Ok(())
     }
@@ -212,20 +246,9 @@ impl State {
     }
 }
 
-fn read_offsets(disk: &dyn Disk, path: &Path) -> io::Result<Offsets> {
-    let content = match read_file(disk, path, FILE_BYTES_MAX) {
-        Ok(content) => content,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Offsets::new()),
-        Err(error) if is_path_error(&error) => return Ok(unread(path, &error)),
-        Err(error) => return Err(error),
-    };
-    let offsets = std::str::from_utf8(&content).ok().and_then(decode);
-    Ok(offsets.unwrap_or_else(|| unread(path, &"damaged file")))
-}
-
-fn unread(path: &Path, problem: &dyn Display) -> Offsets {
+fn unread(path: &Path, problem: &dyn Display) -> File {
     tracing::warn!(target: LOGGER, "{}: {problem}; logs are recovered from their start", path.display());
-    Offsets::new()
+    File::default()
 }
 
 /// Kafka's format: version 0, the number of entries, one line per partition.
@@ -316,6 +339,47 @@ mod tests {
         );
         disk.crash(Crash::PowerLoss);
         assert_eq!(open(&disk).get("orders", 0), StoredCheckpoint::default());
+    }
+
+    /// Returns a disk with the log start offset 2, after `change` has replaced the content of a file.
+    fn changed(name: &str, change: impl Fn(&str) -> String) -> SimulatedDisk {
+        let (disk, path) = (disk(), Path::new(DIR).join(name));
+        let checkpoints = open(&disk);
+        assert!(checkpoints.write(checkpoints.removals(), &checkpoint(0, 40)).unwrap());
+        let text = String::from_utf8(read_file(&disk, &path, 1000).unwrap()).unwrap();
+        assert_ne!(change(&text), text);
+        replace_file(&disk, &path, change(&text).as_bytes()).unwrap();
+        disk
+    }
+
+    #[tokio::test]
+    async fn a_wrong_log_start_in_the_checkpoint_or_its_copy_is_not_used_and_is_corrected() {
+        for name in [LOG_STARTS, log_start_copy::NAME] {
+            for wrong in [" 0 30", " 0 0", " 1 2", " 0 x"] {
+                let disk = changed(name, |text| text.replace(" 0 2", wrong));
+                let checkpoints = open(&disk);
+                assert_eq!(checkpoints.get("orders", 0).log_start, Some(Offset(2)), "{name}:{wrong}");
+                assert!(checkpoints.write(checkpoints.removals(), &checkpoint(0, 40)).unwrap());
+                let text = read_file(&disk, &Path::new(DIR).join(name), 1000).unwrap();
+                assert!(text.ends_with(b"0\n01\norders 0 2\n"), "{name}:{wrong}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn the_log_start_that_an_earlier_release_has_written_replaces_the_copy() {
+        for (text, start) in [("0\n1\norders 0 30\n", Some(Offset(30))), ("0\n0\n", None)] {
+            let disk = changed(LOG_STARTS, |_| text.to_owned());
+            assert_eq!(open(&disk).get("orders", 0).log_start, start);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_partition_that_only_one_of_the_two_files_has_is_removed_from_both() {
+        let disk = changed(LOG_STARTS, |text| text.replace("orders", "events"));
+        open(&disk).remove_durably(&[("events".into(), 0)]).unwrap();
+        disk.remove_file(&Path::new(DIR).join(log_start_copy::NAME)).unwrap();
+        assert!(!open(&disk).contains("events", 0));
     }
 
     proptest! {
