@@ -192,23 +192,51 @@ async fn a_sole_replica_without_its_files_waits_for_the_manifest() {
     assert_eq!(tiered.leader().append_as_leader(&batch("e"), Acks::All).unwrap().base_offset, Offset(4));
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_copy_keeps_the_epochs_of_its_source_and_follows_its_start_past_the_bucket() {
-    let mut tiered = Tiered::new();
+fn apply_as_copy(tiered: &Tiered) {
     let mirror = PartitionMirror { state: Some(MirrorState::Mirroring), ..PartitionMirror::default() };
-    tiered.bench.state.leader_epoch.0 = EPOCH_DISTANCE;
     tiered
         .replicas
         .iter()
         .for_each(|replica| replica.apply_with_mirror(&tiered.state, mirror, broker_epoch_of));
+}
+
+fn tiered_copy() -> Tiered {
+    let mut tiered = Tiered::new();
+    tiered.bench.state.leader_epoch.0 = EPOCH_DISTANCE;
+    apply_as_copy(&tiered);
     tiered.configure(|settings, _| settings.log.retention_bytes = Some(0));
     tiered.attach().unwrap();
-    let copy = |tiered: &Tiered, offset: i64, source_start: i64| {
-        let mut batch = batch("copied");
-        quorate_protocol::batch::patch_position(&mut batch, Offset(offset), LeaderEpoch(5)).unwrap();
-        let position = tiered.leader().mirror_position().unwrap();
-        tiered.leader().append_mirrored(&position, &batch, Offset(source_start)).unwrap();
-    };
+    tiered
+}
+
+fn copy(tiered: &Tiered, offset: i64, source_start: i64) {
+    let mut batch = batch("copied");
+    quorate_protocol::batch::patch_position(&mut batch, Offset(offset), LeaderEpoch(5)).unwrap();
+    let position = tiered.leader().mirror_position().unwrap();
+    tiered.leader().append_mirrored(&position, &batch, Offset(source_start)).unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_is_added_to_a_copy_continues_after_its_start_from_the_bucket() {
+    let mut tiered = tiered_copy();
+    copy(&tiered, 0, 0);
+    tiered.segment(&[]).await;
+    tiered.tier().await;
+    tiered.erase(NODES[2]);
+    tiered.bench.state.isr.truncate(2);
+    for count in [2, 3] {
+        tiered.bench.state.replicas = NODES[..count].into();
+        tiered.bench.state.partition_epoch.0 += 1;
+        apply_as_copy(&tiered);
+    }
+    copy(&tiered, 1, 0);
+    tiered.replicate(&NODES).await;
+    assert_eq!(tiered.offsets(NODES[2]), [0, 1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_keeps_the_epochs_of_its_source_and_follows_its_start_past_the_bucket() {
+    let mut tiered = tiered_copy();
     for (offset, source_start) in [(0, 0), (1, 0), (2, 1)] {
         copy(&tiered, offset, source_start);
         tiered.segment(&[]).await;

@@ -31,7 +31,7 @@ impl State {
     pub(super) fn comparable_end(&self, reader: &Reader) -> Offset {
         match (&self.role, reader) {
             (Role::Leader(leader), Reader::Replica { node, committed_end, .. })
-                if self.mirror.is_mirroring() && leader.follower_end(*node).is_none() =>
+                if self.mirror.is_mirroring() && !leader.has_fetched(*node) =>
             {
                 leader.epoch_start().max(committed_end.map_or(Offset(0), |committed| committed.end))
             }

@@ -264,6 +264,9 @@ impl Replica {
         }
         // The caller reads the bucket for a consumer. A follower gets an error from `exchange_tiers`.
         if query.from < state.log.start_offset() {
+            if let (Role::Leader(leader), Reader::Replica { node, .. }) = (&mut state.role, &query.reader) {
+                leader.record_remote_fetch(*node);
+            }
             return Ok((LogReadResult { has_more: true, ..result }, None));
         }
         let mut below = isolation.end(result.high_watermark, result.last_stable);
