@@ -31,7 +31,7 @@ pub(super) fn load(
         return Ok(None);
     }
     let content = match read_file(disk, &dir.join(NAME), bytes_max) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound || is_path_error(&error) => return Ok(None),
+        Err(error) if is_path_error(&error) => return Ok(None),
         content => content?,
     };
     let parts = str::from_utf8(&content).ok().and_then(|text| text.split_once('\n'));
