@@ -156,6 +156,14 @@ impl bucket::VerifyingNode for NodeContext {
     fn current_epoch(&self) -> Option<Epoch> {
         self.has_current_image().then(|| self.image().epoch)
     }
+
+    fn compared_endpoints(&self) -> Option<Vec<Endpoint>> {
+        let own =
+            self.image().brokers.get(&self.id()).filter(|own| own.incarnation == self.incarnation).cloned();
+        let is_compared =
+            self.config.roles.broker && self.value(keys::QUORATE_TIERED_OWNER_ADDRESS_CHECK_ENABLE);
+        is_compared.then(|| own.map(|own| own.endpoints.clone()).unwrap_or_default())
+    }
 }
 
 impl NodeContext {

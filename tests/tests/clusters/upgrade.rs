@@ -167,6 +167,8 @@ fn check_tiered_topic(cluster: &Cluster) {
     assert_eq!(client(cluster, "consume tiered --max 3 --follow", ""), "remote-0 remote-1 local");
     assert_ne!(offset("earliest-local"), "tiered:0:0\n");
     client(cluster, "produce tiered", "new");
+    // The release has run at other ports.
+    succeed(cluster, "config set quorate.tiered.take.over=0000000000000000", "");
     wait_for("the upload", Duration::from_mins(1), || {
         (offset("latest-tiered") == "tiered:0:3\n").then_some(())
     });

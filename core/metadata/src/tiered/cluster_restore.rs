@@ -15,7 +15,7 @@ use crate::{
     diff::{self, TopicChange},
     generation,
     generation::Generation,
-    image::{Image, Topic},
+    image::{Endpoint, Image, Topic},
     internal_topics::is_internal,
     recovery::{self, GENERATIONS_SINCE_BACKUP, NewLog, RecoveryError},
     restore::EPOCH_GAP,
@@ -56,8 +56,12 @@ pub fn needs_backup(before: &Image, after: &Image) -> bool {
         || before.group_configs != after.group_configs
         || before.client_metrics_configs != after.client_metrics_configs
         || before.reassignments != after.reassignments
-        || !before.brokers.keys().eq(after.brokers.keys())
+        || !endpoints(before).eq(endpoints(after))
         || diff::topics(before, after).any(has_changed)
+}
+
+fn endpoints(image: &Image) -> impl Iterator<Item = (&NodeId, &Vec<Endpoint>)> {
+    image.brokers.iter().map(|(node, broker)| (node, &broker.endpoints))
 }
 
 /// Returns the image without SCRAM users, delegation tokens and secret configs, and their number. A cluster that starts from it

@@ -38,8 +38,8 @@ pub(super) enum Finding {
     Unclaimed,
     /// The store is unsuitable, or not this cluster's.
     Wrong(String),
-    /// The active controller has yet to write the object `owner`.
-    Unproven,
+    /// The active controller has yet to write the object `owner`, which has this token; 0 if it is missing or damaged.
+    Unproven(u64),
     /// A copy of this cluster owns the bucket, with this token.
     Rival(u64),
     /// A request has failed, which does not revoke an earlier verification.
@@ -90,7 +90,7 @@ impl Owner {
         match self.tokens.contains(&stored.token) {
             true if is_proven => Ok(()),
             false if self.losses <= stored.losses => Err(Finding::Rival(stored.token)),
-            _ => Err(Finding::Unproven),
+            _ => Err(Finding::Unproven(stored.token)),
         }
     }
 
@@ -138,7 +138,7 @@ impl Finding {
 
     /// The time for which a finding must last before it is reported. This node's image may be older than the bucket.
     pub(super) fn report_delay(&self) -> Duration {
-        Duration::from_secs(if matches!(self, Self::Unclaimed | Self::Unproven) { 15 } else { 2 })
+        Duration::from_secs(if matches!(self, Self::Unclaimed | Self::Unproven(_)) { 15 } else { 2 })
     }
 
     pub(super) fn message(&self, location: &str) -> String {
@@ -148,9 +148,12 @@ impl Finding {
                  of the cluster",
                 QUORATE_TIERED_URL.name
             ),
-            Self::Unproven => format!(
+            Self::Unproven(token) => format!(
                 "the active controller has not confirmed yet that this cluster owns {location}: check that a controller is active, \
-                 that it runs Quorate 0.4.0 or later, and that it can write to the bucket"
+                 that it runs Quorate 0.4.0 or later, and that it can write to the bucket. If all brokers have new addresses, \
+                 this cluster counts as a copy. If it is none, run 'quorate config set {}={}'",
+                QUORATE_TIERED_TAKE_OVER.name,
+                ownership::token_text(*token)
             ),
             Self::Rival(token) => format!(
                 "{location} is owned by a restore or a copy of this cluster, so this one only reads it. To make this one the \

@@ -1,5 +1,6 @@
 //! The object store of a node, with timeouts, retries, limits and counters, and the verification that it is this cluster's.
 
+pub(super) mod addresses;
 pub(super) mod backups;
 mod finding;
 pub(super) mod gaps;

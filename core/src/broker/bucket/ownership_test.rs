@@ -1,6 +1,6 @@
 //! A simulated cluster beside other owners of its bucket.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 
@@ -13,10 +13,11 @@ use crate::{
         bucket_restore::check_owner_has_stopped, cluster_test::client_identity,
         replication::replication_test::delete, tiering::testing::TieredCluster,
     },
-    ids::Offset,
-    metadata::{configs::resource_type::BROKER, tiered::ownership::token_text},
+    ids::{NodeId, Offset},
+    metadata::{backup, configs::resource_type::BROKER, snapshot, tiered::ownership::token_text},
     runtime::Runtime,
     tiered::{
+        backup::MetadataBackup,
         keys,
         manifest::{ObjectKind, Rebuild},
         ownership::{Challenge, Ownership},
@@ -100,6 +101,62 @@ async fn a_restore_is_refused_while_the_owner_runs() {
     assert!(refusal.contains("--drill"), "{refusal}");
     cluster.kill(1);
     check_owner_has_stopped(&bucket, &runtime).await.unwrap();
+}
+
+/// Returns a killed cluster whose bucket was last used at another address.
+async fn copy_of_a_stopped_owner() -> TieredCluster {
+    let mut cluster = TieredCluster::new(1, 1, &[]).await;
+    cluster.upload("a").await;
+    cluster.kill(1);
+    let memory = &cluster.bucket.memory;
+    let mut stored = MetadataBackup::decode(&memory.objects()[keys::METADATA_BACKUP]).unwrap();
+    let mut image = backup::decode(&stored.file).unwrap().image;
+    let broker = Arc::make_mut(Arc::make_mut(&mut image).brokers.get_mut(&NodeId(1)).unwrap());
+    broker.endpoints[0].host = "production".to_owned();
+    stored.file = backup::encode(&snapshot::encode(image), 0).into();
+    memory.insert(keys::METADATA_BACKUP, stored.to_object());
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_at_new_addresses_changes_nothing_in_its_bucket_without_its_operator() {
+    for (is_earlier_release, is_checked) in [(false, true), (true, true), (false, false), (true, false)] {
+        let mut cluster = copy_of_a_stopped_owner().await;
+        let token = token_text(if is_earlier_release { 0 } else { owner(&cluster).token });
+        if is_earlier_release {
+            cluster.bucket.memory.remove(keys::OWNER);
+        }
+        let before = objects(&cluster);
+        cluster.start(1).await;
+        cluster.clock.sleep(SETTLED).await;
+        let offset = cluster.write("b").await;
+        cluster.clock.sleep(SETTLED).await;
+        assert_eq!(objects(&cluster), before);
+        let problem = cluster.broker(1).bucket_problem().unwrap();
+        assert!(problem.contains(&format!("quorate.tiered.take.over={token}")), "{problem}");
+
+        let (key, value) = match is_checked {
+            true => ("quorate.tiered.take.over", token.as_str()),
+            false => ("quorate.tiered.owner.address.check.enable", "false"),
+        };
+        cluster.set_config((BROKER, ""), key, value).await;
+        cluster.uploaded(offset).await;
+        cluster.kill(1);
+        cluster.start(1).await;
+        cluster.clock.sleep(SETTLED).await;
+        cluster.upload("c").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_that_is_upgraded_at_its_addresses_becomes_the_owner() {
+    let mut cluster = with_remote_records().await;
+    cluster.kill(1);
+    cluster.bucket.memory.remove(keys::OWNER);
+    cluster.start(1).await;
+    cluster.clock.sleep(SETTLED).await;
+    cluster.upload("d").await;
+    assert_ne!(owner(&cluster).token, 0);
 }
 
 /// Returns a cluster whose three records are only in the bucket.

@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 
 use super::{
     Bucket,
+    addresses::OwnerAddresses,
     finding::{Finding, Found, Owner},
     ownership::READS_PER_TIMEOUT,
     probe,
@@ -18,7 +19,7 @@ use super::{
 };
 use crate::{
     ids::{Epoch, NodeId},
-    metadata::{Image, tiered::BucketClaim},
+    metadata::{Image, image::Endpoint, tiered::BucketClaim},
     runtime::{Backoff, Moment, Runtime, watch},
     tiered::{
         envelope::FormatError,
@@ -38,6 +39,8 @@ pub(in crate::broker) trait VerifyingNode: Sync {
     fn owner_timeout(&self) -> Duration;
     /// Returns `None` until the image has caught up: one from the disk may have the epoch in which the disk was copied.
     fn current_epoch(&self) -> Option<Epoch>;
+    /// Returns the endpoints that this process has registered; `None` if it is no broker, or addresses are not compared.
+    fn compared_endpoints(&self) -> Option<Vec<Endpoint>>;
 }
 
 pub(super) struct Verification {
@@ -108,6 +111,12 @@ impl Bucket {
     /// Waits until [`Self::check`] succeeds.
     pub async fn checked(&self) {
         let _ = self.verification.state.subscribe().wait_for(|state| state.is_verified).await;
+    }
+
+    /// Also waits until the object `owner` names this cluster.
+    pub(in crate::broker) async fn proven(&self) {
+        let _ =
+            self.verification.state.subscribe().wait_for(|state| state.is_verified && state.is_proven).await;
     }
 
     /// As [`Self::check`], without the test of writes. So a bucket that is full or read-only still serves its records.
@@ -215,8 +224,15 @@ impl Bucket {
 
     /// Runs until the node stops.
     pub(in crate::broker) async fn verify(&self, id: NodeId, runtime: &Runtime, node: &dyn VerifyingNode) {
-        let verifier =
-            Verifier { bucket: self, runtime, node, key: keys::probe(id), verified_at: None, lasting: None };
+        let verifier = Verifier {
+            bucket: self,
+            runtime,
+            node,
+            key: keys::probe(id),
+            verified_at: None,
+            lasting: None,
+            addresses: OwnerAddresses::default(),
+        };
         tokio::select! { biased;
             () = runtime.tasks.stopping() => {}
             () = verifier.run() => {}
@@ -238,6 +254,7 @@ struct Verifier<'a> {
     /// The time of the last verification of all objects, unless one has failed since or the image has changed.
     verified_at: Option<Moment>,
     lasting: Option<Lasting>,
+    addresses: OwnerAddresses,
 }
 
 /// Consecutive findings of one kind.
@@ -317,7 +334,7 @@ impl Verifier<'_> {
         compared
     }
 
-    async fn examine_ownership(&self, owner: &Owner) -> Result<(), Finding> {
+    async fn examine_ownership(&mut self, owner: &Owner) -> Result<(), Finding> {
         let (bucket, node) = (self.bucket, self.node);
         let stored = match self.read(keys::OWNER).await?.map(|object| Ownership::from_object(&object?.bytes))
         {
@@ -325,8 +342,15 @@ impl Verifier<'_> {
             None => None,
             Some(Ok(stored)) => Some(stored),
             // The damage may be that of one response. The active controller replaces the object otherwise.
-            Some(Err(_)) => return Err(Finding::Unproven),
+            Some(Err(_)) => return Err(Finding::Unproven(0)),
         };
+        if stored.is_none()
+            && bucket.check().is_err()
+            && let Some(endpoints) = node.compared_endpoints()
+            && !self.addresses.admit((bucket, self.runtime), &endpoints, owner.losses).await?
+        {
+            return Err(Finding::Unproven(0));
+        }
         let is_current = |stored: Ownership| node.current_epoch() == Some(Epoch(stored.epoch));
         let is_proven = stored.is_some_and(|stored| bucket.is_proven() || is_current(stored));
         if let Some(Err(finding)) = stored.map(|stored| owner.compare_owner(&stored, is_proven)) {

@@ -57,6 +57,11 @@ keys! {
     /// The group coordinators that have imported their offsets in a drill. They set it themselves.
     QUORATE_TIERED_DRILL_IMPORTS: String = key("quorate.tiered.drill.imports", List(&[]), Some(""), ClusterOnly);
 
+    /// Takes a cluster for a copy if all its brokers start at new advertised addresses. It then writes to the bucket only after
+    /// quorate.tiered.take.over. Set it to false if the addresses change at each start.
+    QUORATE_TIERED_OWNER_ADDRESS_CHECK_ENABLE: bool =
+        key("quorate.tiered.owner.address.check.enable", Boolean, Some("true"), ClusterWide);
+
     /// Time within which the cluster that owns the bucket answers another one, in milliseconds. A restore waits that long, and so do
     /// the uploads after all nodes have restarted. Each node reads the bucket four times in this time.
     QUORATE_TIERED_OWNER_TIMEOUT_MS: Duration =
@@ -71,7 +76,7 @@ keys! {
     QUORATE_TIERED_SWEEP_INTERVAL_MS: Duration =
         key("quorate.tiered.sweep.interval.ms", Long(100, i64::MAX), Some("86400000"), ClusterWide);
 
-    /// Takes the bucket from a stopped copy of this cluster. The value is the token in the warning about that copy.
+    /// Takes the bucket from a stopped copy of this cluster, or keeps it at new addresses. The value is the token in the warning.
     QUORATE_TIERED_TAKE_OVER: String = key("quorate.tiered.take.over", Text, Some(""), ClusterOnly);
 
     /// Time for which a deleted topic stays in the bucket, and can be restored, in milliseconds.

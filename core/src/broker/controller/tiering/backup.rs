@@ -34,7 +34,7 @@ async fn back_up(context: &Context<'_>) {
     loop {
         let mut failures = 0;
         let (mut covered, bytes) = loop {
-            context.bucket.checked().await;
+            context.bucket.proven().await;
             let image = node.image_arc();
             match upload(context, &duty, &image, &mut version).await {
                 Ok(bytes) => break (image, bytes),

@@ -2,19 +2,22 @@
 //!
 //! A cluster may replace the owner if it has the owner's token, if it has recovered from a loss since, or if its operator has
 //! requested that. An answer to its claim voids all three, so a copy cannot wait for a later outage of the owner. Silence is no
-//! proof either: an owner that has been running takes the bucket back from a copy whose claim it has missed.
+//! proof either: an owner that has been running takes the bucket back from a copy whose claim it has missed, and
+//! a cluster at [other addresses](crate::broker::bucket::addresses) needs the request or the recovery.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use super::context::Context;
 use crate::{
     broker::bucket::{
+        addresses::OwnerAddresses,
         backups::{self, BackupError},
         ownership::{READS_PER_TIMEOUT, StoredOwner},
     },
     metadata::{
-        configs::keys::QUORATE_TIERED_OWNER_TIMEOUT_MS,
+        configs::keys::{QUORATE_TIERED_OWNER_ADDRESS_CHECK_ENABLE, QUORATE_TIERED_OWNER_TIMEOUT_MS},
         generation,
+        image::BrokerRegistration,
         tiered::ownership::{add_token, is_drill, last_takeover, record_takeover, takes_over, tokens},
     },
     runtime::Moment,
@@ -40,10 +43,14 @@ struct Keeper<'a> {
     pending: Option<u64>,
     /// The time at which this controller has last reported itself, or has read the report of another cluster.
     reported_at: Option<Moment>,
+    addresses: OwnerAddresses,
 }
 
 pub(super) async fn run(context: &Context<'_>) {
-    let (node, mut keeper) = (context.node, Keeper { context, pending: None, reported_at: None });
+    let (node, mut keeper) = (
+        context.node,
+        Keeper { context, pending: None, reported_at: None, addresses: OwnerAddresses::default() },
+    );
     loop {
         if let Err(error) = keeper.step().await {
             tracing::debug!(%error, "the owner of the bucket is not confirmed");
@@ -95,6 +102,9 @@ impl Keeper<'_> {
 
     /// An earlier release has recorded a restore only in the backup of the metadata.
     async fn create(&mut self) -> Result<(), BackupError> {
+        if self.may_be_copy(0).await? {
+            return Ok(());
+        }
         let backup = backups::find(self.context.bucket, keys::METADATA_BACKUP).await?;
         let stored = backup.and_then(|object| MetadataBackup::decode(&object.bytes).ok());
         let mut owner = self.context.bucket.ownership();
@@ -137,6 +147,7 @@ impl Keeper<'_> {
             let is_answered = bucket.is_answered(&stored, self.timeout(), &node.runtime).await?;
             // The damage may have been that of one response.
             if is_answered
+                || self.may_be_copy(owner.token).await?
                 || (stored.content.is_err() && bucket.read_owner().await?.as_ref() != Some(&stored))
             {
                 return Ok(());
@@ -160,6 +171,32 @@ impl Keeper<'_> {
             );
         }
         Ok(())
+    }
+
+    /// Returns whether no running broker has an address of the owner with this token, and no takeover is requested.
+    async fn may_be_copy(&mut self, token: u64) -> Result<bool, BackupError> {
+        let (Context { server, node, bucket, .. }, image) = (self.context, self.context.node.image_arc());
+        if takes_over(&image, token) || !node.value(QUORATE_TIERED_OWNER_ADDRESS_CHECK_ENABLE) {
+            return Ok(false);
+        }
+        let mut running = Vec::new();
+        if let Some(controller) = server.active.load_full() {
+            for (id, session) in &controller.liveness.lock().sessions {
+                // The image of a copy has the registrations of the original, which send no heartbeats.
+                let is_running = |broker: &&Arc<BrokerRegistration>| {
+                    broker.epoch == session.epoch && !session.connection_refused
+                };
+                running.extend(
+                    image
+                        .brokers
+                        .get(id)
+                        .filter(is_running)
+                        .into_iter()
+                        .flat_map(|broker| broker.endpoints.clone()),
+                );
+            }
+        }
+        Ok(!self.addresses.admit((bucket, &node.runtime), &running, generation::losses(&image)).await?)
     }
 
     async fn answer(&mut self, mut owner: Ownership, version: Version) -> Result<(), BackupError> {

@@ -1,0 +1,63 @@
+//! Tells a cluster that has restarted from a copy of its disks, while the owner of the bucket does not answer or is of an earlier
+//! release. Both have the same metadata, but a copy that runs beside its original needs other addresses.
+
+use std::{collections::BTreeSet, net::IpAddr, time::Duration};
+
+use super::{Bucket, backups::find};
+use crate::{
+    metadata::{Image, backup, image::Endpoint},
+    runtime::{Moment, Runtime},
+    tiered::{backup::MetadataBackup, keys, store::StoreError},
+};
+
+/// Limits the downloads of the backup. A new broker finds its address before it reports a problem.
+const READ_INTERVAL: Duration = Duration::from_secs(10);
+
+type Addresses = BTreeSet<(String, u16)>;
+
+/// The advertised addresses of the brokers in the owner's last backup of the metadata.
+#[derive(Default)]
+pub(in crate::broker) struct OwnerAddresses {
+    addresses: Addresses,
+    /// As [`MetadataBackup::losses`].
+    losses: u64,
+    read_at: Option<Moment>,
+}
+
+impl OwnerAddresses {
+    /// Returns whether one of the `running` endpoints has such an address. Also returns true without a readable backup, and for a
+    /// cluster whose `losses` show a recovery or a restore since then.
+    pub(in crate::broker) async fn admit(
+        &mut self,
+        (bucket, runtime): (&Bucket, &Runtime),
+        running: &[Endpoint],
+        losses: u64,
+    ) -> Result<bool, StoreError> {
+        let now = runtime.clock.now();
+        if self.read_at.is_none_or(|read_at| now.since(read_at) >= READ_INTERVAL) {
+            let object = find(bucket, keys::METADATA_BACKUP).await?;
+            let decode = move || {
+                let stored = MetadataBackup::decode(&object?.bytes).ok()?;
+                Some((addresses(&backup::decode(&stored.file).ok()?.image), stored.losses))
+            };
+            let Some(decoded) = runtime.tasks.run_blocking(decode).await else { return Ok(false) };
+            ((self.addresses, self.losses), self.read_at) = (decoded.unwrap_or_default(), Some(now));
+        }
+        let is_known = |endpoint: &Endpoint| self.addresses.contains(&address(endpoint));
+        Ok(self.addresses.is_empty() || losses > self.losses || running.iter().any(is_known))
+    }
+}
+
+/// A loopback address is the same on every machine, so it counts only in a cluster without others.
+fn addresses(image: &Image) -> Addresses {
+    let is_loopback = |(host, _): &(String, u16)| {
+        host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    };
+    let all = image.brokers.values().flat_map(|broker| &broker.endpoints).map(address);
+    let (loopback, others): (Addresses, Addresses) = all.partition(is_loopback);
+    if others.is_empty() { loopback } else { others }
+}
+
+fn address(endpoint: &Endpoint) -> (String, u16) {
+    (endpoint.host.to_ascii_lowercase(), endpoint.port)
+}
