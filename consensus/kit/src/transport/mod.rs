@@ -122,6 +122,18 @@ struct Members {
     membership: Membership,
     /// The index of the last change that this node has applied.
     at: LogIndex,
+    /// The endpoints in the memberships that had none in common with the configuration. If this cluster is a copy of the disks, they
+    /// are those of its original.
+    former: BTreeSet<(NodeId, String)>,
+}
+
+impl Members {
+    fn set(&mut self, membership: &Membership, at: LogIndex, configured: &BTreeMap<NodeId, String>) {
+        if membership.members().all(|(node, member)| configured.get(&node) != Some(&member.endpoint)) {
+            self.former.extend(membership.members().map(|(node, member)| (node, member.endpoint.clone())));
+        }
+        (self.membership, self.at) = (membership.clone(), at);
+    }
 }
 
 impl Transport {
@@ -159,7 +171,7 @@ impl Transport {
 
     /// Connects to the members as of the entry at `at`, and accepts messages from them only.
     pub fn set_members(&self, membership: &Membership, at: LogIndex) {
-        *self.0.members.lock() = Members { membership: membership.clone(), at };
+        self.0.members.lock().set(membership, at, &self.0.config.endpoints);
         let mut links = self.0.links.lock();
         let me = self.0.config.node;
         links.retain(|node, link| {
@@ -277,12 +289,13 @@ impl Transport {
 impl Inner {
     /// Returns the endpoints of a member in the order of connection attempts: the one in the log, the one in this node's
     /// configuration, the one in the member's own configuration. The endpoints of the initial cluster come from the
-    /// configuration of that time, so that the current configuration replaces them.
+    /// configuration of that time, so that the current configuration replaces them, and the [former](Members::former) ones too.
     fn endpoints(&self, node: NodeId) -> Vec<String> {
         let Some(member) = self.member(node) else { return Vec::new() };
         let configured = self.config.endpoints.get(&node).cloned();
         let initial = self.bootstrap.initial_cluster().map(|(_, initial)| initial.voters).unwrap_or_default();
-        let is_replaced = configured.is_some() && initial.get(&node) == Some(&member);
+        let is_former = self.members.lock().former.contains(&(node, member.endpoint.clone()));
+        let is_replaced = configured.is_some() && (is_former || initial.get(&node) == Some(&member));
         let inbound = self.inbound.lock();
         let own = inbound.get(&node).filter(|peer| peer.is_from(&member));
         let own = own.and_then(|peer| peer.endpoint.clone());

@@ -151,6 +151,23 @@ async fn a_response_to_an_unknown_member_uses_the_connection_that_it_has_opened(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_copy_of_the_disks_never_connects_to_the_voters_of_its_original() {
+    let network = Network::new();
+    let ([copy, _second, _third], original) = (network.cluster().await, network.runtime(9));
+    let mut connections = Network::incoming(&original);
+    let mut membership = copy.bootstrap.initial_cluster().unwrap().1;
+    membership.voters.values_mut().for_each(|member| member.endpoint = "n9:9000".to_owned());
+    // The second time, the log has the new endpoint of one voter.
+    for own in ["n9:9000", "n0:9000"] {
+        membership.voters.get_mut(&NodeId(0)).unwrap().endpoint = own.to_owned();
+        copy.transport.set_members(&Default::default(), LogIndex(1));
+        copy.transport.set_members(&membership, LogIndex(2));
+        network.clock.sleep(5 * SECOND).await;
+        assert!(connections.try_recv().is_err() && copy.transport.problems().is_empty(), "{own}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_peer_that_accepts_connections_and_never_responds_delays_no_other_peer() {
     let network = Network::new();
     let [first, second, mut third] = network.cluster().await;
