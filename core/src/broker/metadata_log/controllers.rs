@@ -78,22 +78,25 @@ pub(super) async fn describe_one(
     response.map_err(|_| format!("request to {endpoint} timed out"))?.map_err(|error| error.to_string())
 }
 
-/// The listeners of the other controllers in the configuration, the record, the backend and the image. Bootstrap servers
-/// have no id.
+/// The listeners of the other controllers in the configuration, the backend, the record and the image. Bootstrap servers
+/// have no id. A copy of the disks has recorded those of its original, so a list counts only if it has a known one.
 pub(super) fn endpoints(log: &MetadataLog, is_wanted: impl Fn(Option<NodeId>) -> bool) -> BTreeSet<String> {
     let Some(source) = log.current.backends.source() else { return BTreeSet::new() };
-    let recorded = log.current.record().map(|record| record.voters.clone()).unwrap_or_default();
-    let voters =
-        [log.node.config.voters.clone(), recorded, log.controller_listeners(log.consensus.status().voters)];
-    let active = log
-        .node
-        .image()
-        .controller
-        .as_ref()
-        .map(|active| (active.node, format!("{}:{}", active.host, active.port)));
-    let known = voters.into_iter().flatten().chain(active).map(|(node, endpoint)| (Some(node), endpoint));
-    let all = known.chain(source.bootstrap_servers().into_iter().map(|endpoint| (None, endpoint)));
-    all.filter(|(node, _)| *node != Some(log.node.id()) && is_wanted(*node))
-        .map(|(_, endpoint)| endpoint)
-        .collect()
+    let (node, is_current) = (&log.node, log.node.has_current_image());
+    let mut known =
+        Vec::from_iter(node.config.voters.iter().map(|(id, endpoint)| (Some(*id), endpoint.clone())));
+    known.extend(source.bootstrap_servers().into_iter().map(|endpoint| (None, endpoint)));
+    let current = log.controller_listeners(log.consensus.status().voters);
+    let first = log.current.record().map(|record| record.voters.clone()).unwrap_or_default();
+    // An observer has made this check itself.
+    for (voters, is_trusted) in [(current, is_current || !node.config.roles.controller), (first, false)] {
+        if is_trusted || known.iter().any(|(_, endpoint)| voters.values().any(|voter| voter == endpoint)) {
+            known.extend(voters.into_iter().map(|(id, endpoint)| (Some(id), endpoint)));
+        }
+    }
+    if let Some(active) = node.image().controller.as_ref().filter(|_| is_current) {
+        known.push((Some(active.node), format!("{}:{}", active.host, active.port)));
+    }
+    known.retain(|(id, _)| *id != Some(node.id()) && is_wanted(*id));
+    known.into_iter().map(|(_, endpoint)| endpoint).collect()
 }

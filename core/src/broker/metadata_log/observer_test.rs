@@ -7,6 +7,7 @@ use crate::{
         ControllerLocation,
         cluster_test::{SimulatedCluster, live},
         metadata_log::image_file,
+        storage::identity::observer_file,
     },
     ids::NodeId,
     runtime::simulated::Fault,
@@ -48,6 +49,27 @@ async fn an_observer_learns_and_remembers_voters_that_its_file_does_not_name() {
     cluster.until("the observer is fenced", |image| live(image) == 2).await;
     cluster.start(5).await;
     cluster.until("it finds the others", |image| live(image) == 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_observer_remembers_its_voters_unless_its_file_has_been_changed_to_others_alone() {
+    let mut cluster = SimulatedCluster::of_three().await;
+    cluster.start(5).await;
+    cluster.until("the observer is in", |image| live(image) == 4).await;
+    // Its configuration names node 1 alone, which is none of the recorded voters.
+    cluster.kill(1);
+    cluster.kill(5);
+    let file = observer_file::path("/meta/data".as_ref(), None);
+    let mut unchanged = observer_file::load(&cluster.disks[&5], &file).unwrap().unwrap();
+    unchanged.voters.remove(&NodeId(1));
+    for (configured, brokers) in [(unchanged.voters.clone(), 2), (unchanged.configured.clone(), 3)] {
+        let observed = observer_file::Observed { configured, ..unchanged.clone() };
+        observer_file::store(&cluster.disks[&5], &file, Some(&observed)).unwrap();
+        cluster.start(5).await;
+        cluster.clock.sleep(Duration::from_secs(30)).await;
+        assert_eq!(live(&cluster.broker(2).image()), brokers);
+        cluster.kill(5);
+    }
 }
 
 #[tokio::test(start_paused = true)]

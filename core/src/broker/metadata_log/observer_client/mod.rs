@@ -29,7 +29,7 @@ use quorate_protocol::{
 use uuid::Uuid;
 
 use crate::{
-    broker::storage::identity::observer_file::{Voters, load, path},
+    broker::storage::identity::observer_file::{Observed, Voters, load, path},
     ids::{BrokerEpoch, DirectoryId, Epoch, LogIndex, NodeId},
     metadata::generation::Generation,
     runtime::{Moment, Runtime, watch},
@@ -99,23 +99,38 @@ impl Observer {
         path(&self.dir, self.generation.as_ref())
     }
 
-    fn load(&self) -> Result<Option<Voters>, StartError> {
+    fn load(&self) -> Result<Option<Observed>, StartError> {
         let loaded = load(self.runtime.disk.as_ref(), &self.path());
         loaded.map_err(|error| {
             StartError::Storage(format!("the observer file in {}: {error}", self.dir.display()))
         })
     }
 
+    /// Returns the voters in the observer file or in the record of the generation, unless the configuration has been changed to
+    /// other controllers alone. This node may then be a copy of the disks, and would replace its original at those voters.
+    fn known_voters(&self, recorded: Option<&Observed>) -> Voters {
+        let (voters, is_unchanged) = match recorded.filter(|recorded| !recorded.voters.is_empty()) {
+            Some(recorded) => (recorded.voters.clone(), recorded.configured == self.configured),
+            // A node that is only a broker has just received the record.
+            None => (
+                self.generation.as_ref().map(|record| record.voters.clone()).unwrap_or_default(),
+                !self.configured.contains_key(&self.hello.node),
+            ),
+        };
+        let has_configured = voters.values().any(|voter| self.configured.values().any(|one| one == voter));
+        if is_unchanged || has_configured { voters } else { Voters::new() }
+    }
+
     /// Starts the observer. It connects to the voters once [`ConsensusHandle::committed`] is read.
     pub(crate) fn start_observing(self, log_id: Option<LogId>) -> Result<Arc<ObserverHandle>, StartError> {
         let (recorded, path) = (self.load()?, self.path());
-        let (generation, initial) = self.generation.map(|record| (record.id, record.voters)).unzip();
+        let generation = self.generation.as_ref().map(|record| record.id);
         let status = Status { backend: "observer", log_id, is_observer: true, ..Status::default() };
         let not_contacted = |node: &NodeId| (*node, "not contacted yet".to_owned());
         let state = State {
             status,
             contact: None,
-            voters: recorded.clone().filter(|voters| !voters.is_empty()).or(initial).unwrap_or_default(),
+            voters: self.known_voters(recorded.as_ref()),
             problems: self.configured.keys().map(not_contacted).collect(),
             next_voter: 0,
             observed: LogIndex(0),
@@ -347,13 +362,22 @@ impl Shared {
 
     fn update_voters(&self, voters: &Voters) {
         let mut state = self.state.lock();
-        if voters.is_empty() || state.voters == *voters {
+        if voters.is_empty() {
             return;
         }
-        state.voters.clone_from(voters);
-        state.problems.retain(|node, _| voters.contains_key(node));
-        let file = &self.file.current;
-        file.send_if_modified(|current| current.as_mut().map(|current| current.clone_from(voters)).is_some());
+        if state.voters != *voters {
+            state.voters.clone_from(voters);
+            state.problems.retain(|node, _| voters.contains_key(node));
+        }
+        let is_outdated =
+            |file: &&mut Observed| (&file.voters, &file.configured) != (voters, &self.configured);
+        self.file.current.send_if_modified(|current| {
+            current.as_mut().filter(is_outdated).map(|file| *file = self.observed(voters)).is_some()
+        });
+    }
+
+    fn observed(&self, voters: &Voters) -> Observed {
+        Observed { voters: voters.clone(), configured: self.configured.clone() }
     }
 
     /// Creates the observer file before an entry up to `index` is applied. Waits for at most [`FILE_WRITE_TIMEOUT`].
@@ -364,7 +388,7 @@ impl Shared {
             let voters = &state.voters;
             self.file.current.send_if_modified(|current| {
                 let is_new = current.is_none();
-                current.get_or_insert_with(|| voters.clone());
+                current.get_or_insert_with(|| self.observed(voters));
                 is_new
             })
         };

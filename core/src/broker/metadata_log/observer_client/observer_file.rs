@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use crate::{
-    broker::storage::identity::observer_file::{Voters, store},
+    broker::storage::identity::observer_file::{Observed, store},
     runtime::{Runtime, watch},
 };
 
@@ -13,13 +13,13 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct ObserverFile {
     /// The content to write.
-    pub(super) current: watch::Sender<Option<Voters>>,
+    pub(super) current: watch::Sender<Option<Observed>>,
     /// The content on disk.
-    pub(super) written: watch::Sender<Option<Voters>>,
+    pub(super) written: watch::Sender<Option<Observed>>,
 }
 
 impl ObserverFile {
-    pub(super) fn new(written: Option<Voters>) -> Self {
+    pub(super) fn new(written: Option<Observed>) -> Self {
         Self { current: watch::Sender::new(written.clone()), written: watch::Sender::new(written) }
     }
 
@@ -57,7 +57,7 @@ impl ObserverFile {
 mod tests {
     use super::*;
     use crate::{
-        broker::storage::identity::observer_file::{load, path},
+        broker::storage::identity::observer_file::{Voters, load, path},
         ids::NodeId,
         runtime::{Clock, Rng, simulated::SimulatedDisk},
     };
@@ -72,8 +72,9 @@ mod tests {
         for voters in
             [Voters::new(), [(NodeId(0), "a:1".to_owned()), (NodeId(7), "[::1]:2".to_owned())].into()]
         {
-            store(&disk, file, Some(&voters)).unwrap();
-            assert_eq!(load(&disk, file).unwrap(), Some(voters));
+            let observed = Observed { voters, configured: [(NodeId(-2), "b:3".to_owned())].into() };
+            store(&disk, file, Some(&observed)).unwrap();
+            assert_eq!(load(&disk, file).unwrap(), Some(observed));
         }
         store(&disk, file, None).unwrap();
         store(&disk, file, None).unwrap();
