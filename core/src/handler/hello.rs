@@ -119,15 +119,17 @@ fn problem(
     if is_inter_broker { registered(handlers, hello.node, hello) } else { None }
 }
 
-/// Checks that the peer is the registered process of its node id. A registration that this node's image does not
-/// contain yet is accepted, as is an older one: the partition compares broker epochs.
+/// Checks that the peer is the registered process of its node id. A follower may have a registration that this node's image does
+/// not contain yet: the partition compares broker epochs. A peer that writes must wait, because it may belong to a copy of the cluster.
 fn registered(handlers: &Handlers, node: NodeId, hello: &HelloRequest) -> Option<(ErrorCode, String)> {
     if hello.broker_epoch == BrokerEpoch::NONE {
         return Some((ErrorCode::BROKER_ID_NOT_REGISTERED, format!("node {node} is not registered")));
     }
     let image = handlers.broker.image();
-    let own = image.brokers.get(&node)?;
-    let same = own.incarnation == hello.incarnation || own.epoch < hello.broker_epoch;
+    let may_be_later = hello.purpose == ConnectionPurpose::Replication;
+    let same = image.brokers.get(&node).map_or(may_be_later, |own| {
+        own.incarnation == hello.incarnation || (may_be_later && own.epoch < hello.broker_epoch)
+    });
     (!same).then(|| (ErrorCode::STALE_BROKER_EPOCH, format!("another process is registered as node {node}")))
 }
 
@@ -145,4 +147,31 @@ fn refused(request: &Request, message: String) -> Response {
         incarnation: Uuid::nil(),
     };
     request.respond_raw(&response, |buffer| response.encode(buffer))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::{
+        handler::testing::{Bench, Peer},
+        metadata::image::{DurabilityLevel, Image},
+    };
+
+    #[tokio::test]
+    async fn a_broker_whose_registration_is_unknown_may_fetch_and_may_not_write() {
+        let bench = Bench::new(DurabilityLevel::Replicated, &[1, 2]);
+        let hello =
+            async |node, purpose| Peer::connect(&bench.handlers, "INTERNAL").hello(node, purpose).await;
+        assert_eq!(hello(2, ConnectionPurpose::Transactions).await, ErrorCode::NONE);
+        let mut image = Image::clone(&bench.handlers.broker.image());
+        let earlier = Arc::make_mut(image.brokers.get_mut(&NodeId(2)).unwrap());
+        (earlier.epoch, earlier.incarnation) = (BrokerEpoch(1), Uuid::nil());
+        bench.handlers.broker.publish(Arc::new(image));
+        for node in [2, 3] {
+            assert_eq!(hello(node, ConnectionPurpose::Replication).await, ErrorCode::NONE);
+            assert_eq!(hello(node, ConnectionPurpose::Transactions).await, ErrorCode::STALE_BROKER_EPOCH);
+        }
+    }
 }
