@@ -122,14 +122,16 @@ struct Members {
     membership: Membership,
     /// The index of the last change that this node has applied.
     at: LogIndex,
-    /// The endpoints in the memberships that had none in common with the configuration. If this cluster is a copy of the disks, they
-    /// are those of its original.
+    /// The endpoints in the memberships with this node that had none in common with the configuration. If this cluster is a copy of
+    /// the disks, they are those of its original.
     former: BTreeSet<(NodeId, String)>,
 }
 
 impl Members {
-    fn set(&mut self, membership: &Membership, at: LogIndex, configured: &BTreeMap<NodeId, String>) {
-        if membership.members().all(|(node, member)| configured.get(&node) != Some(&member.endpoint)) {
+    fn set(&mut self, membership: &Membership, at: LogIndex, config: &TransportConfig) {
+        let differs =
+            |(node, member): (NodeId, &Member)| config.endpoints.get(&node) != Some(&member.endpoint);
+        if membership.member(config.node).is_some() && membership.members().all(differs) {
             self.former.extend(membership.members().map(|(node, member)| (node, member.endpoint.clone())));
         }
         (self.membership, self.at) = (membership.clone(), at);
@@ -171,7 +173,7 @@ impl Transport {
 
     /// Connects to the members as of the entry at `at`, and accepts messages from them only.
     pub fn set_members(&self, membership: &Membership, at: LogIndex) {
-        self.0.members.lock().set(membership, at, &self.0.config.endpoints);
+        self.0.members.lock().set(membership, at, &self.0.config);
         let mut links = self.0.links.lock();
         let me = self.0.config.node;
         links.retain(|node, link| {
@@ -263,7 +265,7 @@ impl Transport {
     }
 
     /// Returns a voter whose endpoint differs from the one in the membership. The new endpoint is the one in the voter's own
-    /// configuration, and a connection to it has succeeded.
+    /// configuration, and a connection to it has succeeded. If all voters have moved, it is the one in this node's configuration.
     #[must_use]
     pub fn moved_voter(&self) -> Option<(NodeId, String)> {
         let links = self.0.links.lock();
@@ -280,7 +282,11 @@ impl Transport {
             links.get(node)?.connected_at().filter(|endpoint| own.as_ref() == Some(endpoint))
         };
         members.membership.voters.iter().find_map(|(node, member)| {
-            let endpoint = connected_at(node, member).filter(|endpoint| *endpoint != member.endpoint)?;
+            let is_former = members.former.contains(&(*node, member.endpoint.clone()));
+            let configured = || self.0.config.endpoints.get(node).filter(|_| is_former).cloned();
+            let endpoint = connected_at(node, member)
+                .or_else(configured)
+                .filter(|endpoint| *endpoint != member.endpoint)?;
             Some((*node, endpoint))
         })
     }

@@ -168,6 +168,23 @@ async fn a_copy_of_the_disks_never_connects_to_the_voters_of_its_original() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_voters_of_a_copy_move_without_a_connection() {
+    let network = Network::new();
+    let mut membership = network.cluster().await[0].bootstrap.initial_cluster().unwrap().1;
+    let copy = network.node(7, &[1, 2, 7], "test").transport;
+    let own = membership.voters.remove(&NodeId(0)).unwrap();
+    membership.voters.insert(NodeId(7), own);
+    copy.set_members(&membership, LogIndex(1));
+    assert_eq!(copy.moved_voter(), None, "only this node has another endpoint");
+    membership.voters.values_mut().for_each(|member| member.endpoint = "original:9000".to_owned());
+    for node in [1, 2, 7] {
+        copy.set_members(&membership, LogIndex(2));
+        assert_eq!(copy.moved_voter(), Some((NodeId(node), format!("n{node}:9000"))));
+        membership.voters.get_mut(&NodeId(node)).unwrap().endpoint = format!("n{node}:9000");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_peer_that_accepts_connections_and_never_responds_delays_no_other_peer() {
     let network = Network::new();
     let [first, second, mut third] = network.cluster().await;

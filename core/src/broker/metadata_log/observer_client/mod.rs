@@ -108,7 +108,8 @@ impl Observer {
 
     /// Returns the voters in the observer file or in the record of the generation, unless the configuration has been changed to
     /// other controllers alone. This node may then be a copy of the disks, and would replace its original at those voters.
-    fn known_voters(&self, recorded: Option<&Observed>) -> Voters {
+    /// In that case, they are the second result.
+    fn known_voters(&self, recorded: Option<&Observed>) -> (Voters, Voters) {
         let (voters, is_unchanged) = match recorded.filter(|recorded| !recorded.voters.is_empty()) {
             Some(recorded) => (recorded.voters.clone(), recorded.configured == self.configured),
             // A node that is only a broker has just received the record.
@@ -118,19 +119,20 @@ impl Observer {
             ),
         };
         let has_configured = voters.values().any(|voter| self.configured.values().any(|one| one == voter));
-        if is_unchanged || has_configured { voters } else { Voters::new() }
+        if is_unchanged || has_configured { (voters, Voters::new()) } else { (Voters::new(), voters) }
     }
 
     /// Starts the observer. It connects to the voters once [`ConsensusHandle::committed`] is read.
     pub(crate) fn start_observing(self, log_id: Option<LogId>) -> Result<Arc<ObserverHandle>, StartError> {
         let (recorded, path) = (self.load()?, self.path());
         let generation = self.generation.as_ref().map(|record| record.id);
+        let (voters, former) = self.known_voters(recorded.as_ref());
         let status = Status { backend: "observer", log_id, is_observer: true, ..Status::default() };
         let not_contacted = |node: &NodeId| (*node, "not contacted yet".to_owned());
         let state = State {
             status,
             contact: None,
-            voters: self.known_voters(recorded.as_ref()),
+            voters,
             problems: self.configured.keys().map(not_contacted).collect(),
             next_voter: 0,
             observed: LogIndex(0),
@@ -141,6 +143,7 @@ impl Observer {
             runtime: runtime.clone(),
             hello,
             configured,
+            former,
             generation,
             state: Mutex::new(state),
             file: ObserverFile::new(recorded),
@@ -180,6 +183,8 @@ struct Shared {
     runtime: Runtime,
     hello: HelloRequest,
     configured: Voters,
+    /// The recorded voters that the configuration has replaced. The log has their endpoints until it has recorded the move.
+    former: Voters,
     generation: Option<Uuid>,
     state: Mutex<State>,
     file: ObserverFile,
@@ -365,6 +370,11 @@ impl Shared {
         if voters.is_empty() {
             return;
         }
+        let current = |(node, endpoint): (&NodeId, &String)| {
+            let configured = self.configured.get(node).filter(|_| self.former.get(node) == Some(endpoint));
+            (*node, configured.unwrap_or(endpoint).clone())
+        };
+        let voters = &Voters::from_iter(voters.iter().map(current));
         if state.voters != *voters {
             state.voters.clone_from(voters);
             state.problems.retain(|node, _| voters.contains_key(node));
