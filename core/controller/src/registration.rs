@@ -3,7 +3,7 @@
 
 use quorate_consensus::ids::{BrokerEpoch, DirectoryId, LogIndex, NodeId, PartitionId};
 use quorate_metadata::{
-    Command, Image,
+    Command, Image, Rejection,
     command::{FeatureRange, ListenerEndpoint, PartitionKey, RegisterBroker, ReplicaBitmap},
     image::{Endpoint, ProcessRoles},
     version::{self, MetadataVersion},
@@ -89,7 +89,7 @@ pub enum MissingDirectories {
 /// Returns the command that registers the broker.
 ///
 /// # Errors
-/// The broker belongs to another cluster, or does not support a feature of this one.
+/// The broker belongs to another cluster, does not support a feature of this one, or is running elsewhere.
 pub fn plan_registration(image: &Image, plan: &RegistrationPlan) -> Result<Command, RequestError> {
     let cluster = image.bootstrap.map(|bootstrap| quorate_consensus::ids::base64_id(bootstrap.cluster));
     if cluster.as_deref() != Some(&plan.cluster) {
@@ -115,6 +115,9 @@ pub fn plan_registration(image: &Image, plan: &RegistrationPlan) -> Result<Comma
             );
             return Err(RequestError::new(ErrorCode::UNSUPPORTED_VERSION, message));
         }
+    }
+    if runs_elsewhere(image, plan) {
+        return Err(Rejection::DuplicateBroker(plan.node).into());
     }
     let endpoint = |endpoint: &Endpoint| ListenerEndpoint {
         name: endpoint.listener.clone(),
@@ -151,12 +154,19 @@ pub fn plan_registration(image: &Image, plan: &RegistrationPlan) -> Result<Comma
     }))
 }
 
+/// Returns whether another process with this id is unfenced at other addresses. Equal directory ids do not show that it has exited,
+/// because a copy of its disks has them too.
+fn runs_elsewhere(image: &Image, plan: &RegistrationPlan) -> bool {
+    let is_reused =
+        |old: &Endpoint| plan.endpoints.iter().any(|new| (&new.host, new.port) == (&old.host, old.port));
+    image.brokers.get(&plan.node).is_some_and(|prior| {
+        !prior.fenced && prior.incarnation != plan.incarnation && !prior.endpoints.iter().any(is_reused)
+    })
+}
+
 #[cfg(test)]
 mod tests {
-    use quorate_metadata::{
-        Rejection,
-        testing::{TestMetadata, uuid},
-    };
+    use quorate_metadata::testing::{TestMetadata, uuid};
 
     use super::*;
 
@@ -175,18 +185,39 @@ mod tests {
         }
     }
 
-    /// Plans the registration of node 1 after the loss of a log directory.
-    fn after_loss(image: &Image, intact: Vec<PartitionId>) -> Command {
-        let plan = RegistrationPlan {
+    #[test]
+    fn a_copy_of_the_disks_at_other_addresses_does_not_replace_an_unfenced_broker() {
+        let mut metadata = TestMetadata::with_brokers(1, &[]);
+        let error = |image: &Image, shift| {
+            let prior = &image.brokers[&NodeId(1)];
+            let mut plan = RegistrationPlan { directories: prior.directories.clone(), ..restart(image) };
+            plan.endpoints.iter_mut().for_each(|endpoint| endpoint.port += shift);
+            plan_registration(image, &plan).err().map(|error| error.code)
+        };
+        assert_eq!(error(&metadata.image, 0), None);
+        assert_eq!(error(&metadata.image, 1), Some(ErrorCode::DUPLICATE_BROKER_REGISTRATION));
+        metadata.fence(1);
+        assert_eq!(error(&metadata.image, 1), None);
+    }
+
+    /// Returns the registration of a new process of node 1, at its addresses and with another log directory.
+    fn restart(image: &Image) -> RegistrationPlan {
+        RegistrationPlan {
             node: NodeId(1),
             cluster: quorate_consensus::ids::base64_id(image.bootstrap.unwrap().cluster),
             incarnation: uuid(1, 1, 9),
             directories: vec![DirectoryId(uuid(2, 1, 9))],
+            endpoints: image.brokers[&NodeId(1)].endpoints.clone(),
             roles: ProcessRoles { broker: true, controller: false },
             features: image.features.iter().map(|(name, level)| (name.to_string(), 0, *level)).collect(),
-            missing_directories: MissingDirectories::Lost { intact },
             ..RegistrationPlan::default()
-        };
+        }
+    }
+
+    /// Plans the registration of node 1 after the loss of a log directory.
+    fn after_loss(image: &Image, intact: Vec<PartitionId>) -> Command {
+        let plan =
+            RegistrationPlan { missing_directories: MissingDirectories::Lost { intact }, ..restart(image) };
         plan_registration(image, &plan).unwrap()
     }
 

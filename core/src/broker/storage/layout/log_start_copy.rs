@@ -38,6 +38,6 @@ pub(super) fn load(
     Ok(parts.filter(|(stored, copy)| *stored == checksum(copy)).map(|(_, copy)| copy.to_owned()))
 }
 
-fn checksum(text: &str) -> String {
+pub(super) fn checksum(text: &str) -> String {
     format!("{:08x}", crc_fast::crc32_iscsi(text.as_bytes()))
 }

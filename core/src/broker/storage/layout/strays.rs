@@ -8,6 +8,7 @@ use std::{
 
 use parking_lot::Mutex;
 
+use super::log_start_copy::checksum;
 use crate::{
     ids::{Offset, PartitionId},
     log::{
@@ -100,11 +101,34 @@ pub(crate) fn read_topic_name(disk: &dyn Disk, stray: &Path, start: &str) -> Opt
 
 /// Stores the log start offset in `dir`, so that an adoption returns no record that DeleteRecords has removed.
 pub(crate) fn keep_log_start(disk: &dyn Disk, dir: &Path, start: Offset) -> io::Result<()> {
-    replace_file(disk, &dir.join(LOG_START), start.0.to_string().as_bytes())
+    let offset = start.0.to_string();
+    replace_file(disk, &dir.join(LOG_START), format!("{offset} {}", checksum(&offset)).as_bytes())
 }
 
-/// Reads the offset that [`keep_log_start`] has stored.
+/// Reads the offset that [`keep_log_start`] has stored, unless it is damaged. Earlier releases wrote no checksum.
 pub(crate) fn read_log_start(disk: &dyn Disk, dir: &Path) -> Option<Offset> {
     let bytes = read_file(disk, &dir.join(LOG_START), 32).ok()?;
-    str::from_utf8(&bytes).ok()?.parse().ok().map(Offset)
+    let text = str::from_utf8(&bytes).ok()?;
+    let offset =
+        text.split_once(' ').map_or(Some(text), |(offset, sum)| (sum == checksum(offset)).then_some(offset));
+    offset?.parse().ok().map(Offset)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::{Clock, Rng, simulated::SimulatedDisk};
+
+    #[test]
+    fn a_log_start_with_a_wrong_digit_is_not_used() {
+        let (disk, dir) = (SimulatedDisk::new(Clock::system(), Rng::seeded(1)), Path::new("/"));
+        keep_log_start(&disk, dir, Offset(150)).unwrap();
+        let stored = String::from_utf8(read_file(&disk, &dir.join(LOG_START), 32).unwrap()).unwrap();
+        for (content, start) in
+            [(&*stored, Some(150)), (&stored.replacen('1', "9", 1), None), ("150", Some(150))]
+        {
+            replace_file(&disk, &dir.join(LOG_START), content.as_bytes()).unwrap();
+            assert_eq!(read_log_start(&disk, dir), start.map(Offset), "{content}");
+        }
+    }
 }
