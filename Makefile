@@ -57,6 +57,7 @@ test: ## also real clusters on every backend, conformance, real clients and the 
 # Each of these repeats a test of the other tiers with a further backend or further clients.
 LONG = test(/^(matrix::each_client|clients::clients_and_tools_work_on_etcd|group_histories::.*_on_etcd)/) \
 	| test(/^histories::no_.*_on_(etcd|openraft|the_raftrs_plugin)/) \
+	| test(/^copied_disks::.*_on_(openraft|the_raftrs_plugin)/) \
 	| test(/^transactions::copy_job::.*_on_(a_plugin|etcd|openraft)/) \
 	| test(/^outage::((etcd|library|openraft)::without_enough|etcd::etcd_may_fail|all_controllers_.*_on_openraft)/) \
 	| test(=the_oldest_etcd_passes_the_conformance_suite)

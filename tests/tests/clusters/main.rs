@@ -13,6 +13,7 @@ mod console;
 mod console_guards;
 mod console_outages;
 mod controller_tools;
+mod copied_disks;
 mod cordon;
 mod dev;
 mod disks;
