@@ -217,6 +217,10 @@ impl TopicPlanner<'_> {
     }
 
     /// Returns the effective value of a broker config.
+    pub(super) fn default_replication_factor(&self) -> usize {
+        self.settings().replication_factor
+    }
+
     fn settings(&self) -> TopicSettings {
         let values = Values::of_broker(self.image, self.node, self.file).trimmed();
         TopicSettings {

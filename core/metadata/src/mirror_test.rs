@@ -421,3 +421,31 @@ proptest! {
         prop_assert_eq!(matches_any(&[pattern], &name), matches_slowly(&pattern_chars, &name_chars));
     }
 }
+
+#[test]
+fn the_fence_of_a_deleted_topic_stays_recorded_until_its_name_is_copied_again() {
+    let (mut metadata, fence) = (with_copy(), Fence::new(true, false));
+    metadata.finalize_mirror_version();
+    metadata.alter_mirror(MirrorChange::SetFences(SetFences::new([(id("a"), Some(fence))]))).unwrap();
+    for state in [Stopped, Promoted] {
+        metadata.set_mirror_state("a", state, 0).unwrap();
+    }
+    metadata.accept(Command::DeleteTopic(DeleteTopic { topic: Some(id("a")) }));
+    assert_eq!(metadata.image.mirrors.mirrors[MIRROR].leftovers["a"].fence, fence);
+    Arc::make_mut(&mut Arc::make_mut(&mut metadata.image).mirrors).taken_ids.insert(topic_id("b"));
+    assert_eq!(snapshot::decode(&snapshot::encode(metadata.image.clone())).unwrap(), *metadata.image);
+
+    metadata.alter_mirror(MirrorChange::put(MirrorSpec::new(MIRROR), 1)).unwrap();
+    let copy = metadata.create_copy("a", &[&[1]], &[]);
+    assert_eq!(metadata.image.mirrors.topics[&copy].fence, Some(fence));
+    assert!(metadata.image.mirrors.mirrors[MIRROR].leftovers.is_empty());
+}
+
+#[test]
+fn waves_need_the_feature_because_earlier_releases_would_drop_them() {
+    let (mut metadata, mut spec) = (with_copy(), MirrorSpec::new(MIRROR));
+    spec.waves.push(Wave { topics: vec!["a".into()], from_ms: Some(1), ..Wave::default() });
+    assert_eq!(metadata.alter_mirror(MirrorChange::put(spec.clone(), 1)), Err(MirrorError::NoWaves.into()));
+    metadata.finalize_mirror_version();
+    metadata.alter_mirror(MirrorChange::put(spec, 1)).unwrap();
+}

@@ -23,6 +23,10 @@ pub const SHARE_VERSION: (&str, u32) = ("share.version", 2);
 /// Kafka's feature that enables streams groups (KIP-1071) at level 1.
 pub const STREAMS_VERSION: (&str, u32) = ("streams.version", 1);
 
+/// At level 1, a mirror has waves, records the configs that it has copied and its leftovers in the source, and gives copies the
+/// source's topic ids. An upgraded cluster finalizes it once it has a mirror, so that others can be rolled back.
+pub const MIRROR_VERSION: (&str, u32) = ("quorate.mirror.version", 1);
+
 /// Kafka's features that a cluster finalizes by itself, each with the metadata version from which all its nodes support it.
 pub const IMPLIED_FEATURES: &[(MetadataVersion, (&str, u32))] = &[
     (MetadataVersion::Transactions, TRANSACTION_VERSION),
@@ -36,6 +40,7 @@ pub const FEATURES: &[(&str, i16, i16)] = &[
     ("kraft.version", 0, 1),
     ("metadata.version", 7, 29),
     (FEATURE, MetadataVersion::Initial as i16, MetadataVersion::LATEST as i16),
+    (MIRROR_VERSION.0, 0, 1),
     (SHARE_VERSION.0, 0, 2),
     (STREAMS_VERSION.0, 0, 1),
     (TRANSACTION_VERSION.0, 0, 2),
@@ -152,6 +157,12 @@ pub fn has_dead_letters(image: &Image) -> bool {
 #[must_use]
 pub fn has_streams_groups(image: &Image) -> bool {
     has_feature(image, MetadataVersion::ShareGroups, STREAMS_VERSION)
+}
+
+/// Returns whether [`MIRROR_VERSION`] is finalized.
+#[must_use]
+pub fn has_mirror_version(image: &Image) -> bool {
+    has_feature(image, MetadataVersion::Mirrors, MIRROR_VERSION)
 }
 
 fn has_feature(image: &Image, since: MetadataVersion, (name, level): (&str, u32)) -> bool {

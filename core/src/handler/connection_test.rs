@@ -89,6 +89,7 @@ async fn api_versions_lists_the_dispatched_apis_without_internal_ones() {
                     "kraft.version",
                     "metadata.version",
                     "quorate.metadata.version",
+                    "quorate.mirror.version",
                     "share.version",
                     "streams.version",
                     "transaction.version"

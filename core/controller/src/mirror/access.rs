@@ -68,6 +68,41 @@ pub fn plan_acls(image: &Image, mirror: &Mirror, listed: &[AclCreation]) -> (Vec
     (creations.chain(deletions).collect(), notices)
 }
 
+/// Removes the ACLs of the cluster resource from `listed` if they could lock out the nodes or the operator, and returns the notice.
+/// The ACLs of other resources cannot: replication and the change of ACLs depend only on those of the cluster.
+pub fn withhold_cluster_acls(
+    image: &Image,
+    allows_everyone: bool,
+    listed: &mut Vec<AclCreation>,
+) -> Option<Notice> {
+    let is_of_cluster = |entry: &AclCreation| entry.resource_type == ResourceType::Cluster.code();
+    let vital = [Operation::All, Operation::Alter, Operation::ClusterAction, Operation::Describe];
+    let is_new_denial = |acl: Acl| {
+        acl.permission == PermissionType::Deny
+            && vital.contains(&acl.operation)
+            && !image.security.acls.contains(&acl)
+    };
+    let of_cluster = Vec::from_iter(listed.iter().filter(|entry| is_of_cluster(entry)));
+    let mut stored = of_cluster.iter().filter_map(|entry| acl(entry).ok().or_else(|| substitute(entry)));
+    let is_open = || {
+        allows_everyone && !image.security.acls.iter().any(|acl| acl.resource_type == ResourceType::Cluster)
+    };
+    let remedy = if stored.any(is_new_denial) {
+        "create those with DENY yourself, unless they concern the nodes or your own login"
+    } else if !of_cluster.is_empty() && is_open() {
+        "add the nodes and your own login to super.users, and create the first one yourself"
+    } else {
+        return None;
+    };
+    listed.retain(|entry| {
+        !is_of_cluster(entry) || acl(entry).is_ok_and(|acl| image.security.acls.contains(&acl))
+    });
+    let text = format!(
+        "the ACLs of the cluster are not copied, because they could lock out its nodes or its operator: {remedy}"
+    );
+    Some(Notice::new(NoticeKind::Access, "", text))
+}
+
 /// Returns whether a DENY and an ALLOW have a principal and a resource in common.
 fn overrides(deny: &Acl, allow: &Acl) -> bool {
     let is_for_all = |acl: &Acl| acl.principal == WILDCARD_PRINCIPAL;
@@ -164,8 +199,11 @@ impl<'a> Scope<'a> {
         let is_for_all = acl.principal == WILDCARD_PRINCIPAL && acl.host.as_str() == WILDCARD;
         let is_of_topic =
             acl.resource_type == ResourceType::Topic && acl.pattern_type == PatternType::Literal;
-        let topic = self.image.topic(&acl.name).filter(|_| is_for_all && is_of_topic);
-        let fence = topic.and_then(|topic| self.image.mirrors.topics.get(&topic.id)?.fence);
+        let fence =
+            self.image.topic(&acl.name).and_then(|topic| self.image.mirrors.topics.get(&topic.id)?.fence);
+        let fence = fence
+            .or_else(|| Some(self.mirror.leftovers.get(&acl.name)?.fence))
+            .filter(|_| is_for_all && is_of_topic);
         fence.is_some_and(|fence| match (acl.permission, acl.operation) {
             (PermissionType::Deny, Operation::Write) => fence.denies_write,
             (PermissionType::Allow, Operation::All) => fence.allows_all,

@@ -2,8 +2,14 @@ use std::collections::BTreeMap;
 
 use quorate_consensus::{ids::NodeId, runtime::Rng};
 use quorate_metadata::{
+    Command,
+    command::{ConfigChange, ConfigOperation, ConfigTarget, SetConfigs},
     configs::Configs,
-    mirror::{Fence, MirrorSpec, MirrorState, action::SetFences, command::MirrorChange},
+    mirror::{
+        EPOCH_DISTANCE, Fence, MirrorSpec, MirrorState,
+        action::{Remove, SetFences},
+        command::MirrorChange,
+    },
     security::{
         EntityName, Operation, PatternType, PermissionType, QuotaEntity, QuotaKey, Quotas, ResourceType,
     },
@@ -106,6 +112,68 @@ fn a_copy_gets_partitions_and_configs_until_nothing_differs() {
     assert!(conflict(&metadata.image, "other", "a").unwrap().contains("in mirror source"));
 }
 
+/// Plans and applies the creation or the update of a copy. Returns its configs, and the number of notices.
+fn follow(metadata: &mut TestMetadata, source: &SourceTopic) -> (Configs, usize) {
+    let (spec, copy) = (&metadata.image.mirrors.mirrors[MIRROR].spec, metadata.image.topic(&source.name));
+    let planned = plan(metadata, 1, |planner| match copy {
+        Some(copy) => plan_update(planner, copy, source),
+        None => plan_copy(planner, spec, source, None),
+    });
+    let (change, notices) = planned.unwrap();
+    change.into_iter().for_each(|change| drop(metadata.alter_mirror(change).unwrap()));
+    (Configs::clone(&metadata.topic(&source.name).configs), notices.len())
+}
+
+#[test]
+fn an_override_of_the_source_stays_one_and_a_change_here_is_not_reverted() {
+    let (mut metadata, week) = (mirrored(), "604800000");
+    metadata.finalize_mirror_version();
+    let retention = |value| configs(&[("retention.ms", value)]);
+    let mut source = SourceTopic::new("a1", None, vec![0], retention(week));
+    source.overrides.insert("retention.ms".into());
+    assert_eq!(follow(&mut metadata, &source), (retention(week), 0));
+    let change = ConfigChange {
+        name: "retention.ms".into(),
+        value: "-1".into(),
+        operation: ConfigOperation::Set.into(),
+    };
+    let target = Some(ConfigTarget::Topic(metadata.topic("a1").id.0.into()));
+    metadata.accept(Command::SetConfigs(SetConfigs { target, changes: vec![change] }));
+    for (there, here, notices) in [(week, "-1", 1), ("5", "-1", 1), ("-1", "-1", 0), ("7", "7", 0)] {
+        source.configs = retention(there);
+        assert_eq!(follow(&mut metadata, &source), (retention(here), notices), "{there}");
+    }
+}
+
+#[test]
+fn a_copy_has_the_replicas_of_its_source_as_far_as_there_are_brokers() {
+    let mut metadata = TestMetadata::with_brokers(3, &[]);
+    metadata.alter_mirror(MirrorChange::put(MirrorSpec::new(MIRROR), 1)).unwrap();
+    for (name, replicas, min_isr, expected) in
+        [("a", 3, "2", (3, true)), ("b", 5, "4", (3, false)), ("c", 1, "1", (1, false))]
+    {
+        let mut source = SourceTopic::new(name, None, vec![0], configs(&[("min.insync.replicas", min_isr)]));
+        source.replication_factor = replicas;
+        let has_minimum = follow(&mut metadata, &source).0 == source.configs;
+        assert_eq!((metadata.partition(name).replicas.len(), has_minimum), expected);
+    }
+}
+
+#[test]
+fn a_copy_takes_the_id_of_an_original_once() {
+    let (mut metadata, id) = (mirrored(), topic_id("in the source"));
+    let takes = |metadata: &mut TestMetadata, epoch| {
+        follow(metadata, &SourceTopic::new("a1", Some(id), vec![epoch], Configs::new()));
+        let (own, spec) = (metadata.topic("a1").id, metadata.image.mirrors.mirrors[MIRROR].spec.clone());
+        metadata.alter_mirror(MirrorChange::Remove(Remove::new(vec![own.0.into()], true))).unwrap();
+        metadata.alter_mirror(MirrorChange::put(spec, 1)).unwrap();
+        own == id
+    };
+    assert!(!takes(&mut metadata, 0), "an earlier release would not record it");
+    metadata.finalize_mirror_version();
+    assert_eq!([EPOCH_DISTANCE, 0, 0].map(|epoch| takes(&mut metadata, epoch)), [false, true, false]);
+}
+
 #[test]
 fn clients_neither_delete_nor_extend_a_copy() {
     let codes = |name: &str| {
@@ -147,6 +215,32 @@ fn copy(metadata: &mut TestMetadata, listed: &[AclCreation]) -> Vec<[usize; 2]> 
 
 fn stored(metadata: &TestMetadata) -> Vec<String> {
     metadata.image.security.acls.iter().map(|acl| format!("{} {}", acl.name, acl.principal)).collect()
+}
+
+#[test]
+fn acls_of_the_cluster_are_withheld_if_they_could_lock_out_the_nodes() {
+    for (allows_everyone, permission, operation, is_copied) in [
+        (false, PermissionType::Allow, Operation::Alter, true),
+        (false, PermissionType::Deny, Operation::Create, true),
+        (false, PermissionType::Deny, Operation::ClusterAction, false),
+        (true, PermissionType::Allow, Operation::Alter, false),
+    ] {
+        let of_cluster =
+            acl(permission, operation, "kafka-cluster").with_resource_type(ResourceType::Cluster.code());
+        let mut listed = vec![of_cluster, acl(PermissionType::Deny, Operation::All, "a")];
+        let notice = withhold_cluster_acls(&mirrored().image, allows_everyone, &mut listed);
+        assert_eq!((listed.len(), notice.is_none()), (1 + usize::from(is_copied), is_copied));
+    }
+}
+
+#[test]
+fn a_grant_that_was_deleted_here_is_not_copied_again() {
+    let mut metadata = mirrored();
+    metadata.finalize_mirror_version();
+    let listed = PermissionType::VALUES.map(|kind| acl(kind, Operation::Read, "a"));
+    copy(&mut metadata, &listed);
+    metadata.accept(Command::DeleteAcls(metadata.image.security.acls.iter().collect()));
+    assert_eq!(copy(&mut metadata, &listed), [[1, 0]]);
 }
 
 #[test]

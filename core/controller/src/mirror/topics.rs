@@ -1,21 +1,24 @@
 //! The creation of copies, and their further partitions and configs.
 
+use std::collections::BTreeSet;
+
 use quorate_consensus::ids::TopicId;
 use quorate_metadata::{
     Image,
     command::{ConfigEntry, ConfigOperation, CreateTopic},
     configs::{Configs, keys::QUORATE_LOG_CLEANUP_PAUSED},
+    cordon::is_cordoned,
     generation,
     image::Topic,
     mirror::{
-        MirrorSpec, Notice, NoticeKind,
+        CopiedConfigs, EPOCH_DISTANCE, MirrorSpec, Notice, NoticeKind,
         command::{MirrorChange, Original},
         epoch_above, matches_any,
     },
-    settings,
+    settings, version,
 };
 
-use super::{copied_configs, tiering_configs};
+use super::configs::{Merged, merge, min_isr_config, tiering_configs_if};
 use crate::{
     TopicPlanner, TopicRequest,
     topics::{PARTITIONS_MAX, assignment, check_name},
@@ -31,6 +34,10 @@ pub struct SourceTopic {
     pub leader_epochs: Vec<i32>,
     /// The effective values; empty if they were not read.
     pub configs: Configs,
+    /// The keys that the topic itself sets.
+    pub overrides: BTreeSet<String>,
+    /// 0 if it is unknown.
+    pub replication_factor: usize,
 }
 
 /// The change of one topic, if it needs one, and its configs that are not copied.
@@ -39,7 +46,7 @@ pub type TopicPlan = (Option<MirrorChange>, Vec<Notice>);
 impl SourceTopic {
     #[must_use]
     pub fn new(name: &str, id: Option<TopicId>, leader_epochs: Vec<i32>, configs: Configs) -> Self {
-        Self { name: name.to_owned(), id, leader_epochs, configs }
+        Self { name: name.to_owned(), id, leader_epochs, configs, ..Self::default() }
     }
 
     /// # Errors
@@ -100,22 +107,33 @@ pub fn plan_copy(
     let assignments = match replaced {
         Some(old) => planner.additional_partitions(old, 0, count, None),
         None => {
-            let factor = i16::try_from(spec.replication_factor).ok().filter(|factor| *factor > 0);
             let partitions = i32::try_from(count).unwrap_or(0);
-            let request = TopicRequest {
-                partitions,
-                replication_factor: factor.unwrap_or(-1),
-                ..TopicRequest::default()
-            };
-            planner.place(&request, PARTITIONS_MAX)
+            let replication_factor =
+                replication_factor(planner, spec, source.name.as_str(), source.replication_factor);
+            let replication_factor = i16::try_from(replication_factor).unwrap_or(i16::MAX);
+            planner.place(
+                &TopicRequest { partitions, replication_factor, ..TopicRequest::default() },
+                PARTITIONS_MAX,
+            )
         }
     };
-    let partitions = assignments.map_err(|error| error.message)?.iter().map(assignment).collect();
+    let assignments = assignments.map_err(|error| error.message)?;
     let mut configs = match replaced {
         Some(old) => Configs::clone(&old.configs),
-        None => tiering_configs(planner, spec, &source.configs),
+        None => {
+            let mut configs =
+                tiering_configs_if(planner, spec.options(&source.name).is_tiered, &source.configs);
+            configs.extend(min_isr_config(
+                planner,
+                &source.configs,
+                assignments.first().map_or(0, |nodes| nodes.len()),
+            ));
+            configs
+        }
     };
-    let (changes, rejected) = copied_configs(planner, &configs, &source.configs);
+    let before = replaced.and_then(|old| recorded_configs(planner.image, old));
+    let Merged { changes, rejected, copied } =
+        merge(planner, (&configs, before), (&source.configs, &source.overrides));
     for change in changes {
         match change.operation() {
             ConfigOperation::Delete => configs.remove(&change.name),
@@ -125,12 +143,39 @@ pub fn plan_copy(
     let configs = configs.into_iter().map(|(name, value)| ConfigEntry { name, value }).collect();
     let topic = CreateTopic {
         name: source.name.clone(),
-        topic: Some(planner.rng.uuid().into()),
-        partitions,
+        topic: Some(free_id(planner.image, source).map_or_else(|| planner.rng.uuid(), |id| id.0).into()),
+        partitions: assignments.iter().map(assignment).collect(),
         configs,
     };
-    let change = MirrorChange::create(topic, source.original()?, replaced.map(|old| old.id));
-    Ok((Some(change), notices(source, rejected)))
+    let original =
+        source.original()?.with_configs(version::has_mirror_version(planner.image).then_some(copied));
+    Ok((Some(MirrorChange::create(topic, original, replaced.map(|old| old.id))), notices(source, rejected)))
+}
+
+/// Returns the replication factor of a new copy of the topic `name`, which has `in_source` replicas there.
+#[must_use]
+pub fn replication_factor(
+    planner: &TopicPlanner<'_>,
+    spec: &MirrorSpec,
+    name: &str,
+    in_source: usize,
+) -> usize {
+    let brokers = planner.image.live_brokers().filter(|broker| !is_cordoned(planner.image, broker.node));
+    let requested = usize::try_from(spec.options(name).replication_factor).ok().filter(|factor| *factor > 0);
+    requested.unwrap_or_else(|| in_source.min(brokers.count()).max(planner.default_replication_factor()))
+}
+
+/// Returns the id of the source's topic, with which running clients continue, if no topic of this cluster can have had it. That is
+/// unknown after a loss of metadata. A topic with the leader epochs of a copy may have taken its id from this cluster.
+fn free_id(image: &Image, source: &SourceTopic) -> Option<TopicId> {
+    let is_known = version::has_mirror_version(image)
+        && generation::losses(image) == 0
+        && source.leader_epochs.iter().all(|epoch| *epoch < EPOCH_DISTANCE);
+    source.id.filter(|id| is_known && !image.topics.contains_key(id) && !image.mirrors.taken_ids.contains(id))
+}
+
+fn recorded_configs<'a>(image: &'a Image, topic: &Topic) -> Option<&'a CopiedConfigs> {
+    image.mirrors.topics.get(&topic.id)?.copied_configs.as_ref()
 }
 
 /// Plans the further partitions and the configs of a copy.
@@ -152,10 +197,18 @@ pub fn plan_update(
                 added.map_err(|error| error.message)?.iter().map(assignment).collect()
             }
         };
-    let (configs, rejected) = copied_configs(planner, &topic.configs, &source.configs);
-    let change = match partitions.is_empty() && configs.is_empty() {
+    let before = recorded_configs(planner.image, topic);
+    let Merged { changes, rejected, copied } =
+        merge(planner, (&topic.configs, before), (&source.configs, &source.overrides));
+    let copied = (version::has_mirror_version(planner.image) && before != Some(&copied)).then_some(copied);
+    let change = match partitions.is_empty() && changes.is_empty() && copied.is_none() {
         true => None,
-        false => Some(MirrorChange::update((topic.id, first), partitions, source.original()?, configs)),
+        false => Some(MirrorChange::update(
+            (topic.id, first),
+            partitions,
+            source.original()?.with_configs(copied),
+            changes,
+        )),
     };
     Ok((change, notices(source, rejected)))
 }

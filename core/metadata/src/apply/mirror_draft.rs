@@ -7,7 +7,8 @@ use quorate_consensus::ids::{PartitionId, TopicId};
 use super::outcome::Rejection;
 use crate::{
     image::Image,
-    mirror::{Halt, Mirror, MirrorError, MirrorState, MirroredPartition, MirroredTopic},
+    mirror::{Fence, Halt, Leftover, Mirror, MirrorError, MirrorState, MirroredPartition, MirroredTopic},
+    version,
 };
 
 pub(super) fn edit_mirror(draft: &mut Image, name: &str, edit: impl FnOnce(&mut Mirror)) {
@@ -48,8 +49,42 @@ pub(super) fn before_deletion(draft: &mut Image, id: TopicId) -> Result<(), Reje
     };
     draft.mirrors.check_deletion(topic)?;
     let (name, mirror) = (topic.name.clone(), mirrored.mirror.clone());
+    record_leftover(draft, id);
     // A full list of patterns does not prevent the deletion.
     exclude(draft, &mirror, &[name]).or(Ok(()))
+}
+
+/// Keeps the record of the changes in the source for a topic that leaves its mirror.
+pub(super) fn record_leftover(draft: &mut Image, id: TopicId) {
+    let found = draft.topics.get(&id).cloned().zip(draft.mirrors.topics.get(&id).cloned());
+    let Some((topic, mirrored)) = found.filter(|_| version::has_mirror_version(draft)) else { return };
+    edit_leftover(draft, &mirrored.mirror, &topic.name, |leftover| {
+        leftover.fence = mirrored.fence.unwrap_or(leftover.fence);
+        // The values of an earlier topic of this name are the original ones.
+        for (key, value) in mirrored.return_record.iter().flat_map(|record| &record.saved_configs) {
+            leftover.saved_configs.entry(key.clone()).or_insert_with(|| value.clone());
+        }
+    });
+}
+
+/// Gives a topic that joins a mirror the fence that an earlier one of its name has left in the source.
+pub(super) fn inherit_fence(draft: &mut Image, mirror: &str, id: TopicId) {
+    let Some(name) = draft.topics.get(&id).map(|topic| topic.name.clone()) else { return };
+    let mut fence = Fence::default();
+    edit_leftover(draft, mirror, &name, |leftover| fence = std::mem::take(&mut leftover.fence));
+    if fence != Fence::default() {
+        topic_mut(draft, id).fence = Some(fence);
+    }
+}
+
+fn edit_leftover(draft: &mut Image, mirror: &str, topic: &str, edit: impl FnOnce(&mut Leftover)) {
+    edit_mirror(draft, mirror, |mirror| {
+        let mut leftover = mirror.leftovers.remove(topic).unwrap_or_default();
+        edit(&mut leftover);
+        if leftover != Leftover::default() {
+            mirror.leftovers.insert(topic.to_owned(), leftover);
+        }
+    });
 }
 
 /// Keeps an earlier halt.

@@ -121,7 +121,7 @@ fn run(draft: &mut Image, command: Command) -> Result<CommandOutput, Rejection> 
             security::create_acls(security::of(draft)?, command)
         }
         Command::DeleteAcls(command) => {
-            mirrors::release_acls(draft, &command);
+            mirrors::release_deleted_acls(draft, &command);
             security::delete_acls(security::of(draft)?, command)
         }
         Command::AlterUsers(command) => security::alter_users(security::of(draft)?, command),

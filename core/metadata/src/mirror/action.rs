@@ -10,7 +10,7 @@ use crate::command::{Id, NoOp};
 pub struct MirrorRequest {
     #[prost(string, tag = "1")]
     pub mirror: String,
-    #[prost(oneof = "MirrorAction", tags = "2, 3, 4, 5, 6, 7, 8, 9, 16")]
+    #[prost(oneof = "MirrorAction", tags = "2, 3, 4, 5, 6, 7, 8, 9, 16, 17")]
     pub action: Option<MirrorAction>,
 }
 
@@ -40,6 +40,16 @@ pub enum MirrorAction {
     Remove(Remove),
     #[prost(message, tag = "16")]
     SetReturns(SetReturns),
+    /// Removes the records of [leftovers](super::Leftover) that were undone in the source.
+    #[prost(message, tag = "17")]
+    ForgetLeftovers(TopicNames),
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct TopicNames {
+    #[prost(string, repeated, tag = "1")]
+    pub topics: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -149,6 +159,13 @@ impl MirrorRequest {
     #[must_use]
     pub fn new(mirror: &str, action: MirrorAction) -> Self {
         Self { mirror: mirror.to_owned(), action: Some(action) }
+    }
+}
+
+impl TopicNames {
+    #[must_use]
+    pub fn new(topics: Vec<String>) -> Self {
+        Self { topics }
     }
 }
 

@@ -4,8 +4,8 @@ use prost::{Message, Oneof};
 use quorate_consensus::ids::TopicId;
 
 use super::{
-    MirrorSpec, Notice,
-    action::{Remove, Resume, SetFences, SetReturns, SetState},
+    CopiedConfigs, MirrorSpec, Notice,
+    action::{Remove, Resume, SetFences, SetReturns, SetState, TopicNames},
     events::PartitionEvents,
 };
 use crate::{
@@ -23,7 +23,7 @@ pub struct AlterMirror {
     /// The cluster that was read for the change; empty if none was. The command is rejected if the mirror has another one.
     #[prost(string, tag = "2")]
     pub source_cluster: String,
-    #[prost(oneof = "MirrorChange", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
+    #[prost(oneof = "MirrorChange", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16")]
     pub change: Option<MirrorChange>,
     /// The controller's time.
     #[prost(int64, tag = "15")]
@@ -57,6 +57,8 @@ pub enum MirrorChange {
     CopyAccess(CopyAccess),
     #[prost(message, tag = "14")]
     SetReturns(SetReturns),
+    #[prost(message, tag = "16")]
+    ForgetLeftovers(TopicNames),
 }
 
 /// Creates a mirror, or replaces its spec.
@@ -77,6 +79,9 @@ pub struct Original {
     /// The leader epochs of its partitions, in order of their index.
     #[prost(int32, repeated, tag = "2")]
     pub(crate) leader_epochs: Vec<i32>,
+    /// Replaces the record of the copy.
+    #[prost(message, optional, tag = "3")]
+    pub(crate) configs: Option<CopiedConfigs>,
 }
 
 /// Creates a mirroring topic.
@@ -137,7 +142,12 @@ pub struct CopyAccess {
 impl Original {
     #[must_use]
     pub fn new(id: Option<Id>, leader_epochs: Vec<i32>) -> Self {
-        Self { id, leader_epochs }
+        Self { id, leader_epochs, configs: None }
+    }
+
+    #[must_use]
+    pub fn with_configs(self, configs: Option<CopiedConfigs>) -> Self {
+        Self { configs, ..self }
     }
 }
 

@@ -67,6 +67,11 @@ impl AlterMirror {
                 let lines = topics.iter().map(|id| format!("removed topic {}{copies}", name(Some(*id))));
                 lines.chain(topics.is_empty().then(|| format!("deleted{copies}"))).collect()
             }
+            Some(MirrorChange::ForgetLeftovers(change)) => change
+                .topics
+                .iter()
+                .map(|topic| format!("removed the leftovers of topic {topic:?}"))
+                .collect(),
             Some(MirrorChange::SetNotices(change)) => vec![format!("notices {}", change.notices.len())],
             Some(MirrorChange::CopyAccess(change)) => describe_access(change),
         };

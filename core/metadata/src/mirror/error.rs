@@ -61,6 +61,11 @@ pub enum MirrorError {
     SourceEpoch(i32),
     #[error("another run of 'quorate mirror return' has taken over topic '{0}'")]
     LaterReturn(Arc<str>),
+    #[error(
+        "the topics of a mirror can have different options only with the feature quorate.mirror.version: upgrade all nodes, then \
+         run 'quorate feature upgrade'"
+    )]
+    NoWaves,
     /// The controller reads the source again.
     #[error("the mirror has changed while its source was read: repeat the command")]
     Outdated,

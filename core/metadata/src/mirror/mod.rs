@@ -8,24 +8,28 @@
 
 pub mod action;
 pub mod command;
+mod configs;
 mod describe;
 mod error;
 pub mod events;
 pub mod report;
 mod spec;
 mod topic;
+mod wave;
 
 use std::sync::Arc;
 
+pub use configs::{CopiedConfigs, is_local_config};
 pub use error::MirrorError;
 use imbl::{OrdMap, OrdSet};
 use prost::{Enumeration, Message};
 use quorate_consensus::ids::{PartitionId, TopicId};
 pub use spec::{MirrorSpec, check_name, matches_any};
 pub use topic::{
-    Fence, Halt, HaltReason, MirrorState, MirroredPartition, MirroredTopic, OffsetRange, Promotion,
+    Fence, Halt, HaltReason, Leftover, MirrorState, MirroredPartition, MirroredTopic, OffsetRange, Promotion,
     ReturnRecord, Truncation,
 };
+pub use wave::{Patterns, TopicOptions, Wave};
 
 use crate::{
     image::{Image, Topic},
@@ -50,6 +54,9 @@ pub struct MirrorMetadata {
     /// Brokers assign no producer id below this one, which the creation of a mirror raises: producers that move here keep the
     /// ids of their source.
     pub producer_id_min: i64,
+    /// The topic ids of sources that copies have taken. None is taken again: a stopped broker, a coordinator or the bucket may have
+    /// data of the deleted topic.
+    pub taken_ids: OrdSet<TopicId>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,6 +73,8 @@ pub struct Mirror {
     pub acls: OrdSet<Acl>,
     /// The quotas that the mirror has set. It may change those that still have these values.
     pub quotas: OrdMap<QuotaEntity, Quotas>,
+    /// By the name of the topic.
+    pub leftovers: OrdMap<String, Leftover>,
 }
 
 /// A difference from the source that the controller cannot remove. Its text is the same as long as its cause is.
@@ -159,7 +168,7 @@ impl MirrorMetadata {
         self.mirrors.values().any(|mirror| mirror.spec.selects_topic(name))
     }
 
-    /// Returns whether a mirror imports the offsets that `group` has in `topic` in its source.
+    /// As [`Image::imports`], but also true for a group that only another wave selects.
     #[must_use]
     pub fn imports(&self, topic: TopicId, group: &str) -> bool {
         let importing = self.topics.get(&topic).filter(|mirrored| mirrored.state().takes_imports());
@@ -197,6 +206,15 @@ impl MirrorMetadata {
 }
 
 impl Image {
+    /// Returns whether a mirror imports the offsets that `group` has in `topic` in its source.
+    #[must_use]
+    pub fn imports(&self, topic: &Topic, group: &str) -> bool {
+        let importing =
+            self.mirrors.topics.get(&topic.id).filter(|mirrored| mirrored.state().takes_imports());
+        let mirror = importing.and_then(|mirrored| self.mirrors.mirrors.get(mirrored.mirror.as_str()));
+        mirror.is_some_and(|mirror| mirror.spec.options(&topic.name).selects_group(group))
+    }
+
     /// Returns whether the ACL exists, and no mirror has created it.
     #[must_use]
     pub fn is_local_acl(&self, acl: &Acl) -> bool {

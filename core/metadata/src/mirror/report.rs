@@ -1,8 +1,10 @@
 //! The responses of one broker to DescribeMirrors and CheckMirror. A client combines those of all brokers.
 
+use std::collections::BTreeMap;
+
 use prost::{Enumeration, Message};
 
-use super::{MirrorSpec, MirroredTopic, Notice};
+use super::{Leftover, MirrorSpec, MirroredTopic, Notice};
 use crate::command::Id;
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -46,6 +48,9 @@ pub struct MirrorReport {
     pub catch_up_rate: i64,
     #[prost(message, required, tag = "9")]
     pub groups: GroupsReport,
+    /// By the name of the topic.
+    #[prost(btree_map = "string, message", tag = "10")]
+    pub leftovers: BTreeMap<String, Leftover>,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -149,6 +154,9 @@ pub struct CheckReport {
     pub groups: u32,
     #[prost(message, repeated, tag = "8")]
     pub findings: Vec<Finding>,
+    /// The source is known to have no authorizer.
+    #[prost(bool, tag = "9")]
+    pub lacks_authorizer: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]

@@ -2,6 +2,7 @@
 
 use prost::Message;
 
+use super::Wave;
 use crate::internal_topics::is_internal;
 
 const NAME_BYTES_MAX: usize = 64;
@@ -35,12 +36,15 @@ pub struct MirrorSpec {
     /// An empty partition begins with the batch of the first record from this time on; with 0, at the source's log start offset.
     #[prost(int64, tag = "7")]
     pub from_ms: i64,
-    /// 0 selects `default.replication.factor`.
+    /// 0 selects that of the source as far as there are brokers, and at least `default.replication.factor`.
     #[prost(int32, tag = "8")]
     pub replication_factor: i32,
     /// New copies are tiered unless they are compacted. Without it, those are whose source is.
     #[prost(bool, tag = "9")]
     pub is_tiered: bool,
+    /// They replace the groups, the start, the replication factor and the tiering for some topics: see [`MirrorSpec::options`].
+    #[prost(message, repeated, tag = "10")]
+    pub waves: Vec<Wave>,
 }
 
 impl MirrorSpec {
@@ -56,7 +60,8 @@ impl MirrorSpec {
     /// The violated rule.
     pub fn check(&self) -> Result<(), String> {
         check_name(&self.name)?;
-        let lists = [&self.topics, &self.excluded_topics, &self.groups];
+        let mut lists = vec![&self.topics, &self.excluded_topics];
+        lists.extend(self.group_patterns().chain(self.waves.iter().map(|wave| &wave.topics)));
         if lists.iter().any(|list| list.len() > PATTERNS_MAX) || self.encoded_len() > SPEC_BYTES_MAX {
             return Err(format!(
                 "a mirror has at most {PATTERNS_MAX} patterns in a list, and {SPEC_BYTES_MAX} bytes in all: combine names with '*'"
@@ -66,10 +71,12 @@ impl MirrorSpec {
         {
             return Err(format!("a pattern has 1 to {PATTERN_BYTES_MAX} bytes"));
         }
-        if !(0..=i16::MAX.into()).contains(&self.replication_factor) {
+        let mut factors =
+            self.waves.iter().filter_map(|wave| wave.replication_factor).chain([self.replication_factor]);
+        if factors.any(|factor| !(0..=i16::MAX.into()).contains(&factor)) {
             return Err(format!("the replication factor is at most {}, or 0 for the default", i16::MAX));
         }
-        if self.from_ms < 0 {
+        if self.waves.iter().filter_map(|wave| wave.from_ms).chain([self.from_ms]).any(i64::is_negative) {
             return Err("the time of the first record is before 1970".to_owned());
         }
         Ok(())
@@ -84,9 +91,10 @@ impl MirrorSpec {
             && !matches_any(&self.excluded_topics, name)
     }
 
+    /// Returns whether the offsets of a group are imported for some topics.
     #[must_use]
     pub fn selects_group(&self, name: &str) -> bool {
-        matches_any(&self.groups, name)
+        self.group_patterns().any(|patterns| matches_any(patterns, name))
     }
 }
 

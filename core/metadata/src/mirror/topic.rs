@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use prost::{Enumeration, Message};
-use quorate_consensus::ids::LeaderEpoch;
+use quorate_consensus::ids::{LeaderEpoch, ProducerId};
 
+use super::CopiedConfigs;
 use crate::command::Id;
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -42,6 +43,9 @@ pub struct MirroredTopic {
     /// The index of the entry with which the topic began to follow the source. Earlier commits of groups are outdated.
     #[prost(uint64, tag = "16")]
     pub since_index: u64,
+    /// Absent until they are copied with [`MIRROR_VERSION`](crate::version::MIRROR_VERSION).
+    #[prost(message, optional, tag = "17")]
+    pub copied_configs: Option<CopiedConfigs>,
 }
 
 impl MirroredTopic {
@@ -51,6 +55,13 @@ impl MirroredTopic {
         matches!(self.state(), MirrorState::Mirroring | MirrorState::Stopped)
             && self.source_id.zip(source_id).is_none_or(|(recorded, found)| recorded == found)
             && !self.may_be_promoted()
+    }
+
+    /// Returns whether the source still depends on the records since the promotion, because they may return to it.
+    #[must_use]
+    pub fn may_return(&self) -> bool {
+        let is_complete = self.return_record.as_ref().is_some_and(|record| record.is_complete);
+        !self.mirror.is_empty() && !self.state().is_copy() && !is_complete
     }
 
     /// Returns whether a partition is halted by [`HaltReason::MetadataLost`].
@@ -123,6 +134,17 @@ pub struct Fence {
     pub allows_all: bool,
 }
 
+/// The changes in the source that remain of a topic which has left the mirror.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Leftover {
+    #[prost(message, required, tag = "1")]
+    pub fence: Fence,
+    /// As [`ReturnRecord::saved_configs`].
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub saved_configs: BTreeMap<String, String>,
+}
+
 /// The state of `quorate mirror return` that outlasts an interruption of the command.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[non_exhaustive]
@@ -164,6 +186,17 @@ pub struct MirroredPartition {
     /// only when a leader loads it, which may be several resyncs later.
     #[prost(btree_map = "int32, int64", tag = "17")]
     pub truncated_epochs: BTreeMap<i32, i64>,
+}
+
+impl ReturnRecord {
+    /// The producer of the returned records: "QUORATE" in ASCII, far above the ids that a cluster allocates.
+    pub const PRODUCER: ProducerId = ProducerId(0x5155_4f52_4154_4500);
+
+    /// Returns whether a return has written a batch. The 2³² ids after [`Self::PRODUCER`] are those of its markers.
+    #[must_use]
+    pub fn is_producer(producer: ProducerId) -> bool {
+        (Self::PRODUCER.0..=Self::PRODUCER.0 + (1 << 32)).contains(&producer.0)
+    }
 }
 
 impl MirroredPartition {

@@ -1,4 +1,4 @@
-//! The records of mirrors: one for each mirror, copied ACL and quota entity, and one or more for each topic.
+//! The records of mirrors: one for each mirror, copied ACL, quota entity, leftover and taken id, and one or more for each topic.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,16 +8,16 @@ use quorate_consensus::ids::TopicId;
 use super::PARTITIONS_PER_RECORD;
 use crate::{
     command::Id,
-    mirror::{Mirror, MirrorMetadata, MirrorSpec, MirroredTopic, Notice},
+    mirror::{Leftover, Mirror, MirrorMetadata, MirrorSpec, MirroredTopic, Notice},
     security::{AlterQuotas, commands::AclRecord},
 };
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct MirrorRecord {
-    /// The mirror of a header, an ACL or quotas.
+    /// The mirror of a header, an ACL, quotas or a leftover.
     #[prost(string, tag = "1")]
     mirror: String,
-    #[prost(oneof = "Item", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "Item", tags = "2, 3, 4, 5, 6, 7, 8")]
     item: Option<Item>,
 }
 
@@ -34,6 +34,18 @@ enum Item {
     /// Further records of a topic add partitions.
     #[prost(message, tag = "6")]
     Topic(TopicRecord),
+    #[prost(message, tag = "7")]
+    Leftover(LeftoverRecord),
+    #[prost(message, tag = "8")]
+    TakenId(Id),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct LeftoverRecord {
+    #[prost(string, tag = "1")]
+    topic: String,
+    #[prost(message, required, tag = "2")]
+    leftover: Leftover,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -60,22 +72,25 @@ pub(super) type MirrorRecords = Box<dyn Iterator<Item = MirrorRecord> + Send + S
 
 /// Returns no record for a cluster that never had a mirror.
 pub(super) fn records(metadata: &MirrorMetadata) -> MirrorRecords {
-    let MirrorMetadata { mirrors, topics, producer_id_min } = metadata.clone();
+    let MirrorMetadata { mirrors, topics, producer_id_min, taken_ids } = metadata.clone();
     let unnamed = |item| MirrorRecord { mirror: String::new(), item: Some(item) };
     let first = (producer_id_min != 0).then_some(Item::ProducerIdMin(producer_id_min)).map(unnamed);
     let mirrors = mirrors.into_iter().flat_map(|(name, mirror)| {
-        let Mirror { spec, source_cluster, notices, fence_changes, acls, quotas } =
+        let Mirror { spec, source_cluster, notices, fence_changes, acls, quotas, leftovers } =
             Arc::unwrap_or_clone(mirror);
         let header = Item::Header(Header { spec, source_cluster, notices, fence_changes });
         let acls = acls.into_iter().map(|acl| Item::Acl((&acl).into()));
         let quotas = quotas.into_iter().map(|(entity, quotas)| {
             Item::Quotas(AlterQuotas::new(&entity, quotas.iter().map(|(key, value)| (key, Some(value)))))
         });
-        let items = [header].into_iter().chain(acls).chain(quotas);
+        let leftovers =
+            leftovers.into_iter().map(|(topic, leftover)| Item::Leftover(LeftoverRecord { topic, leftover }));
+        let items = [header].into_iter().chain(acls).chain(quotas).chain(leftovers);
         items.map(move |item| MirrorRecord { mirror: name.to_string(), item: Some(item) })
     });
     let topics = topics.into_iter().flat_map(|(id, topic)| topic_records(id, Arc::unwrap_or_clone(topic)));
-    Box::new(first.into_iter().chain(mirrors).chain(topics.map(unnamed)))
+    let taken_ids = taken_ids.into_iter().map(|id| Item::TakenId(id.0.into()));
+    Box::new(first.into_iter().chain(mirrors).chain(topics.chain(taken_ids).map(unnamed)))
 }
 
 fn topic_records(id: TopicId, mut topic: MirroredTopic) -> impl Iterator<Item = Item> {
@@ -104,6 +119,10 @@ impl MirrorRecord {
                 let quotas = mirror.quotas.entry(record.entity()).or_default();
                 record.changes()?.into_iter().for_each(|(key, value)| quotas.set(key, value));
             }
+            Item::Leftover(LeftoverRecord { topic, leftover }) => {
+                Arc::make_mut(metadata.mirrors.get_mut(name)?).leftovers.insert(topic, leftover);
+            }
+            Item::TakenId(id) => _ = metadata.taken_ids.insert(TopicId(id.into())),
             Item::Topic(TopicRecord { id, mut topic }) => {
                 let partitions = std::mem::take(&mut topic.partitions);
                 let known = metadata.topics.entry(TopicId(id.into())).or_insert_with(|| Arc::new(topic));

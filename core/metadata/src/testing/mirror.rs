@@ -26,6 +26,11 @@ impl TestMetadata {
         self.run(change.command(MIRROR, SOURCE_CLUSTER, 0))
     }
 
+    pub fn finalize_mirror_version(&mut self) {
+        let (name, level) = crate::version::MIRROR_VERSION;
+        std::sync::Arc::make_mut(&mut self.image).features.insert(name.into(), level);
+    }
+
     /// Creates a mirroring topic whose source has the leader epoch 0, and the mirror if it does not exist.
     pub fn create_copy(&mut self, name: &str, assignments: &[&[i32]], configs: &[(&str, &str)]) -> TopicId {
         if !self.image.mirrors.mirrors.contains_key(MIRROR) {

@@ -13,6 +13,7 @@ use super::{
     forwarded::{Forwarded, ForwardedHandler},
     mirrors::{Job, Task},
     request::{ControllerResponse, not_controller},
+    upgrade::finalize_mirror_version,
 };
 use crate::{
     controller::{RequestError, tiered},
@@ -27,7 +28,7 @@ use crate::{
             check_name,
             command::MirrorChange,
         },
-        version::MetadataVersion,
+        version::{self, MetadataVersion},
     },
 };
 
@@ -89,6 +90,9 @@ async fn alter(client: &ClientRequest<'_>, request: &AlterMirrorRequest) -> Resu
             split(change, |change| &mut change.topics, MirrorChange::SetReturns)
         }
         MirrorAction::Resume(change) => split(change, |change| &mut change.partitions, MirrorChange::Resume),
+        MirrorAction::ForgetLeftovers(change) if version::has_mirror_version(&client.context.image) => {
+            vec![MirrorChange::ForgetLeftovers(change)]
+        }
         MirrorAction::Remove(change) => vec![MirrorChange::Remove(change)],
         MirrorAction::Follow(ids) => return resync(client, &name, Job::Follow(ids.topics)).await,
         MirrorAction::Recreate(ids) => return resync(client, &name, Job::Recreate(ids.topics)).await,
@@ -108,6 +112,7 @@ async fn put(client: &ClientRequest<'_>, name: &str, spec: MirrorSpec) -> Result
         .map_err(MirrorError::InvalidSpec)?;
     let is_new = !client.context.image.mirrors.mirrors.contains_key(name);
     let cluster = if is_new { read_source(client, name, Job::Identify).await?.0 } else { String::new() };
+    finalize_mirror_version(client.context.server, client.context.controller.epoch).await;
     let gaps = u32::try_from(1 + node.runtime.rng.below(PRODUCER_ID_GAPS_MAX)).unwrap_or(1);
     apply(client, (name, &cluster), vec![MirrorChange::put(spec, gaps)]).await?;
     if is_new || client.is_retry() {

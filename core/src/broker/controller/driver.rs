@@ -134,6 +134,7 @@ fn bootstrap(node: &NodeContext) -> Command {
         ("metadata.version", METADATA_VERSION),
         ("kraft.version", KRAFT_VERSION),
         version::GROUP_VERSION,
+        version::MIRROR_VERSION,
         version::SHARE_VERSION,
         version::STREAMS_VERSION,
         version::TRANSACTION_VERSION,

@@ -88,6 +88,7 @@ async fn update(
     request: &UpdateFeaturesRequest,
 ) -> Result<Option<LogIndex>, RequestError> {
     check_nodes(client, request).await?;
+    check_mirror_version(client, request).await?;
     let plan = |image: &Image| -> Plan<()> { Ok(((), plan(image, request)?)) };
     let planned = plan(&client.context.image);
     if request.validate_only {
@@ -106,7 +107,7 @@ async fn check_nodes(
     let updates = request.feature_updates.iter().filter(|update| update.feature.as_str() == version::FEATURE);
     let levels = updates.filter_map(|update| u32::try_from(update.max_version_level).ok());
     let Some(level) = levels.filter(|level| raised.contains(level)).max() else { return Ok(()) };
-    let old = nodes_below(image, &controller_levels(client.context.server).await, level);
+    let old = nodes_below(image, &controller_levels(client.context.server, version::FEATURE).await, level);
     if old.is_empty() {
         return Ok(());
     }
@@ -116,6 +117,25 @@ async fn check_nodes(
         old.join(", ")
     );
     Err(RequestError::new(ErrorCode::INVALID_UPDATE_VERSION, message))
+}
+
+/// Checks the controllers, as [`check_nodes`] does.
+async fn check_mirror_version(
+    client: &ClientRequest<'_>,
+    request: &UpdateFeaturesRequest,
+) -> Result<(), RequestError> {
+    let (name, level) = version::MIRROR_VERSION;
+    let mut updates = request.feature_updates.iter();
+    if version::has_mirror_version(&client.context.image)
+        || !updates.any(|update| update.feature.as_str() == name && update.max_version_level > 0)
+    {
+        return Ok(());
+    }
+    let levels = controller_levels(client.context.server, name).await;
+    levels.iter().find(|(_, supported)| **supported < level).map_or(Ok(()), |(node, _)| {
+        let message = format!("Controller {node} does not support {name}, or does not respond. Start it on the new release first.");
+        Err(RequestError::new(ErrorCode::INVALID_UPDATE_VERSION, message))
+    })
 }
 
 fn plan(image: &Image, request: &UpdateFeaturesRequest) -> Result<Command, RequestError> {

@@ -15,6 +15,8 @@ use crate::{
     ids::{Epoch, NodeId},
     metadata::{
         ApplyResult, Command,
+        apply::validate,
+        command::{FeatureLevel, UpdateFeatures},
         configs::keys,
         version::{self, MetadataVersion},
     },
@@ -37,7 +39,7 @@ pub(super) async fn run(server: &Arc<ControllerServer>, epoch: Epoch) {
             None => next_upgrade_step(&image, &BTreeMap::new()),
         };
         if let UpgradeStep::Finalize(_) = step {
-            step = next_upgrade_step(&image, &controller_levels(server).await);
+            step = next_upgrade_step(&image, &controller_levels(server, version::FEATURE).await);
         }
         match &step {
             UpgradeStep::Complete => {}
@@ -53,12 +55,32 @@ pub(super) async fn run(server: &Arc<ControllerServer>, epoch: Epoch) {
             UpgradeStep::Finalize(command) => finalize(server, epoch, command).await,
         }
         last = step;
+        if !image.mirrors.mirrors.is_empty() {
+            finalize_mirror_version(server, epoch).await;
+        }
         // An operator may have raised the version too.
         let current = version::of(&server.node.image());
         if std::mem::replace(&mut finalized, current) < current {
             first_users::create(server, epoch).await;
         }
         server.node.runtime.clock.sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Finalizes [`version::MIRROR_VERSION`] if all nodes support it, unless the operator holds the upgrade.
+pub(super) async fn finalize_mirror_version(server: &Arc<ControllerServer>, epoch: Epoch) {
+    let (image, (name, level)) = (server.node.image_arc(), version::MIRROR_VERSION);
+    let command = Command::UpdateFeatures(UpdateFeatures {
+        features: vec![FeatureLevel { name: name.to_owned(), level }],
+    });
+    if !image.features.contains_key(name)
+        && server.node.value(keys::QUORATE_METADATA_VERSION_AUTO_UPGRADE)
+        && validate(&image, &command).is_ok()
+        && controller_levels(server, name).await.values().all(|supported| *supported >= level)
+        && let Ok((_, result)) = server.log.propose(epoch, command.to_entry()).await
+        && !matches!(result, ApplyResult::Rejected(_))
+    {
+        tracing::info!("{name} {level} is finalized: no node can return to a release without it");
     }
 }
 
@@ -88,16 +110,19 @@ async fn finalize(server: &Arc<ControllerServer>, epoch: Epoch, command: &Comman
     }
 }
 
-/// Returns the highest supported level of each controller that is not a broker, and therefore has no registration; 0 if it
+/// Returns the highest supported level of a feature on each controller that is not a broker, and therefore has no registration; 0 if it
 /// does not respond.
-pub(super) async fn controller_levels(server: &Arc<ControllerServer>) -> BTreeMap<NodeId, u32> {
+pub(super) async fn controller_levels(
+    server: &Arc<ControllerServer>,
+    feature: &str,
+) -> BTreeMap<NodeId, u32> {
     let controllers = controllers::listeners(server, &server.log.consensus.status());
     let image = server.node.image_arc();
     let unregistered = controllers
         .into_iter()
         .filter(|(node, _)| *node != server.node.id() && !image.brokers.contains_key(node));
     let levels = unregistered.map(|(node, endpoint)| async move {
-        let level = supported_level(&server.node, &endpoint).await;
+        let level = supported_level(&server.node, &endpoint, feature).await;
         if let Err(error) = &level {
             tracing::debug!(%node, %error, "the controller's metadata version is unknown");
         }
@@ -106,7 +131,7 @@ pub(super) async fn controller_levels(server: &Arc<ControllerServer>) -> BTreeMa
     join_all(levels).await.into_iter().collect()
 }
 
-async fn supported_level(node: &NodeContext, endpoint: &str) -> Result<u32, ClientError> {
+async fn supported_level(node: &NodeContext, endpoint: &str, name: &str) -> Result<u32, ClientError> {
     let timeout = node.config.timings.connect;
     let client =
         Client::connect_node(&node.runtime, NodeListener::Controller, endpoint, "quorate", timeout).await?;
@@ -114,7 +139,6 @@ async fn supported_level(node: &NodeContext, endpoint: &str) -> Result<u32, Clie
         .with_client_software_name(text("quorate"))
         .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
     let response = client.call(&request, timeout).await?;
-    let feature =
-        response.supported_features.iter().find(|feature| feature.name.as_str() == version::FEATURE);
+    let feature = response.supported_features.iter().find(|feature| feature.name.as_str() == name);
     Ok(feature.map_or(0, |feature| u32::try_from(feature.max_version).unwrap_or(0)))
 }

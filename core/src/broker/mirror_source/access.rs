@@ -3,7 +3,7 @@
 use quorate_protocol::{
     bodies::{
         DescribeAclsRequest, DescribeClientQuotasRequest, describe_acls_response::DescribeAclsResource,
-        describe_client_quotas_response::EntryData,
+        describe_client_quotas_response::EntryData, text,
     },
     errors::ErrorCode,
 };
@@ -15,16 +15,16 @@ const ANY: i8 = 1;
 
 impl SourceClient {
     pub(crate) async fn acls(&self) -> Result<Vec<DescribeAclsResource>, SourceError> {
-        let request = DescribeAclsRequest::default()
-            .with_resource_type_filter(ANY)
-            .with_resource_name_filter(None)
-            .with_pattern_type_filter(ANY)
-            .with_principal_filter(None)
-            .with_host_filter(None)
-            .with_operation(ANY)
-            .with_permission_type(ANY);
-        let response = self.call(&self.any_broker().await?, &request).await?;
+        let response = self.call(&self.any_broker().await?, &all_acls()).await?;
         check(response.error_code).map(|()| response.resources)
+    }
+
+    /// Needs no permission.
+    pub(crate) async fn lacks_authorizer(&self) -> bool {
+        // No ACL has an empty principal.
+        let request = all_acls().with_principal_filter(Some(text("")));
+        let response = async { self.call(&self.any_broker().await?, &request).await }.await;
+        response.is_ok_and(|response| ErrorCode(response.error_code) == ErrorCode::SECURITY_DISABLED)
     }
 
     pub(crate) async fn quotas(&self) -> Result<Vec<EntryData>, SourceError> {
@@ -32,6 +32,17 @@ impl SourceClient {
         check(response.error_code)?;
         response.entries.ok_or(SourceError::Code(ErrorCode::UNKNOWN_SERVER_ERROR))
     }
+}
+
+fn all_acls() -> DescribeAclsRequest {
+    DescribeAclsRequest::default()
+        .with_resource_type_filter(ANY)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(ANY)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(ANY)
+        .with_permission_type(ANY)
 }
 
 fn check(code: i16) -> Result<(), SourceError> {

@@ -35,6 +35,8 @@ pub(crate) struct TopicMetadata {
     pub(crate) error: ErrorCode,
     /// Each at the position of its index. Empty after an error.
     pub(crate) partitions: Vec<PartitionMetadata>,
+    /// The least number of replicas: a partition has more during its reassignment.
+    pub(crate) replication_factor: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,6 +101,13 @@ impl TopicMetadata {
         if !error.is_none() {
             partitions.clear();
         }
-        Self { id: (!topic.topic_id.is_nil()).then_some(TopicId(topic.topic_id)), error, partitions }
+        let replication_factor =
+            topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min().unwrap_or(0);
+        Self {
+            id: (!topic.topic_id.is_nil()).then_some(TopicId(topic.topic_id)),
+            error,
+            partitions,
+            replication_factor,
+        }
     }
 }

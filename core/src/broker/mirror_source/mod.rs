@@ -1,6 +1,7 @@
 //! The client with which a node reads the source of a mirror. It changes nothing there.
 
 mod access;
+mod batches;
 mod client;
 mod error;
 mod groups;
@@ -14,5 +15,6 @@ pub(crate) use self::{
     groups::GroupKind,
     metadata::{SourceMetadata, TopicMetadata},
     offsets::OffsetQuery,
+    topic_configs::TopicConfigs,
 };
 pub use super::mirror_sources::{MirrorSource, MirrorSources};

@@ -24,13 +24,17 @@ pub(crate) struct PartitionMirror {
     /// The first leader epoch of this cluster's producers, and the log end offset before it.
     pub(super) promotion: Option<EpochEndOffset>,
     pub(super) truncate_to: Option<Offset>,
+    /// See [`ReplicaMirror::unreturned`].
+    pub(super) unreturned: Option<Offset>,
 }
 
 impl PartitionMirror {
     pub(crate) fn of(image: &Image, partition: PartitionId) -> Self {
         let mirrored = image.mirrors.partition(partition);
         let promotion = mirrored.and_then(|mirrored| mirrored.promotion);
+        let may_return = image.mirrors.topics.get(&partition.topic).is_some_and(|topic| topic.may_return());
         Self {
+            unreturned: may_return.then(|| Offset(promotion.map_or(0, |at| at.end))),
             state: image.mirrors.state(partition.topic),
             promotion: promotion
                 .map(|at| EpochEndOffset { epoch: LeaderEpoch(at.leader_epoch), end: Offset(at.end) }),
@@ -52,6 +56,8 @@ pub(super) struct ReplicaMirror {
     /// The log start offset in the last response of the source in this leader epoch.
     pub(super) source_start: Offset,
     pub(super) aborted: Vec<ProducerId>,
+    /// The first offset that the source lacks while the way back is open. The cleaner keeps the tombstones from there on.
+    pub(super) unreturned: Option<Offset>,
 }
 
 impl ReplicaMirror {
@@ -74,7 +80,7 @@ impl Replica {
         if wanted.leader_epoch > state.leader_epoch() {
             state.mirror.source_start = Offset(0);
         }
-        state.mirror.state = mirror.state;
+        (state.mirror.state, state.mirror.unreturned) = (mirror.state, mirror.unreturned);
         state.mirror.truncate_to =
             mirror.truncate_to.filter(|_| wanted.recovering && wanted.leader == self.node);
         let before = state.log.mirror();

@@ -7,7 +7,8 @@ use crate::{
     apply::{Rejection, security},
     image::Image,
     mirror::{Mirror, MirrorError, command::CopyAccess},
-    security::{AclList, AlterQuotas, Quotas},
+    security::{AclList, AlterQuotas, PermissionType, Quotas},
+    version,
 };
 
 pub(super) fn copy(draft: &mut Image, before: &Mirror, change: CopyAccess) -> Outcome {
@@ -46,6 +47,15 @@ fn copy_quotas(draft: &mut Image, name: &str, wanted: &AlterQuotas) -> Outcome {
         }
     });
     Ok(())
+}
+
+/// A copied ALLOW that a client deletes stays recorded, so that it is not copied again. A DENY is copied again, because the
+/// ALLOWs that it limits are.
+pub(in crate::apply) fn release_deleted_acls(draft: &mut Image, acls: &AclList) {
+    let keeps_grants = version::has_mirror_version(draft);
+    let mut released = Vec::from_iter(acls.acls.iter().filter_map(|record| record.clone().acl()));
+    released.retain(|acl| !keeps_grants || acl.permission == PermissionType::Deny);
+    release_acls(draft, &released.iter().collect());
 }
 
 /// Ends the mirrors' ownership of ACLs that a client creates or deletes.

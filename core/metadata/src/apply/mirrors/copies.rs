@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use quorate_consensus::ids::{PartitionId, TopicId};
 
-use super::{Outcome, edit_partition, find_topic, member, partition_ids, renew, states, topic_mut};
+use super::{
+    Outcome, edit_partition, find_topic, inherit_fence, member, partition_ids, renew, states, topic_mut,
+};
 use crate::{
     apply::{Rejection, cluster, topics},
     command::{ConfigTarget, Id, SetConfigs, uuid},
@@ -36,10 +38,18 @@ pub(super) fn create(draft: &mut Image, spec: &MirrorSpec, change: CreateCopy, n
         None if spec.selects_topic(&topic.name) => (MirroredTopic::default(), 0),
         None => return Err(MirrorError::Outdated.into()),
     };
+    if draft.mirrors.taken_ids.contains(&id) {
+        return Err(MirrorError::Outdated.into());
+    }
     topics::create(draft, topic)?;
+    if original.id == Some(id.0.into()) {
+        Arc::make_mut(&mut draft.mirrors).taken_ids.insert(id);
+    }
     *topic_mut(draft, id) =
         MirroredTopic { mirror: spec.name.clone(), source_id: original.id, since_ms: now_ms, ..earlier };
     topic_mut(draft, id).since_index = draft.index.0;
+    topic_mut(draft, id).copied_configs.clone_from(&original.configs);
+    inherit_fence(draft, &spec.name, id);
     raise_epochs(draft, (id, 0), &original, epoch_min)
 }
 
@@ -69,6 +79,9 @@ pub(super) fn update(draft: &mut Image, name: &str, change: UpdateCopy) -> Outco
     if topic.partitions.len() < count {
         topics::append(draft, &added)?;
         raise_epochs(draft, (topic.id, added.first), &original, 0)?;
+    }
+    if original.configs.is_some() {
+        topic_mut(draft, topic.id).copied_configs = original.configs;
     }
     if !configs.is_empty() {
         let target = added.topic.map(ConfigTarget::Topic);

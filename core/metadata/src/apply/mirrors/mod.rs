@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use quorate_consensus::ids::{PartitionId, TopicId};
 
-pub(super) use self::access::release_acls;
+pub(super) use self::access::{release_acls, release_deleted_acls};
 use super::{
     draft::store,
-    mirror_draft::{edit_mirror, edit_partition, exclude, halt, topic_mut},
+    mirror_draft::{edit_mirror, edit_partition, exclude, halt, inherit_fence, record_leftover, topic_mut},
     outcome::{CommandOutput, Rejection},
     topics,
 };
@@ -64,6 +64,12 @@ pub(super) fn alter(draft: &mut Image, command: AlterMirror) -> Result<CommandOu
             edit_mirror(draft, &name, |mirror| mirror.notices = Notice::limited(change.notices));
             Ok(())
         }
+        (MirrorChange::ForgetLeftovers(change), _) => {
+            edit_mirror(draft, &name, |mirror| {
+                change.topics.iter().for_each(|topic| drop(mirror.leftovers.remove(topic)))
+            });
+            Ok(())
+        }
         (MirrorChange::CopyAccess(change), Some(known)) => access::copy(draft, &known, change),
     }?;
     Ok(CommandOutput::Done)
@@ -76,6 +82,9 @@ fn put(draft: &mut Image, name: &str, source_cluster: String, change: Put) -> Ou
         return Err(Rejection::Malformed(
             "a spec has the name of its mirror, and a source a short cluster id",
         ));
+    }
+    if !spec.waves.is_empty() && !version::has_mirror_version(draft) {
+        return Err(MirrorError::NoWaves.into());
     }
     if draft.mirrors.mirrors.contains_key(name) {
         edit_mirror(draft, name, |mirror| mirror.spec = spec);
@@ -105,6 +114,7 @@ fn remove(draft: &mut Image, name: &str, change: &Remove) -> Outcome {
     for id in ids {
         let Ok((topic, mirrored)) = member(draft, name, Some(id.0.into())) else { continue };
         names.push(topic.name.clone());
+        record_leftover(draft, id);
         if !mirrored.state().is_copy() {
             release(draft, &topic, &mirrored)?;
         } else if change.deletes_copies {
@@ -122,7 +132,8 @@ fn remove(draft: &mut Image, name: &str, change: &Remove) -> Outcome {
 
 /// Makes a topic an ordinary one. The parts that its replicas need remain.
 fn release(draft: &mut Image, topic: &Topic, mirrored: &MirroredTopic) -> Outcome {
-    if mirrored.state() != MirrorState::Promoted {
+    // The replicas read the state when their leader epoch changes. Those of a promoted topic have kept its tombstones.
+    if mirrored.state() != MirrorState::Promoted || version::has_mirror_version(draft) {
         renew_all(draft, topic)?;
     }
     let released = MirroredTopic {

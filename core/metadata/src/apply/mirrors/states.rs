@@ -2,7 +2,10 @@
 
 use prost::Message as _;
 
-use super::{Outcome, edit_mirror, edit_partition, find_topic, member, partition_ids, renew_all, topic_mut};
+use super::{
+    Outcome, edit_mirror, edit_partition, find_topic, inherit_fence, member, partition_ids, renew_all,
+    topic_mut,
+};
 use crate::{
     apply::Rejection,
     image::{Image, Topic},
@@ -80,7 +83,9 @@ pub(super) fn join(draft: &mut Image, name: &str, topic: &Topic) -> Result<Mirro
         let (topic, mirror) = (topic.name.clone(), mirrored.mirror.clone());
         return Err(MirrorError::InOtherMirror { topic, mirror }.into());
     }
-    Ok(mirrored.state())
+    let state = mirrored.state();
+    inherit_fence(draft, name, topic.id);
+    Ok(state)
 }
 
 /// Checks that a resync may remove records of the topic.

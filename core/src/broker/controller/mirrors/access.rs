@@ -46,15 +46,17 @@ impl Refresh<'_> {
     }
 
     async fn copy_acls(&mut self) -> bool {
-        if self.task.server.node.security.authorizer().is_none() {
+        let authorizer = self.task.server.node.security.authorizer();
+        let Some(allows_everyone) = authorizer.map(|authorizer| authorizer.allows_everyone()) else {
             let key = keys::AUTHORIZER_CLASS_NAME.name;
             self.note(format!(
                 "ACLs are not copied, because this cluster has no authorizer: set {key} on all nodes"
             ));
             return true;
-        }
+        };
         match self.task.source.acls().await.map(|resources| creations(&resources)) {
-            Ok(listed) => {
+            Ok(mut listed) => {
+                self.notices.extend(mirror::withhold_cluster_acls(&self.image, allows_everyone, &mut listed));
                 let (changes, notices) = mirror::plan_acls(&self.image, &self.mirror, &listed);
                 self.notices.extend(notices);
                 self.commit_in_order(changes).await

@@ -7,13 +7,12 @@ use quorate_protocol::errors::ErrorCode;
 
 use super::task::{Memory, Task, source_topic};
 use crate::{
-    broker::mirror_source::{SourceMetadata, TopicMetadata, printable},
+    broker::mirror_source::{SourceMetadata, TopicConfigs, TopicMetadata, printable},
     controller::{RequestError, mirror},
     metadata::{
         Image,
-        configs::Configs,
         image::Topic,
-        mirror::{Mirror, MirrorState, Notice, NoticeKind, command::MirrorChange},
+        mirror::{Mirror, Notice, NoticeKind, command::MirrorChange},
     },
 };
 
@@ -75,9 +74,11 @@ impl Task {
 
 impl Refresh<'_> {
     async fn compare(&mut self, memory: &mut Memory, is_complete: bool) {
-        let is_compared = |state: MirrorState| state.is_copy() || state == MirrorState::Promoted;
-        let members =
-            self.image.mirrors.topics_of(&self.task.name).filter(|(_, topic)| is_compared(topic.state()));
+        let members = self
+            .image
+            .mirrors
+            .topics_of(&self.task.name)
+            .filter(|(_, topic)| topic.state().is_copy() || topic.may_return());
         let names: Vec<String> =
             members.filter_map(|(id, _)| Some(self.image.topics.get(&id)?.name.to_string())).collect();
         let selects = !self.mirror.spec.topics.is_empty();
@@ -98,7 +99,7 @@ impl Refresh<'_> {
         for step in topics.chunks(TOPICS_PER_STEP) {
             self.copy_topics(step).await;
         }
-        self.find_written(&metadata).await;
+        self.find_written(&metadata, &mut memory.returned_ends).await;
     }
 
     /// Keeps all notices. Successive attempts may reach different brokers, so only a new error replaces the last one.
@@ -239,7 +240,7 @@ impl Refresh<'_> {
         }
     }
 
-    fn plan(&mut self, topic: &Compared<'_>, configs: Configs) -> Option<MirrorChange> {
+    fn plan(&mut self, topic: &Compared<'_>, configs: TopicConfigs) -> Option<MirrorChange> {
         let (planner, source) =
             (self.task.planner(&self.image), source_topic(topic.name, topic.source, configs));
         let planned = match &topic.copy {

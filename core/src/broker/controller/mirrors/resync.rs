@@ -6,14 +6,13 @@ use quorate_protocol::errors::ErrorCode;
 
 use super::task::{Task, source_topic};
 use crate::{
+    broker::mirror_source::TopicConfigs,
     controller::{
         RequestError,
         mirror::{self, SourceTopic},
     },
     ids::TopicId,
-    metadata::{
-        Image, Rejection, command::Id, configs::Configs, image::Topic, mirror::command::MirrorChange,
-    },
+    metadata::{Image, Rejection, command::Id, image::Topic, mirror::command::MirrorChange},
 };
 
 impl Task {
@@ -42,8 +41,9 @@ impl Task {
         let mut changes = Vec::new();
         for (topic, mut source) in topics {
             let configs = described.remove(&source.name).unwrap_or(Err(ErrorCode::INVALID_REQUEST));
-            source.configs =
+            let configs =
                 configs.map_err(|error| self.not_copied(&topic, &format!("its configs have {error}")))?;
+            (source.configs, source.overrides) = (configs.values, configs.overrides);
             let planned = mirror::plan_copy(&self.planner(&image), spec, &source, Some(&topic));
             changes.extend(planned.map_err(|text| self.not_copied(&topic, &text))?.0);
         }
@@ -64,7 +64,7 @@ impl Task {
         let metadata = self.source.metadata(Some(&names)).await.map_err(|error| self.unreadable(&error))?;
         let described = topics.into_iter().map(|topic| match metadata.topics.get(&*topic.name) {
             Some(source) if source.error.is_none() => {
-                Ok((topic.clone(), source_topic(&topic.name, source, Configs::new())))
+                Ok((topic.clone(), source_topic(&topic.name, source, TopicConfigs::default())))
             }
             other => {
                 let error = other.map_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, |source| source.error);

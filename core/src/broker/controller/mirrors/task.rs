@@ -13,14 +13,13 @@ use super::{log_change, on_own_thread};
 use crate::{
     broker::{
         controller::{ControllerServer, active_controller::ActiveController, request::not_controller},
-        mirror_source::{SourceClient, SourceError, TopicMetadata},
+        mirror_source::{SourceClient, SourceError, TopicConfigs, TopicMetadata},
     },
     controller::{RequestError, TopicPlanner, mirror::SourceTopic},
     ids::base64_id,
     metadata::{
         ApplyResult, Image, Rejection,
         command::Id,
-        configs::Configs,
         mirror::{Mirror, MirrorError, command::MirrorChange},
     },
 };
@@ -45,6 +44,8 @@ pub(super) struct Memory {
     pub(super) configs_after: String,
     /// The errors since the source was last reached.
     pub(super) errors: BTreeSet<String>,
+    /// The log ends in the source at which the last batch was one of a return.
+    pub(super) returned_ends: BTreeMap<(String, i32), i64>,
 }
 
 pub(in crate::broker::controller) struct Task {
@@ -160,7 +161,9 @@ impl Task {
     }
 }
 
-pub(super) fn source_topic(name: &str, topic: &TopicMetadata, configs: Configs) -> SourceTopic {
+pub(super) fn source_topic(name: &str, topic: &TopicMetadata, configs: TopicConfigs) -> SourceTopic {
     let leader_epochs = topic.partitions.iter().map(|partition| partition.leader_epoch.0).collect();
-    SourceTopic::new(name, topic.id, leader_epochs, configs)
+    let mut source = SourceTopic::new(name, topic.id, leader_epochs, configs.values);
+    (source.overrides, source.replication_factor) = (configs.overrides, topic.replication_factor);
+    source
 }

@@ -80,8 +80,7 @@ pub(super) async fn check_acls(clusters: &Clusters<'_>, findings: &mut Findings)
                 findings.warning(
                     "",
                     "this cluster grants everyone all that has no ACL, which may be more than the source does: set \
-                     allow.everyone.if.no.acl.found as it is there. A copied ACL of the cluster closes it for all others: \
-                     first add the nodes and your own login to super.users",
+                     allow.everyone.if.no.acl.found as it is there",
                 );
             }
             let topics: Vec<_> = clusters.metadata.topics.keys().map(String::as_str).collect();

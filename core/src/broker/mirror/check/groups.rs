@@ -23,7 +23,7 @@ const GROUPS_PER_REQUEST: usize = 1000;
 
 /// Returns the number of selected groups.
 pub(super) async fn check(clusters: &Clusters<'_>, findings: &mut Findings) -> Result<u32, SourceError> {
-    if clusters.spec.groups.is_empty() {
+    if clusters.spec.group_patterns().all(Vec::is_empty) {
         return Ok(0);
     }
     let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);

@@ -86,6 +86,7 @@ async fn examine(
     }
     let brokers = brokers::connect(node.id(), &source, &metadata, findings).await;
     report.source_version = brokers::check_versions(&brokers, findings);
+    report.lacks_authorizer = source.lacks_authorizer().await;
     if !includes_topics {
         return Ok(());
     }

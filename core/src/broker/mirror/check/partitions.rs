@@ -8,13 +8,11 @@ use quorate_protocol::{
     bodies::{DescribeProducersRequest, describe_producers_request::TopicRequest, topic_name},
     client::Client,
     errors::ErrorCode,
-    fetch::{FetchPartition, FetchRequest},
-    topics::TopicRef,
 };
 
 use super::{Clusters, findings::Findings, topics::denied};
 use crate::{
-    broker::mirror_source::{OffsetQuery, REQUEST_TIMEOUT, SourceError},
+    broker::mirror_source::{OffsetQuery, SourceError},
     ids::{NodeId, Offset},
 };
 
@@ -50,11 +48,14 @@ pub(super) async fn check(clusters: &Clusters<'_>, findings: &mut Findings) {
         stable.iter().filter(|(partition, stable)| ends.get(*partition).is_some_and(|end| *stable < end));
     let open: Vec<_> = open.map(|(partition, _)| partition).collect();
     check_transactions(clusters, &open, findings).await;
-    let query = match clusters.spec.from_ms {
-        0 => OffsetQuery::Earliest,
-        time => OffsetQuery::Time(time),
-    };
-    let starts = offsets(clusters, &partitions, query, findings).await;
+    let (mut by_time, mut starts) = (BTreeMap::<_, Vec<_>>::new(), Offsets::new());
+    for partition in &partitions {
+        by_time.entry(clusters.spec.options(&partition.0).from_ms).or_default().push(partition.clone());
+    }
+    for (time, partitions) in by_time {
+        let query = if time == 0 { OffsetQuery::Earliest } else { OffsetQuery::Time(time) };
+        starts.extend(offsets(clusters, &partitions, query, findings).await);
+    }
     let mut reads = Vec::new();
     for partition in &partitions {
         // At the end, a fetch only checks the permission.
@@ -130,22 +131,8 @@ async fn first_batch<'a>(
     partition: &'a Partition,
     offset: Offset,
 ) -> (&'a Partition, Result<Option<String>, SourceError>) {
-    let read = async {
-        let topic = TopicRef::Name(topic_name(&partition.0).0);
-        let partitions = vec![FetchPartition::new(topic, partition.1, offset, 1)];
-        let request = FetchRequest { max_bytes: 1, partitions, ..FetchRequest::default() };
-        let mut response = clusters.source.check(&client, client.fetch(&request, REQUEST_TIMEOUT).await)?;
-        match response.partitions.pop() {
-            Some(fetched) if fetched.error.is_none() => {
-                Ok(fault_of(&fetched.records.to_bytes().unwrap_or_default(), partition.1))
-            }
-            Some(fetched) => Err(SourceError::Code(fetched.error)),
-            // The response to a client above its quota has no partitions.
-            None if response.error.is_none() => Err(SourceError::Code(ErrorCode::THROTTLING_QUOTA_EXCEEDED)),
-            None => Err(SourceError::Code(response.error)),
-        }
-    };
-    (partition, read.await)
+    let read = clusters.source.batch(&client, partition, offset).await;
+    (partition, read.map(|batch| fault_of(&batch, partition.1)))
 }
 
 fn fault_of(records: &[u8], index: i32) -> Option<String> {

@@ -10,6 +10,7 @@ use quorate_protocol::bodies::{
 use super::{Clusters, findings::Findings};
 use crate::{
     broker::mirror_source::printable,
+    controller::{TopicPlanner, mirror::replication_factor},
     ids::NodeId,
     metadata::{configs::keys, cordon::is_cordoned, mirror::report::SourceTopic},
 };
@@ -83,8 +84,13 @@ pub(super) async fn check(
     findings: &mut Findings,
 ) {
     let Clusters { node, image, spec, .. } = clusters;
-    let requested = usize::try_from(spec.replication_factor).ok().filter(|factor| *factor > 0);
-    let replicas = requested.unwrap_or_else(|| node.value(keys::DEFAULT_REPLICATION_FACTOR));
+    let planner = TopicPlanner { image, node: node.id(), file: &node.config.file, rng: &node.runtime.rng };
+    let factor = |name: &str| {
+        let in_source = clusters.metadata.topics.get(name).map_or(0, |topic| topic.replication_factor);
+        replication_factor(&planner, spec, name, in_source)
+    };
+    let new = Vec::from_iter(topics.iter().filter(|topic| !clusters.has_copy(&topic.name)));
+    let replicas = new.iter().map(|topic| factor(&topic.name)).max().unwrap_or_else(|| factor(""));
     let brokers = image.live_brokers().filter(|broker| !is_cordoned(image, broker.node)).count();
     if replicas > brokers {
         let text = format!(
@@ -93,9 +99,9 @@ pub(super) async fn check(
         );
         return findings.error("", text);
     }
-    let new = topics.iter().filter(|topic| !clusters.has_copy(&topic.name) && !tiered.contains(&topic.name));
-    let bytes = new.filter_map(|topic| topic.bytes).fold(0, u64::saturating_add);
-    let needed = bytes.saturating_mul(replicas as u64) / brokers.max(1) as u64;
+    let local = new.iter().filter(|topic| !tiered.contains(&topic.name));
+    let bytes = local.filter_map(|topic| Some(topic.bytes?.saturating_mul(factor(&topic.name) as u64)));
+    let needed = bytes.fold(0, u64::saturating_add) / brokers.max(1) as u64;
     let Some(free) = free_bytes(clusters).await.filter(|free| *free < needed) else { return };
     let text = format!(
         "the topics need {} MB on each broker with replication factor {replicas}, and node {} has {} MB free: add disks \
@@ -105,7 +111,8 @@ pub(super) async fn check(
         free / MB
     );
     // With a start time, the copy is smaller by an unknown amount.
-    if spec.from_ms > 0 { findings.warning("", text) } else { findings.error("", text) }
+    let is_unknown = new.iter().any(|topic| spec.options(&topic.name).from_ms > 0);
+    if is_unknown { findings.warning("", text) } else { findings.error("", text) }
 }
 
 /// Returns the space of the log directories above their reserve.

@@ -9,7 +9,7 @@ use crate::{
     broker::mirror_source::{SourceClient, SourceError, SourceMetadata},
     controller::{
         TopicPlanner,
-        mirror::{conflict, copied_configs, tiering_configs},
+        mirror::{conflict, copied_configs, tiering_configs_if},
     },
     metadata::{configs::keys::topic::REMOTE_STORAGE_ENABLE, mirror::MirrorSpec},
 };
@@ -89,9 +89,9 @@ pub(super) async fn check_configs(
     let planner = TopicPlanner { image, node: node.id(), file: &node.config.file, rng: &node.runtime.rng };
     for names in Vec::from_iter(clusters.metadata.topics.keys().cloned()).chunks(CONFIGS_AT_ONCE) {
         for (name, configs) in clusters.source.topic_configs(names).await? {
-            match configs {
+            match configs.map(|configs| configs.values) {
                 Ok(configs) => {
-                    let own = tiering_configs(&planner, spec, &configs);
+                    let own = tiering_configs_if(&planner, spec.options(&name).is_tiered, &configs);
                     tiered.extend((!own.is_empty()).then(|| name.clone()));
                     if own.is_empty() && REMOTE_STORAGE_ENABLE.set_in(&configs) == Some(true) {
                         findings.warning(&name, UNTIERED_COPY);

@@ -138,7 +138,7 @@ impl Importer {
         let has_topics =
             image.mirrors.topics_of(&self.mirror).any(|(_, topic)| topic.state().takes_imports());
         let spec = image.mirrors.mirrors.get(&self.mirror).map(|mirror| &mirror.spec);
-        let Some(spec) = spec.filter(|spec| has_topics && !spec.groups.is_empty()) else {
+        let Some(spec) = spec.filter(|spec| has_topics && !spec.group_patterns().all(Vec::is_empty)) else {
             self.known.clear();
             return Ok(Listed::default());
         };
@@ -339,7 +339,7 @@ impl Import {
         if mirrored.state().is_writable() {
             self.in_use.insert(group.clone());
         }
-        mirrored.state().takes_imports().then_some((id, &**mirrored))
+        image.imports(image.topics.get(&id)?, group).then_some((id, &**mirrored))
     }
 
     /// Returns whether `node` is the coordinator of a group, and otherwise records that the group is left out.
