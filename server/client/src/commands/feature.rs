@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorate_metadata::version::{
-    FEATURE, GROUP_VERSION, MetadataVersion, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
+    FEATURE, GROUP_VERSION, MIRROR_VERSION, MetadataVersion, SHARE_VERSION, STREAMS_VERSION,
+    TRANSACTION_VERSION,
 };
 use quorate_protocol::{
     bodies::{
@@ -77,7 +78,8 @@ impl Features {
         let others = [GROUP_VERSION, TRANSACTION_VERSION].map(|(name, level)| (name, level as i16));
         let wanted = [(FEATURE, highest.unwrap_or(MetadataVersion::LATEST as i16))].into_iter().chain(others);
         // A cluster of an earlier release would refuse the whole upgrade because of these.
-        let newer = [SHARE_VERSION, STREAMS_VERSION].map(|(name, level)| (name, level as i16));
+        let newer =
+            [SHARE_VERSION, STREAMS_VERSION, MIRROR_VERSION].map(|(name, level)| (name, level as i16));
         let newer =
             newer.into_iter().filter(|(name, level)| self.supported(name).keys().any(|max| max >= level));
         wanted.chain(newer).filter(|(name, level)| *level > self.finalized(name)).collect()

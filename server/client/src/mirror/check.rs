@@ -1,11 +1,12 @@
 //! Examines a source before it is mirrored. It changes nothing.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use quorate_metadata::mirror::report::{CheckReport, Finding, Severity};
 
 use super::{
-    create::Changes,
+    comparison::{self, Difference},
+    create::{self, Changes},
     fence,
     operator::StepResult,
     requests, selection,
@@ -15,29 +16,26 @@ use super::{
 };
 use crate::{
     acls,
-    cluster::ClusterClient,
     terminal::{table::table, units::size},
 };
 
-/// The operator's access is optional here, so an unreachable source must not delay the result.
-const ACCESS_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// Shows the topics and the findings of the mirror that `changes` would result in. Fails if a finding is an error.
 pub async fn run(session: &mut Session<'_>, changes: &Changes) -> Result<(), String> {
-    examine(session, changes, false).await?;
+    let differences = examine(session, changes, false).await?;
+    comparison::record(session, &differences);
     session.operator.show("no errors");
     Ok(())
 }
 
-/// As [`run`]. With `is_brief`, a long list of topics is cut.
+/// As [`run`]. With `is_brief`, a long list of topics is cut. Returns the differences that the new copies will have.
 pub(super) async fn examine(
     session: &mut Session<'_>,
     changes: &Changes,
     is_brief: bool,
-) -> Result<(), String> {
+) -> Result<Vec<Difference>, String> {
     let existing = session.find().await?;
     let spec = changes.apply(&session.name, existing.as_ref())?;
-    let checked = session.cluster.retry(async |cluster| requests::check_source(cluster, &spec).await);
+    let checked = session.cluster.retry(async |cluster| requests::check_source(cluster, &spec, true).await);
     let reports = Box::pin(checked).await?;
     let mut findings = findings(&reports);
     findings
@@ -57,7 +55,10 @@ pub(super) async fn examine(
     lines(&warnings).iter().for_each(|line| session.operator.warn(line));
     lines(&errors).iter().for_each(|line| session.operator.show(&format!("error: {line}")));
     if errors.is_empty() {
-        return Ok(());
+        let Some(report) = reports.first() else { return Ok(Vec::new()) };
+        let differences =
+            Box::pin(create::preview(session, (spec, existing), &changes.topics, report)).await?;
+        return comparison::require(session, &differences).map(|()| differences);
     }
     let exclusion =
         if errors.iter().all(|error| error.topic.is_empty()) { "" } else { ", or add --exclude-topics" };
@@ -128,9 +129,7 @@ fn show_source(session: &mut Session<'_>, report: &CheckReport, patterns: &[Stri
 
 /// Returns the reason why a promotion with the operator's access could not create the fence.
 async fn check_fence(session: &mut Session<'_>, report: &CheckReport) -> Result<(), String> {
-    let brief = ClusterClient::new("", ACCESS_TIMEOUT, session.cluster.runtime.clone());
-    let opened =
-        source::open(&brief, &session.source_access, &report.bootstrap_servers, &report.source_cluster).await;
+    let opened = source::open_briefly(session.cluster, &session.source_access, report).await;
     let mut source = opened
         .map_err(|problem| format!("a promotion needs --source-config with your own login: {problem}"))?;
     let checked = source.retry(async |source| {

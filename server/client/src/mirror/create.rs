@@ -2,21 +2,27 @@
 
 use quorate_metadata::{
     command::NoOp,
-    mirror::{MirrorSpec, NoticeKind, action::MirrorAction},
+    mirror::{
+        MirrorError, MirrorSpec, NoticeKind, Wave, action::MirrorAction, matches_any, report::CheckReport,
+    },
 };
 
 use super::{
-    selection,
+    comparison::{self, Difference},
+    requests, selection,
     session::Session,
+    source,
     status::MirrorStatus,
+    waves,
     wording::{self, ROWS_MAX, counted},
 };
 use crate::terminal::shell::quoted;
 
 /// Excluded when all topics are promoted. The other patterns remain for a later migration.
-const ALL: &str = "*";
+pub(super) const ALL: &str = "*";
 
-/// The options of `quorate mirror create`. Those that are absent keep their values.
+/// The options of `quorate mirror create`. Those that are absent keep their values, and begin with their defaults
+/// for new patterns. The groups, the start, the replication factor and the tiering apply only to `topics`, if there are any.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Changes {
@@ -36,6 +42,16 @@ impl Changes {
     pub fn apply(&self, name: &str, existing: Option<&MirrorStatus>) -> Result<MirrorSpec, String> {
         let mut spec = existing.map_or_else(|| MirrorSpec::new(name), |status| status.spec.clone());
         let was_closed = is_closed(&spec);
+        let names = existing.map(|status| selection::names(&status.topics)).unwrap_or_default();
+        if existing.is_some()
+            && self.topics.iter().any(|pattern| was_closed || !matches_any(&spec.topics, pattern))
+        {
+            let owners = if was_closed { vec![ALL.to_owned()] } else { spec.topics.clone() };
+            waves::confine(&mut spec, owners);
+            if was_closed {
+                waves::freeze(&mut spec, &names);
+            }
+        }
         if !self.topics.is_empty() {
             if existing.is_none() || was_closed {
                 spec.topics.clear();
@@ -48,12 +64,15 @@ impl Changes {
             spec.excluded_topics.clone_from(excluded);
             spec.excluded_topics.extend((was_closed && self.topics.is_empty()).then(|| ALL.to_owned()));
         }
-        spec.groups = self.groups.clone().unwrap_or(spec.groups);
         spec.copies_access = self.copies_access.unwrap_or(spec.copies_access);
         spec.throttle = self.throttle.unwrap_or(spec.throttle);
-        spec.from_ms = self.from_ms.unwrap_or(spec.from_ms);
-        spec.replication_factor = self.replication_factor.unwrap_or(spec.replication_factor);
-        spec.is_tiered = self.is_tiered.unwrap_or(spec.is_tiered);
+        let mut given = Wave::default();
+        if !spec.topics.iter().chain(&names).all(|selected| selection::matches(&self.topics, selected)) {
+            given.topics.clone_from(&self.topics);
+        }
+        (given.groups, given.from_ms) = (self.groups.clone().map(Into::into), self.from_ms);
+        (given.replication_factor, given.is_tiered) = (self.replication_factor, self.is_tiered);
+        waves::set(&mut spec, given);
         if let Some(status) = existing {
             exclude_promoted(&mut spec, status);
         }
@@ -64,6 +83,55 @@ impl Changes {
 /// Creates or changes the mirror, and adds the source's topics to it.
 pub async fn run(session: &mut Session<'_>, changes: &Changes) -> Result<(), String> {
     let existing = session.find().await?;
+    if existing.is_none() || !changes.topics.is_empty() {
+        let spec = changes.apply(&session.name, existing.as_ref())?;
+        let checked =
+            session.cluster.retry(async |cluster| requests::check_source(cluster, &spec, false).await);
+        let reports = Box::pin(checked).await?;
+        if let Some(report) = reports.iter().find(|report| !report.source_cluster.is_empty()) {
+            let differences = Box::pin(preview(session, (spec, existing), &changes.topics, report)).await?;
+            comparison::require(session, &differences)?;
+            comparison::record(session, &differences);
+        }
+    }
+    Box::pin(put(session, changes)).await
+}
+
+/// Returns the differences that the new copies of a mirror with `spec` will have. The operator's access to the source is optional.
+pub(super) async fn preview(
+    session: &mut Session<'_>,
+    (spec, existing): (MirrorSpec, Option<MirrorStatus>),
+    patterns: &[String],
+    report: &CheckReport,
+) -> Result<Vec<Difference>, String> {
+    let status = MirrorStatus { spec, ..existing.unwrap_or_default() };
+    let mut source = source::open_briefly(session.cluster, &session.source_access, report).await.ok();
+    let mut names = match &mut source {
+        Some(source) => {
+            source.timeout = session.cluster.timeout;
+            Vec::from_iter(source::list_topics(source).await?.into_keys())
+        }
+        None => Vec::new(),
+    };
+    names.extend(report.topics.iter().map(|topic| topic.name.clone()));
+    // The login may not see the topics.
+    if names.is_empty() && !report.lacks_authorizer {
+        names = if patterns.is_empty() { status.spec.topics.clone() } else { patterns.to_vec() };
+    }
+    names.retain(|name| {
+        status.topic(name).is_none() && status.spec.selects_topic(name) && selection::matches(patterns, name)
+    });
+    names.sort();
+    names.dedup();
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    Box::pin(comparison::copies::preview(session, source.as_mut(), (&status, &names), report)).await
+}
+
+/// As [`run`], without the comparison.
+pub(super) async fn put(session: &mut Session<'_>, changes: &Changes) -> Result<(), String> {
+    let existing = session.find().await?;
     let spec = changes.apply(&session.name, existing.as_ref())?;
     let verb = match &existing {
         None => "was created",
@@ -71,7 +139,14 @@ pub async fn run(session: &mut Session<'_>, changes: &Changes) -> Result<(), Str
         Some(_) => "was changed",
     };
     if existing.is_none_or(|status| status.spec != spec) {
-        session.alter(MirrorAction::Put(spec)).await?;
+        session.alter(MirrorAction::Put(spec.clone())).await?;
+        if !spec.waves.is_empty() && session.status().await?.spec.waves.is_empty() {
+            return Err(format!(
+                "mirror '{}' {verb} without its options: {}",
+                session.name,
+                MirrorError::NoWaves
+            ));
+        }
     }
     if let Err(problem) = refresh(session).await {
         return Err(format!(
@@ -187,6 +262,32 @@ mod tests {
             (selected(&status.spec).as_str(), selected(&spec).as_str(), spec.throttle),
             ("a", "ab", 7)
         );
+    }
+
+    #[test]
+    fn the_options_of_a_command_stay_with_its_topics() {
+        let first = Changes { from_ms: Some(7), groups: Some(vec!["g".into()]), ..adding("a*") };
+        let options = |spec: &MirrorSpec| {
+            ["a", "a2", "b"]
+                .map(|name| format!("{} {}", spec.options(name).from_ms, spec.options(name).groups.concat()))
+        };
+        let mut status = mirror(vec![topic("a", Mirroring)]);
+        status.spec = first.apply("source", None).unwrap();
+        assert_eq!(
+            (first.apply("source", Some(&status)).as_ref(), status.spec.waves.len()),
+            (Ok(&status.spec), 0)
+        );
+        let second = Changes { groups: Some(vec!["h".into()]), ..adding("b") };
+        let open = second.apply("source", Some(&status)).unwrap();
+        assert_eq!(options(&open), ["7 g", "7 g", "0 h"]);
+
+        status.topics[0].state = Promoted;
+        status.spec = closed(&status, &[]);
+        assert_eq!(options(&adding("*").apply("source", Some(&status)).unwrap()), ["7 g", "0 *", "0 *"]);
+        status.spec = open;
+        assert_eq!(second.apply("source", Some(&status)).as_ref(), Ok(&status.spec));
+        let all = Changes { from_ms: Some(9), ..Changes::default() };
+        assert_eq!(options(&all.apply("source", Some(&status)).unwrap()), ["9 g", "9 g", "9 h"]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Removes a mirror, or some of its topics from it.
 
 use quorate_metadata::mirror::{
-    MirrorState,
+    Fence, MirrorState,
     action::{MirrorAction, Remove},
 };
 
@@ -28,6 +28,14 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], deletes_topics:
         return Err(format!(
             "the return of topic {} is unfinished: repeat {command}, or add --abort",
             topic.name
+        ));
+    }
+    if let Some((name, _)) =
+        status.leftovers.iter().find(|(_, one)| patterns.is_empty() && !one.saved_configs.is_empty())
+    {
+        let command = session.command("promote", &format!("--abort --topics {name}"));
+        return Err(format!(
+            "an unfinished return has left temporary configs on topic {name} of the source: {command} restores them"
         ));
     }
     let (copies, kept): (Vec<_>, Vec<_>) = topics.iter().cloned().partition(|topic| topic.state.is_copy());
@@ -65,7 +73,13 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], deletes_topics:
         [] => format!("deleted mirror '{}'", session.name),
         _ => format!("removed {} from mirror '{}'", counted(topics.len(), "topic"), session.name),
     });
-    show_fence(session, &kept, &status.bootstrap_servers);
+    let left = status
+        .leftovers
+        .iter()
+        .filter(|_| patterns.is_empty())
+        .map(|(name, leftover)| (name.as_str(), leftover.fence));
+    let fences = kept.iter().filter_map(|topic| Some((topic.name.as_str(), topic.fence?))).chain(left);
+    show_fence(session, &Vec::from_iter(fences), &status.bootstrap_servers);
     Ok(())
 }
 
@@ -83,7 +97,7 @@ fn show_changes(session: &mut Session<'_>, is_whole: bool, copies: &[TopicStatus
     if !kept.is_empty() {
         let kept = topics_named(selection::names(kept));
         session.operator.show(&format!(
-            "This keeps {kept}, and ends the way back: 'quorate mirror return' is no longer possible."
+            "This keeps {kept}, and ends the way back: 'quorate mirror return' is no longer possible, and compaction removes tombstones again."
         ));
     }
     let returned = Vec::from_iter(
@@ -96,9 +110,12 @@ fn show_changes(session: &mut Session<'_>, is_whole: bool, copies: &[TopicStatus
     }
 }
 
-/// Shows the commands that delete the ACLs of promotions, which nothing records any more.
-fn show_fence(session: &mut Session<'_>, topics: &[TopicStatus], servers: &[String]) {
-    let (denied, opened) = fence::recorded(topics);
+/// Shows the commands that delete the ACLs of promotions.
+fn show_fence(session: &mut Session<'_>, fences: &[(&str, Fence)], servers: &[String]) {
+    let with = |has: fn(&Fence) -> bool| {
+        Vec::from_iter(fences.iter().filter(|(_, fence)| has(fence)).map(|(name, _)| *name))
+    };
+    let (denied, opened) = (with(|fence| fence.denies_write), with(|fence| fence.allows_all));
     if !denied.is_empty() {
         session.operator.show("The source stays fenced. To let its producers write again, run:");
     }

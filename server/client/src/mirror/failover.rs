@@ -9,11 +9,11 @@ use super::{
     operator::StepResult,
     promote, selection,
     session::Session,
-    status::{MirrorStatus, TopicStatus},
+    status::TopicStatus,
     stop,
     wording::{counted, extent, short_table, some_of, topic_lag, topics_named},
 };
-use crate::{acls, terminal::units::duration};
+use crate::terminal::units::duration;
 
 /// Promotes the matching copies, after their open transactions are aborted. `limit` applies to the wait for their leaders.
 pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration) -> Result<(), String> {
@@ -34,13 +34,8 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration
         .operator
         .show(&format!("This makes {names} writable without the source, and aborts open transactions."));
     session.operator.warn("records and offsets that were not copied are missing here, and a transaction may be torn across partitions");
+    let denied = fence::locally_denied(session, &topics).await?;
     session.operator.confirm()?;
-    let old_fences =
-        fence::offer_local_removal(session, &possibly_fenced(&status, &topics), &fence::Plan::default())
-            .await?;
-    if !old_fences.is_empty() {
-        Box::pin(acls::remove(session.cluster, &old_fences)).await?;
-    }
     session.set_state(MirrorState::FailingOver, &topics).await?;
     let wait = session.wait(Some(limit));
     let again = session.command("failover", &selection::arguments(patterns, ""));
@@ -57,12 +52,16 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration
     session
         .operator
         .show(&format!("failed over {}; keep the applications from writing to the source", extent(&settled)));
-    promote::finish(session, patterns).await
-}
-
-/// Omits the topics whose DENY Write is a copy of the source's, as this cluster has never been their source.
-fn possibly_fenced(status: &MirrorStatus, topics: &[TopicStatus]) -> Vec<TopicStatus> {
-    topics.iter().filter(|topic| topic.was_resynced || !status.spec.copies_access).cloned().collect()
+    promote::finish(session, patterns).await?;
+    if !denied.is_empty() {
+        session.operator.warn(&format!(
+            "this cluster has the ACL DENY Write for User:* on {}, which stops their producers. If it is the fence of an earlier \
+             promotion, run: quorate acl remove '*' --deny --operation Write --topic={}",
+            topics_named(&denied),
+            denied.join(" --topic=")
+        ));
+    }
+    Ok(())
 }
 
 fn show_lag(session: &mut Session<'_>, topics: &[TopicStatus]) {
@@ -88,18 +87,5 @@ fn show_aborted(session: &mut Session<'_>, topics: &[TopicStatus]) {
     if !rows.is_empty() {
         session.operator.show(&format!("aborted transactions in {}:", counted(rows.len(), "partition")));
         session.show_lines(&short_table(["PARTITION", "PRODUCER IDS"], &rows));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::mirror::testing::{mirror, topic};
-
-    #[test]
-    fn a_copied_denial_is_no_old_fence() {
-        let mut status = mirror(["a", "b"].map(|name| topic(name, MirrorState::Mirroring)).into());
-        (status.spec.copies_access, status.topics[1].was_resynced) = (true, true);
-        assert_eq!(selection::names(&possibly_fenced(&status, &status.topics)), ["b"]);
     }
 }

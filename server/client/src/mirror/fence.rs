@@ -18,7 +18,13 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use super::{session::Session, source, status::TopicStatus, wording::topics_named};
+use super::{
+    requests,
+    session::Session,
+    source,
+    status::{self, TopicStatus},
+    wording::topics_named,
+};
 use crate::{
     acls,
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, is_allowed, topics_request},
@@ -40,8 +46,6 @@ pub struct Plan {
     opened: Vec<String>,
     /// The topics that get DENY Write.
     denied: Vec<String>,
-    /// The topics that the source's administrators have made read-only.
-    read_only: BTreeSet<String>,
     has_authorizer: bool,
 }
 
@@ -132,12 +136,8 @@ pub async fn remove(
     source: &mut ClusterClient,
     topics: &[TopicStatus],
 ) -> Result<(), String> {
-    let (denied, opened) = recorded(topics);
-    let denying = Vec::from_iter(denied.into_iter().map(deny_write));
-    let opening = Vec::from_iter(opened.into_iter().map(allow_all));
-    for acls in denying.chunks(ACLS_PER_REQUEST).chain(opening.chunks(ACLS_PER_REQUEST)) {
-        Box::pin(acls::remove(source, acls)).await.map_err(source::failed)?;
-    }
+    let recorded = topics.iter().flat_map(|topic| acls(&topic.name, topic.fence.unwrap_or_default()));
+    delete(source, recorded.collect()).await.map_err(source::failed)?;
     forget(session, topics, |_| true).await
 }
 
@@ -155,13 +155,81 @@ pub(super) async fn forget(
     session.alter(MirrorAction::SetFences(SetFences::new(fenced))).await
 }
 
-/// Offers to delete the fences that earlier promotions have left in this cluster, when it was a source. Topics that are
-/// read-only in the source of `plan` stay so.
-pub(super) async fn offer_local_removal(
+/// The fences of this cluster that the source has created, when it was promoted as a mirror of this one.
+#[derive(Default)]
+pub(super) struct OldFences {
+    pub(super) acls: Vec<Acl>,
+    /// The source's mirror, and the ids of its topics that record the ACLs.
+    records: Option<(String, Vec<Id>)>,
+}
+
+impl OldFences {
+    /// A DENY that the source has no record of was created by an administrator.
+    pub(super) async fn find(
+        session: &mut Session<'_>,
+        source: &mut ClusterClient,
+        topics: &[TopicStatus],
+    ) -> Result<Self, String> {
+        let denied = locally_denied(session, topics).await?;
+        if denied.is_empty() {
+            return Ok(Self::default());
+        }
+        let request = topics_request(Some(Vec::new()));
+        let own = Box::pin(session.cluster.retry(async |cluster| cluster.send(&request).await))
+            .await?
+            .cluster_id
+            .unwrap_or_default();
+        let listed = source.retry(async |source| match status::describe(source, None).await {
+            // Kafka has no mirrors.
+            Err(AttemptError::Fatal(_)) => Ok(Vec::new()),
+            listed => listed,
+        });
+        let mirrors = Box::pin(listed).await.map_err(source::failed)?;
+        let Some(mirror) = mirrors.iter().find(|mirror| mirror.source_cluster == own.as_str()) else {
+            return Ok(Self::default());
+        };
+        let fenced = Vec::from_iter(
+            denied.iter().filter_map(|name| mirror.topic(name)).filter(|topic| topic.has_fence_acls()),
+        );
+        Ok(Self {
+            acls: fenced
+                .iter()
+                .flat_map(|topic| acls(&topic.name, topic.fence.unwrap_or_default()))
+                .collect(),
+            records: Some((mirror.spec.name.clone(), fenced.iter().map(|topic| topic.id).collect())),
+        })
+    }
+
+    pub(super) fn describe(&self) -> Option<String> {
+        let names = BTreeSet::from_iter(self.acls.iter().map(|acl| &acl.name));
+        (!names.is_empty()).then(|| {
+            format!(
+                "This changes this cluster: delete the fence that the source has created on {}",
+                topics_named(names)
+            )
+        })
+    }
+
+    /// Deletes the ACLs, and then their records.
+    pub(super) async fn remove(
+        &self,
+        session: &mut Session<'_>,
+        source: &mut ClusterClient,
+    ) -> Result<(), String> {
+        let Some((mirror, ids)) = self.records.as_ref().filter(|_| !self.acls.is_empty()) else {
+            return Ok(());
+        };
+        delete(session.cluster, self.acls.clone()).await?;
+        let action = MirrorAction::SetFences(SetFences::new(ids.iter().map(|id| (*id, None))));
+        Box::pin(requests::alter(source, mirror, action)).await.map(drop).map_err(source::failed)
+    }
+}
+
+/// Returns the names of those `topics` that have the DENY of a fence in this cluster.
+pub(super) async fn locally_denied(
     session: &mut Session<'_>,
     topics: &[TopicStatus],
-    plan: &Plan,
-) -> Result<Vec<Acl>, String> {
+) -> Result<Vec<String>, String> {
     let listed = session.cluster.retry(async |cluster| {
         if acls::has_authorizer(cluster).await? {
             acls::of_topics(cluster, None).await
@@ -170,21 +238,28 @@ pub(super) async fn offer_local_removal(
         }
     });
     let listed = BTreeSet::from_iter(Box::pin(listed).await?);
-    let denied = topics.iter().map(|topic| &topic.name).filter(|name| listed.contains(&deny_write(name)));
-    let denied = Vec::from_iter(denied.filter(|name| !plan.read_only.contains(*name)));
-    if denied.is_empty() {
-        return Ok(Vec::new());
+    Ok(topics
+        .iter()
+        .map(|topic| topic.name.clone())
+        .filter(|name| listed.contains(&deny_write(name)))
+        .collect())
+}
+
+/// Deletes the ACLs of fences, each DENY before its ALLOW.
+pub(super) async fn delete(cluster: &mut ClusterClient, acls: Vec<Acl>) -> Result<(), String> {
+    let (denying, opening): (Vec<_>, Vec<_>) =
+        acls.into_iter().partition(|acl| acl.permission == PermissionType::Deny);
+    for acls in denying.chunks(ACLS_PER_REQUEST).chain(opening.chunks(ACLS_PER_REQUEST)) {
+        Box::pin(acls::remove(cluster, acls)).await?;
     }
-    let acl = format!("the ACL DENY Write for {WILDCARD_PRINCIPAL} on {}", topics_named(&denied));
-    session
-        .operator
-        .warn(&format!("this cluster has {acl}, probably an old fence, which locks out the producers"));
-    session.operator.show(&format!("This changes this cluster: delete {acl}"));
-    if session.operator.confirm().is_err() {
-        session.operator.warn("the ACL stays: 'quorate acl remove' deletes it");
-        return Ok(Vec::new());
-    }
-    Ok(denied.into_iter().map(|name| deny_write(name)).collect())
+    Ok(())
+}
+
+/// Returns the ACLs that a fence has added to a topic.
+pub(super) fn acls(topic: &str, fence: Fence) -> impl Iterator<Item = Acl> + use<> {
+    [fence.denies_write.then(|| deny_write(topic)), fence.allows_all.then(|| allow_all(topic))]
+        .into_iter()
+        .flatten()
 }
 
 impl Plan {
@@ -221,7 +296,6 @@ impl Plan {
             let fence = Fence::new(denies || before.denies_write, is_opened);
             plan.opened.extend(opens.then(|| name.clone()));
             plan.denied.extend(denies.then(|| name.clone()));
-            plan.read_only.extend((!fence.denies_write).then(|| name.clone()));
             plan.records.extend((topic.fence != Some(fence)).then_some((topic.id, Some(fence))));
         }
         plan
@@ -229,7 +303,7 @@ impl Plan {
 }
 
 /// Returns the topics with a recorded DENY Write, and those with a recorded ALLOW All.
-pub(super) fn recorded(topics: &[TopicStatus]) -> (Vec<&str>, Vec<&str>) {
+fn recorded(topics: &[TopicStatus]) -> (Vec<&str>, Vec<&str>) {
     let with = |has: fn(Fence) -> bool| {
         topics.iter().filter(|topic| topic.fence.is_some_and(has)).map(|topic| topic.name.as_str()).collect()
     };
@@ -237,7 +311,12 @@ pub(super) fn recorded(topics: &[TopicStatus]) -> (Vec<&str>, Vec<&str>) {
 }
 
 fn is_covered(acls: &[Acl], topic: &str) -> bool {
-    acls.iter().any(|acl| acl.matches_name(topic))
+    acls.iter().any(|acl| acl.resource_type == ResourceType::Topic && acl.matches_name(topic))
+}
+
+/// Returns one of `topics` that has no ACL.
+pub(super) fn uncovered<'a>(topics: &[&'a str], acls: &[Acl]) -> Option<&'a str> {
+    topics.iter().copied().find(|topic| !is_covered(acls, topic))
 }
 
 /// Returns whether some of `topics` are open to all for lack of ACLs; `None` if the source does not reveal that.
@@ -246,10 +325,22 @@ pub(super) async fn are_open(
     topics: &[&str],
     acls: &[Acl],
 ) -> Result<Option<bool>, AttemptError> {
-    let Some(topic) = topics.iter().find(|topic| !is_covered(acls, topic)) else { return Ok(Some(false)) };
-    let described = source.metadata(&topics_request(Some(vec![(*topic).to_owned()]))).await?;
-    if described.iter().any(|(_, found)| matches!(found, Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED))) {
-        return Ok(Some(false));
+    match uncovered(topics, acls) {
+        None => Ok(Some(false)),
+        topic => allows_everyone(source, topic).await,
+    }
+}
+
+/// Returns a cluster's [`ALLOW_EVERYONE`]; `None` if it does not reveal that. `uncovered` is a topic without ACLs.
+pub(super) async fn allows_everyone(
+    source: &mut ClusterClient,
+    uncovered: Option<&str>,
+) -> Result<Option<bool>, AttemptError> {
+    if let Some(topic) = uncovered {
+        let described = source.metadata(&topics_request(Some(vec![topic.to_owned()]))).await?;
+        if described.iter().any(|(_, found)| matches!(found, Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED))) {
+            return Ok(Some(false));
+        }
     }
     let node = source.brokers().await?.first().copied().unwrap_or_default();
     let resource = DescribeConfigsResource::default()
@@ -260,13 +351,14 @@ pub(super) async fn are_open(
     let result = source.send_to(node, &request).await?.results.pop();
     Ok(result.filter(|result| result.error_code == 0).and_then(|result| {
         let configs = result.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref()));
-        allows_everyone(&configs.collect())
+        let configs = BTreeMap::from_iter(configs);
+        is_set(&configs).filter(|_| uncovered.is_some() || configs.get(ALLOW_EVERYONE) != Some(&None))
     }))
 }
 
 /// Decides by the configs of a broker that shows the operator a topic without ACLs. Kafka lists these keys only if they are
 /// set, and without their values.
-fn allows_everyone(configs: &BTreeMap<&str, Option<&str>>) -> Option<bool> {
+fn is_set(configs: &BTreeMap<&str, Option<&str>>) -> Option<bool> {
     match configs.get(ALLOW_EVERYONE) {
         None => Some(false),
         Some(Some(value)) => Some(value.trim().eq_ignore_ascii_case("true")),
@@ -326,7 +418,7 @@ mod tests {
 
     #[test]
     fn a_hidden_value_counts_as_true_only_without_super_users() {
-        let of = |configs: &[(&str, Option<&str>)]| allows_everyone(&configs.iter().copied().collect());
+        let of = |configs: &[(&str, Option<&str>)]| is_set(&configs.iter().copied().collect());
         assert_eq!([of(&[]), of(&[(ALLOW_EVERYONE, Some("false"))])], [Some(false); 2]);
         assert_eq!(of(&[(ALLOW_EVERYONE, None)]), Some(true));
         assert_eq!(of(&[(ALLOW_EVERYONE, None), (SUPER_USERS, None)]), None);

@@ -1,14 +1,20 @@
 //! Checks, creates, copies, verifies and promotes, each as far as an earlier run has not.
 
-use quorate_metadata::{configs::keys::DEFAULT_REPLICATION_FACTOR, mirror::MirrorState};
+use quorate_metadata::{
+    configs::keys::DEFAULT_REPLICATION_FACTOR,
+    mirror::{MirrorSpec, MirrorState, matches_any},
+};
 
 use super::{
     catch_up, check,
+    comparison::{self, Difference},
     create::{self, Changes},
     promote::{self, Options},
     resync, selection,
     session::Session,
+    source,
     status::{MirrorStatus, TopicStatus},
+    subject::Subject,
     verify,
     wording::{counted, topics_named},
 };
@@ -17,26 +23,81 @@ use crate::{brokers::describe_configs, cluster::AttemptError};
 /// Moves the topics of `changes` here. They replace those of `options`.
 pub async fn run(session: &mut Session<'_>, changes: &Changes, options: &Options) -> Result<(), String> {
     let options = Options { topics: changes.topics.clone(), ..options.clone() };
-    let patterns = &options.topics;
+    let (patterns, mut changes) = (&options.topics, changes.clone());
     if let Some(status) = session.find().await? {
+        let listed =
+            Vec::from_iter(source::list_topics(&mut session.open_source(&status).await?).await?.into_keys());
+        let outside = Outside::new(&status, &changes, &listed);
+        comparison::require(session, &outside.differences)?;
+        let leaves_others = patterns.is_empty() && session.accepted.contains(&Subject::Topics);
+        let has_others = !(outside.added.is_empty() || leaves_others);
+        if has_others && patterns.is_empty() {
+            changes.topics = vec![create::ALL.to_owned()];
+        }
         let returned = selection::in_states(&status, patterns, |state| state == MirrorState::Returned);
         if !returned.is_empty() {
             Box::pin(follow_returned(session, &status, &returned, &options)).await?;
-        } else if has_only_promotion_left(&status, patterns) {
+        } else if !has_others && has_only_promotion_left(&status, patterns) {
             return Box::pin(promote::run(session, &options)).await;
         }
     }
-    Box::pin(await_brokers(session, changes)).await?;
-    Box::pin(check::examine(session, changes, true)).await?;
-    Box::pin(create::run(session, changes)).await?;
+    Box::pin(await_brokers(session, &changes)).await?;
+    Box::pin(check::examine(session, &changes, true)).await?;
+    Box::pin(create::put(session, &changes)).await?;
     let status = Box::pin(catch_up::wait(session, patterns, None)).await?;
     let copies = selection::in_states(&status, patterns, MirrorState::is_copy);
     if !copies.is_empty() {
         session.operator.show("the copy has caught up");
-        let verified = if patterns.is_empty() { Vec::new() } else { selection::names(&copies) };
-        Box::pin(verify::run(session, &verified)).await?;
+        match options.verifies_all {
+            true => Box::pin(verify::records(session, &selection::names(&copies))).await?,
+            false => Box::pin(verify::recent(session, &status, &copies)).await?,
+        }
     }
     Box::pin(promote::run(session, &options)).await
+}
+
+/// The topics of the source that a command names, and that the mirror does not select.
+#[derive(Default)]
+struct Outside {
+    /// Those that the command adds.
+    added: Vec<String>,
+    /// Those that an earlier command has left out, perhaps on purpose.
+    differences: Vec<Difference>,
+}
+
+impl Outside {
+    fn new(status: &MirrorStatus, changes: &Changes, listed: &[String]) -> Self {
+        let (spec, mut named, mut outside) = (&status.spec, MirrorSpec::new(""), Self::default());
+        named.excluded_topics = changes.excluded_topics.clone().unwrap_or_default();
+        let mut excluded = spec.excluded_topics.clone();
+        excluded.retain(|pattern| {
+            pattern != create::ALL && !changes.topics.contains(pattern) && changes.excluded_topics.is_none()
+        });
+        let is_named =
+            |name: &&String| named.selects_topic(name) && selection::matches(&changes.topics, name);
+        for name in listed
+            .iter()
+            .filter(is_named)
+            .filter(|name| status.topic(name).is_none() && !spec.selects_topic(name))
+        {
+            let text = match (matches_any(&excluded, name), create::is_closed(spec)) {
+                // The exclusion belongs to the copies that are about to be promoted.
+                (true, false) => continue,
+                (true, true) => {
+                    "it was excluded or deleted here: name it in --topics to move it, or in --exclude-topics"
+                }
+                (false, false) if changes.topics.is_empty() => {
+                    "the mirror does not select it: add --topics '*' to move all topics, or name those of this wave"
+                }
+                (false, _) => {
+                    outside.added.push(name.clone());
+                    continue;
+                }
+            };
+            outside.differences.push(Difference::new(Subject::Topics, name, true, text.to_owned()));
+        }
+        outside
+    }
 }
 
 /// Returns true if the source's producers are fenced already, or if no topic is left to copy.
@@ -103,6 +164,24 @@ mod tests {
 
     use super::*;
     use crate::mirror::testing::{mirror, topic};
+
+    #[test]
+    fn a_migration_moves_the_topics_that_it_names_or_reports_them() {
+        let mut status = mirror(vec![topic("pilot", Mirroring)]);
+        (status.spec.topics, status.spec.excluded_topics) = (vec!["pilot".into()], vec!["old".into()]);
+        let listed = ["__consumer_offsets", "old", "orders", "pilot"].map(str::to_owned);
+        let outside = |status: &MirrorStatus, topics: &[&str]| {
+            let changes =
+                Changes { topics: topics.iter().map(ToString::to_string).collect(), ..Changes::default() };
+            let Outside { added, differences } = Outside::new(status, &changes, &listed);
+            (added.join(" "), String::from_iter(differences.into_iter().map(|difference| difference.topic)))
+        };
+        assert_eq!(outside(&status, &[]), (String::new(), "orders".to_owned()));
+        assert_eq!(outside(&status, &["o*"]), ("orders".to_owned(), String::new()));
+        status.spec.excluded_topics.push("*".into());
+        assert_eq!(outside(&status, &[]), ("orders".to_owned(), "old".to_owned()));
+        assert_eq!(outside(&status, &["*", "old"]), ("old orders".to_owned(), String::new()));
+    }
 
     #[test]
     fn a_repeated_migration_skips_the_copy_only_if_it_is_fenced_or_complete() {

@@ -5,10 +5,12 @@
 
 pub mod catch_up;
 pub mod check;
+mod comparison;
 pub mod create;
 pub mod delete;
 pub mod failover;
 pub mod fence;
+mod leftovers;
 pub mod migrate;
 mod offset_tables;
 mod operator;
@@ -21,7 +23,10 @@ mod session;
 pub mod source;
 pub mod status;
 mod stop;
+mod subject;
+mod topic_configs;
 pub mod verify;
+mod waves;
 pub mod way_back;
 pub mod wording;
 
@@ -32,4 +37,5 @@ pub use self::{
     operator::{Operator, StepResult},
     requests::alter,
     session::{Session, Wait},
+    subject::Subject,
 };

@@ -2,7 +2,7 @@
 
 use quorate_metadata::mirror::report::{CheckReport, Finding, SourceTopic};
 
-use super::status::TopicStatus;
+use super::{status::TopicStatus, subject::Subject};
 use crate::offsets::TopicPartition;
 
 /// The data behind the lines of a step. Lists are complete, also where the lines are cut.
@@ -18,6 +18,14 @@ pub enum StepResult<'a> {
         partition: Option<i32>,
         offset: Option<i64>,
         text: &'a str,
+    },
+    /// A result of the comparison of both clusters. `topic` is empty if it concerns none.
+    Unmoved {
+        subject: Subject,
+        topic: &'a str,
+        text: &'a str,
+        /// It stops the procedure.
+        is_error: bool,
     },
     /// The topics have no difference. `is_complete` is false if a part could not be compared.
     Verified {

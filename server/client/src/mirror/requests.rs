@@ -89,15 +89,17 @@ pub(super) async fn describe(
     Ok(Reports { reports, absent })
 }
 
-/// Lets every broker connect to the source. The first one also examines the topics.
+/// Lets every broker connect to the source. With `includes_topics`, the first one also examines the topics.
 pub(super) async fn check_source(
     cluster: &mut ClusterClient,
     spec: &MirrorSpec,
+    includes_topics: bool,
 ) -> Result<Vec<CheckReport>, AttemptError> {
     let mut calls = Vec::new();
     for node in cluster.brokers().await? {
         let mut request = CheckMirrorRequest::default();
-        (request.spec, request.includes_topics) = (spec.encode_to_vec().into(), calls.is_empty());
+        (request.spec, request.includes_topics) =
+            (spec.encode_to_vec().into(), includes_topics && calls.is_empty());
         let client = cluster.broker(node).await?;
         calls.push(async move {
             check_release(&client).await?;

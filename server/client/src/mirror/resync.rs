@@ -8,7 +8,7 @@ use std::{
 use quorate_metadata::{
     command::Id,
     mirror::{
-        HaltReason, MirrorState,
+        HaltReason, MirrorSpec, MirrorState,
         action::{MirrorAction, Resume, TopicIds},
     },
 };
@@ -57,7 +57,7 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration
     let topics = loop {
         let status = Box::pin(compared(session, patterns, &applied, limit)).await?;
         let topics = selection::in_states(&status, patterns, MirrorState::is_copy);
-        let plan = applied.plan(&topics, status.spec.from_ms > 0);
+        let plan = applied.plan(&topics, &status.spec);
         if plan.resumed.is_empty() && plan.recreated.is_empty() {
             break topics;
         }
@@ -101,6 +101,17 @@ async fn follow(
     {
         let command = session.command("return", "");
         return Err(format!("the return of topic {} is unfinished: {command} completes it", topic.name));
+    }
+    if patterns.is_empty() {
+        let live = Vec::from_iter(
+            promoted.extract_if(.., |topic| topic.state.is_writable()).map(|topic| topic.name),
+        );
+        if promoted.is_empty() && !live.is_empty() {
+            return Err(format!(
+                "no partition is halted. The promoted {} would lose the records since the promotion, and must be named with --topics",
+                topics_named(live)
+            ));
+        }
     }
     let targets = local.iter().map(|topic| (&topic.name, Id::from(topic.id.0)));
     let (names, ids): (Vec<_>, Vec<_>) =
@@ -165,10 +176,11 @@ impl Applied {
         partition.mirrored.halt.is_some() || (is_copying && partition.mirrored.truncate_to.is_none())
     }
 
-    /// Returns the next remedies, and counts them as applied. With `has_start`, an empty partition begins at a time.
-    fn plan(&mut self, topics: &[TopicStatus], has_start: bool) -> Plan {
+    /// Returns the next remedies, and counts them as applied.
+    fn plan(&mut self, topics: &[TopicStatus], spec: &MirrorSpec) -> Plan {
         let mut plan = Plan::default();
         for topic in topics {
+            let has_start = spec.options(&topic.name).from_ms > 0;
             let may_be_promoted = topic.halts().any(|(_, halt)| halt.reason() == HaltReason::MetadataLost);
             let fatal = topic
                 .partitions
@@ -291,7 +303,9 @@ mod tests {
             let (mut topics, mut applied) = ([topic("a", MirrorState::Mirroring)], Applied::default());
             topics[0].partitions[0].mirrored.halt = Some(Halt::new(reason, "", common_end));
             let steps = [(); 3].map(|()| {
-                let plan = applied.plan(&topics, true);
+                let mut spec = MirrorSpec::new("source");
+                spec.from_ms = 1;
+                let plan = applied.plan(&topics, &spec);
                 match (plan.resumed.as_slice(), plan.recreated.len(), plan.dropped.as_slice()) {
                     ([], 0, []) => "",
                     ([(_, 0, None)], 0, []) => "resume",

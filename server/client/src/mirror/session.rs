@@ -1,6 +1,6 @@
 //! The context of a procedure: the cluster, the mirror, the way to its source, and the operator.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use quorate_consensus::runtime::Moment;
 use quorate_metadata::mirror::{
@@ -14,6 +14,7 @@ use super::{
     requests::{self, DescribeOptions},
     source::{self, SourceAccess},
     status::{MirrorStatus, Overview, TopicStatus},
+    subject::Subject,
     wording::{self, ROWS_MAX, some_of},
 };
 use crate::{cluster::ClusterClient, terminal::units::duration};
@@ -31,6 +32,10 @@ pub struct Session<'a> {
     pub source_access: SourceAccess,
     /// The flags with which a suggested command reaches both clusters, each after a space.
     pub flags: String,
+    /// The differences between the clusters that do not stop a procedure.
+    pub accepted: BTreeSet<Subject>,
+    /// The differences that were shown.
+    pub(super) shown: BTreeSet<String>,
     /// The index of the last change. Reports of earlier images are ignored.
     index: u64,
 }
@@ -45,7 +50,16 @@ pub struct Wait {
 impl<'a> Session<'a> {
     pub fn new(cluster: &'a mut ClusterClient, name: &str, operator: &'a mut dyn Operator) -> Self {
         let (name, source_access) = (name.to_owned(), SourceAccess::default());
-        Self { cluster, operator, name, source_access, flags: String::new(), index: 0 }
+        Self {
+            cluster,
+            operator,
+            name,
+            source_access,
+            flags: String::new(),
+            accepted: BTreeSet::new(),
+            shown: BTreeSet::new(),
+            index: 0,
+        }
     }
 
     /// Describes the mirror, with all changes of this session. It is an error if there is none.

@@ -1,11 +1,21 @@
 //! Connects to the source of a mirror with the operator's login.
 
+use std::{collections::BTreeMap, time::Duration};
+
 use quorate_consensus::runtime::Runtime;
+use quorate_metadata::mirror::report::CheckReport;
+use quorate_protocol::errors::ErrorCode;
 
 use crate::{
-    cluster::{AttemptError, ClusterClient, topics_request},
+    cluster::{AttemptError, ClusterClient, TopicDescription, topics_request},
     config::ClientConfig,
 };
+
+/// Where the operator's access is optional, an unreachable source must not delay the result.
+const BRIEF_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// All topics of the source that the operator may describe.
+pub(super) type Listing = BTreeMap<String, Result<TopicDescription, ErrorCode>>;
 
 /// The operator's way to a source. The default is PLAINTEXT to the addresses that the nodes use.
 #[derive(Clone, Default)]
@@ -52,6 +62,21 @@ pub async fn open(
     });
     identified.await.map_err(failed)?;
     Ok(source)
+}
+
+/// As [`open`] with a short timeout, for the source on which a node has reported.
+pub(super) async fn open_briefly(
+    cluster: &ClusterClient,
+    access: &SourceAccess,
+    report: &CheckReport,
+) -> Result<ClusterClient, String> {
+    let brief = ClusterClient::new("", BRIEF_TIMEOUT, cluster.runtime.clone());
+    Box::pin(open(&brief, access, &report.bootstrap_servers, &report.source_cluster)).await
+}
+
+pub(super) async fn list_topics(source: &mut ClusterClient) -> Result<Listing, String> {
+    let listed = source.retry(async |source| source.metadata(&topics_request(None)).await);
+    Ok(Box::pin(listed).await.map_err(failed)?.into_iter().collect())
 }
 
 /// Attributes the error of a request to the source, and replaces the flags that its remedy names.

@@ -9,7 +9,8 @@ use quorate_consensus::ids::TopicId;
 use quorate_metadata::{
     command::Id,
     mirror::{
-        Fence, Halt, HaltReason, MirrorSpec, MirrorState, MirroredPartition, Notice, ReturnRecord,
+        CopiedConfigs, Fence, Halt, HaltReason, Leftover, MirrorSpec, MirrorState, MirroredPartition, Notice,
+        ReturnRecord,
         report::{GroupsReport, MirrorReport, PartitionProgress, TopicReport},
     },
 };
@@ -48,6 +49,8 @@ pub struct MirrorStatus {
     pub groups: GroupsReport,
     /// A coordinator has moved between the last imports of two brokers, so that neither has imported its groups.
     pub misses_groups: bool,
+    /// The changes in the source that remain of topics which have left the mirror, by their names.
+    pub leftovers: BTreeMap<String, Leftover>,
 }
 
 #[derive(Clone, Debug)]
@@ -64,6 +67,8 @@ pub struct TopicStatus {
     pub return_record: Option<ReturnRecord>,
     /// It was a topic of this cluster until a resync.
     pub was_resynced: bool,
+    /// Absent for a topic that an earlier release has promoted, or that was created here.
+    pub copied_configs: Option<CopiedConfigs>,
     /// All partitions, by index.
     pub partitions: Vec<PartitionStatus>,
 }
@@ -166,6 +171,7 @@ impl MirrorStatus {
             source_cluster: report.source_cluster.clone(),
             notices: report.notices.clone(),
             absent_brokers: absent.to_vec(),
+            leftovers: report.leftovers.clone(),
             topics,
             groups,
             ..Self::default()
@@ -251,6 +257,7 @@ impl TopicStatus {
             promoted_ms: report.mirrored.promoted_ms,
             return_record: report.mirrored.return_record.clone(),
             was_resynced: report.mirrored.had_records,
+            copied_configs: report.mirrored.copied_configs.clone(),
             partitions: (0..report.partition_count).map(partition).collect(),
         }
     }

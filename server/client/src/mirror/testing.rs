@@ -28,6 +28,7 @@ pub(super) fn topic(name: &str, state: MirrorState) -> TopicStatus {
         promoted_ms: 0,
         return_record: None,
         was_resynced: false,
+        copied_configs: None,
         partitions,
     }
 }

@@ -21,8 +21,8 @@ pub struct CanStopArgs {
 pub enum FeatureCommand {
     /// Print the finalized version of each feature, and the versions that the running brokers support.
     Describe(ClusterArgs),
-    /// Finalize an upgrade: raise the metadata version, group.version, transaction.version, share.version and
-    /// streams.version. No node can return to an earlier release afterwards.
+    /// Finalize an upgrade: raise the metadata version, group.version, transaction.version, share.version,
+    /// streams.version and quorate.mirror.version. No node can return to an earlier release afterwards.
     Upgrade {
         /// Check that all nodes support the versions, and change nothing
         #[arg(long)]

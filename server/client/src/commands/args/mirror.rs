@@ -9,6 +9,7 @@ use super::cluster::ClusterArgs;
 
 use crate::{
     commands::mirror::way_back::ReturnArgs,
+    mirror::Subject,
     offsets::parse_datetime,
     terminal::units::{parse_duration, parse_size},
 };
@@ -23,7 +24,7 @@ pub enum MirrorCommand {
         #[command(flatten)]
         selection: SelectionArgs,
     },
-    /// Begin to copy a source. When it is repeated, --topics adds topics, and other options replace their values.
+    /// Begin to copy a source. When it is repeated, --topics adds topics, and the options apply to those.
     Create {
         #[command(flatten)]
         mirror: MirrorArgs,
@@ -48,17 +49,20 @@ pub enum MirrorCommand {
         args: TopicsArgs,
         #[command(flatten)]
         promotion: PromotionArgs,
-        /// Undo an unfinished promotion: remove its fence, and continue to copy
+        /// Undo an unfinished promotion: remove its fence, and continue to copy. --topics may name topics that have left the mirror
         #[arg(long)]
         abort: bool,
     },
     /// Make the copies ordinary topics without the source. Records that were not copied are missing.
+    #[command(mut_arg("accept", |flag| flag.hide(true)))]
     Failover(TopicsArgs),
     /// Let halted partitions, or topics of this cluster, follow the source. Records that it lacks are set aside.
+    #[command(mut_arg("accept", |flag| flag.hide(true)))]
     Resync(TopicsArgs),
     /// Bring the records and offsets since the promotion back to the source, and hand over to it.
     Return(ReturnArgs),
     /// Delete a mirror, or remove some topics from it. Promoted topics stay, and cannot return any more.
+    #[command(mut_arg("accept", |flag| flag.hide(true)))]
     Delete {
         #[command(flatten)]
         args: TopicsArgs,
@@ -76,6 +80,9 @@ pub struct MigrateArgs {
     pub(crate) spec: SpecArgs,
     #[command(flatten)]
     pub(crate) promotion: PromotionArgs,
+    /// Read all records from both clusters before the promotion, as 'quorate mirror verify' does
+    #[arg(long)]
+    pub(crate) verify: bool,
     /// Confirm all changes
     #[arg(long)]
     pub(crate) yes: bool,
@@ -91,6 +98,9 @@ pub struct MirrorArgs {
     /// addresses that the nodes use]
     #[arg(long, value_name = "FILE", display_order = 100)]
     pub(crate) source_config: Option<PathBuf>,
+    /// Continue although the clusters differ in a way that loses data, safety or protection. --yes does not imply it
+    #[arg(long, value_name = "SUBJECT,...", value_delimiter = ',', display_order = 101)]
+    pub(crate) accept: Vec<Subject>,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
 }
@@ -133,7 +143,7 @@ pub struct SpecArgs {
     /// The bytes a second that each broker copies, such as 50MB; 0 for no limit [default: 0]
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub(crate) throttle: Option<u64>,
-    /// The replicas of each new copy [default: default.replication.factor]
+    /// The replicas of each new copy [default: as in the source, and at least default.replication.factor]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=32767))]
     pub(crate) replication_factor: Option<i32>,
     /// Tier each new copy that is not compacted [default: those whose source is tiered]

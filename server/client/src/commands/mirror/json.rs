@@ -22,6 +22,15 @@ pub(super) fn mirror(mirror: &MirrorStatus) -> Value {
         let topic = Some(&notice.topic).filter(|topic| !topic.is_empty());
         json!({ "kind": notice_kind(notice.kind()), "topic": topic, "text": notice.text })
     });
+    let waves = spec.waves.iter().map(|wave| {
+        json!({
+            "topics": wave.topics,
+            "groups": wave.groups.as_ref().map(|groups| &groups.patterns),
+            "from_ms": wave.from_ms,
+            "replication_factor": wave.replication_factor,
+            "tiered": wave.is_tiered,
+        })
+    });
     json!({
         "name": spec.name,
         "source_cluster": mirror.source_cluster,
@@ -35,6 +44,7 @@ pub(super) fn mirror(mirror: &MirrorStatus) -> Value {
             "from_ms": spec.from_ms,
             "replication_factor": spec.replication_factor,
             "tiered": spec.is_tiered,
+            "waves": Vec::from_iter(waves),
         },
         "lag": mirror.is_lag_known().then(|| mirror.lag()),
         "bytes_per_second": mirror.byte_rate,
@@ -43,6 +53,7 @@ pub(super) fn mirror(mirror: &MirrorStatus) -> Value {
         "groups": { "count": groups.count, "age_ms": groups.age_ms, "moved": groups.moved, "error": groups.error },
         "errors": Vec::from_iter(errors),
         "notices": Vec::from_iter(notices),
+        "leftovers": Vec::from_iter(mirror.leftovers.keys()),
         "topics": Vec::from_iter(mirror.topics.iter().map(topic)),
     })
 }

@@ -63,7 +63,8 @@ pub(super) async fn migrate(args: &MigrateArgs, mut cluster: ClusterClient) -> R
     let mut terminal = Terminal::new(cluster.runtime.clock.clone(), args.yes);
     let session = &mut session(&args.mirror, &mut cluster, &mut terminal)?;
     results::begin(&args.mirror.source, None);
-    migrate::run(session, &changes, &options(&args.promotion, &[])).await?;
+    let options = promote::Options { verifies_all: args.verify, ..options(&args.promotion, &[]) };
+    migrate::run(session, &changes, &options).await?;
     results::end(session).await;
     Ok(())
 }
@@ -75,6 +76,7 @@ fn session<'a>(
 ) -> Result<Session<'a>, String> {
     let mut session = Session::new(cluster, &args.source, terminal);
     session.flags = args.cluster.flags();
+    session.accepted.extend(&args.accept);
     if let Some(path) = &args.source_config {
         session.source_access.config = ClientConfig::read(path)?;
         session.flags += &format!(" --source-config {}", quoted(path.display()));
@@ -110,5 +112,6 @@ fn options(args: &PromotionArgs, topics: &[String]) -> promote::Options {
         topics: topics.to_vec(),
         wait_timeout: args.wait_timeout,
         allows_everyone: args.allow_everyone,
+        verifies_all: false,
     }
 }

@@ -32,6 +32,9 @@ pub(super) fn begin(source: &str, command: Option<&MirrorCommand>) {
     };
     json::print(json!({ "name": source, "warnings": [] }));
     steps.into_iter().for_each(json::print);
+    if !matches!(command, Some(C::Resync(_) | C::Failover(_) | C::Delete { .. })) {
+        json::print(json!({ "not_moved": [] }));
+    }
 }
 
 /// Adds the state of the mirror after a procedure. The procedure has succeeded also if that cannot be read.
@@ -55,6 +58,13 @@ pub(super) fn record(result: StepResult<'_>) {
             json::push(
                 "differences",
                 json!({ "topic": topic, "partition": partition, "offset": offset, "text": text }),
+            );
+        }
+        StepResult::Unmoved { subject, topic, text, is_error } => {
+            let severity = if is_error { "error" } else { "warning" };
+            json::push(
+                "not_moved",
+                json!({ "severity": severity, "subject": subject.name(), "topic": json::non_empty(topic), "text": text }),
             );
         }
         StepResult::Verified { topics, offsets, bytes, is_complete } => {

@@ -185,6 +185,11 @@ fn problems(mirror: &MirrorStatus, command: &dyn Fn(&str, &str) -> String) -> Ve
             format!("the {noun} of {topics} is unfinished: {} continues it{abort}", command(verb, ""))
         }));
     }
+    if let Some(first) = mirror.leftovers.keys().next() {
+        let (topics, undo) =
+            (topics_named(mirror.leftovers.keys()), command("promote", &format!("--abort --topics {first}")));
+        lines.push(format!("the mirror no longer has {topics}, whose fence or temporary configs remain in the source: {undo} removes them"));
+    }
     let brokers = mirror.errors.iter().chain(&mirror.absent_brokers);
     lines.extend(brokers.map(|(node, error)| format!("broker {node}: {error}")));
     lines.extend(mirror.copies().filter_map(catch_up::partition_problem));

@@ -6,7 +6,7 @@ use std::{
 };
 
 use quorate_consensus::runtime::Moment;
-use quorate_metadata::{mirror::MirrorState, security::Acl};
+use quorate_metadata::mirror::MirrorState;
 
 use super::{
     Options, confirm,
@@ -14,11 +14,17 @@ use super::{
     summary::Summary,
 };
 use crate::{
-    acls,
     cluster::ClusterClient,
     groups::{self, Position},
     mirror::{
-        catch_up, create, fence, selection,
+        catch_up,
+        comparison::{
+            Stage,
+            copies::{self, Omissions},
+        },
+        create,
+        fence::{self, OldFences},
+        selection,
         session::{Session, Wait},
         status::{MirrorStatus, TopicStatus},
         stop, verify,
@@ -34,8 +40,7 @@ const STANDSTILL: Duration = Duration::from_secs(2);
 pub(super) struct CutOver<'a> {
     options: &'a Options,
     plan: fence::Plan,
-    /// ACLs of this cluster that the operator has chosen to delete.
-    old_fences: Vec<Acl>,
+    old_fences: OldFences,
     /// All brokers of the source have listed the fence.
     is_fenced: bool,
     standstill: Standstill,
@@ -54,7 +59,7 @@ struct Standstill {
 type Awaited = Option<String>;
 
 impl<'a> CutOver<'a> {
-    pub(super) fn new(options: &'a Options, plan: fence::Plan, old_fences: Vec<Acl>) -> Self {
+    pub(super) fn new(options: &'a Options, plan: fence::Plan, old_fences: OldFences) -> Self {
         Self { options, plan, old_fences, is_fenced: false, standstill: Standstill::default(), summary: None }
     }
 
@@ -66,6 +71,11 @@ impl<'a> CutOver<'a> {
 
     pub(super) fn show(&self, session: &mut Session<'_>) {
         self.summary.iter().for_each(|summary| summary.show(session, self.plan.is_enforced()));
+    }
+
+    /// `before` is the status from before the promotion.
+    pub(super) fn show_unmoved(&self, session: &mut Session<'_>, before: &MirrorStatus) {
+        self.summary.iter().for_each(|summary| summary.show_unmoved(session, before));
     }
 
     pub(super) async fn run(
@@ -152,7 +162,8 @@ impl<'a> CutOver<'a> {
             Err(awaited) => return Ok(Some(awaited)),
         };
         session.check_interrupt()?;
-        let summary = Summary { topics: current, source: observed, groups: imported, moved };
+        let summary =
+            Summary { topics: current, source: observed, groups: imported, moved, differences: Vec::new() };
         Box::pin(self.stop_and_promote(session, source, summary, wait)).await
     }
 
@@ -190,10 +201,13 @@ impl<'a> CutOver<'a> {
         if self.plan.is_enforced() && !fence::unfenced_brokers(source, &stopped).await?.is_empty() {
             return Err("the ACL DENY Write has been deleted in the source meanwhile".to_owned());
         }
+        let (acls, allows_everyone) = (&self.old_fences.acls, self.options.allows_everyone);
+        let (names, omissions) =
+            (selection::names(&stopped), Omissions { acls, groups: &summary.moved, allows_everyone });
+        summary.differences =
+            Box::pin(copies::require(session, source, &names, Stage::Promoting, omissions)).await?;
         session.check_interrupt()?;
-        if !self.old_fences.is_empty() {
-            Box::pin(acls::remove(session.cluster, &self.old_fences)).await?;
-        }
+        Box::pin(self.old_fences.remove(session, source)).await?;
         summary.topics.clone_from(&stopped);
         self.summary = Some(summary);
         let is_promoted = stop::promote(session, &stopped).await?;

@@ -1,8 +1,8 @@
 //! Makes copies ordinary topics, after a proof that they lack nothing of the source.
 //!
 //! ```text
-//! confirm ─► record and create the fence ─► wait and prove ─► Stopped ─► prove again ─► Promoted
-//!                                                 ▲──────────────────────────┘
+//! compare ─► confirm ─► wait for consumers ─► fence ─► wait and prove ─► Stopped ─► prove and compare ─► Promoted
+//!                                                            ▲─────────────────────────────┘
 //! ```
 //! An error before the last step undoes all others. A run that finds the steps of an earlier one repeats the whole proof.
 
@@ -12,13 +12,23 @@ mod summary;
 
 use std::time::Duration;
 
-use quorate_metadata::mirror::MirrorState;
+use quorate_metadata::mirror::{MirrorState, NoticeKind};
 
 use self::cut_over::CutOver;
 use super::{
-    catch_up, create, fence, selection,
+    catch_up,
+    comparison::{
+        self, Difference, Stage,
+        copies::{self, Omissions},
+    },
+    create,
+    fence::{self, OldFences},
+    leftovers::Leftovers,
+    selection,
     session::Session,
+    source,
     status::{MirrorStatus, TopicStatus},
+    subject::Subject,
     wording::{extent, topics_named},
 };
 use crate::cluster::ClusterClient;
@@ -31,15 +41,17 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 pub struct Options {
     /// Patterns of the topics; none selects all.
     pub topics: Vec<String>,
-    /// Limits the time for which the source is fenced without a promotion, and the wait for the copy before it.
+    /// Limits the time for which the source is fenced without a promotion, and each wait for the copy and the consumers before it.
     pub wait_timeout: Duration,
     /// The source's `allow.everyone.if.no.acl.found`, for a source that hides it.
     pub allows_everyone: Option<bool>,
+    /// A migration compares all records before the promotion, and not only the last batches.
+    pub verifies_all: bool,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { topics: Vec::new(), wait_timeout: WAIT_TIMEOUT, allows_everyone: None }
+        Self { topics: Vec::new(), wait_timeout: WAIT_TIMEOUT, allows_everyone: None, verifies_all: false }
     }
 }
 
@@ -95,7 +107,9 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
         },
     }
     cut_over.show(session);
-    finish(session, &options.topics).await
+    finish(session, &options.topics).await?;
+    cut_over.show_unmoved(session, &status);
+    Ok(())
 }
 
 /// Returns whether an undo that has found `status` has covered all copies among `topics`.
@@ -104,26 +118,37 @@ fn follow_again(topics: &[TopicStatus], status: &MirrorStatus) -> bool {
     topics.iter().all(|topic| !topic.state.is_copy() || status.topic(&topic.name).is_some_and(is_undone))
 }
 
-/// Undoes an unfinished promotion of the matching topics.
+/// Undoes an unfinished promotion of the matching topics, and the changes that remain of those which have left the mirror.
 pub async fn abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(), String> {
     let status = session.status().await?;
-    let mut topics = selection::select(&status, patterns)?;
-    if !topics.is_empty() && !topics.iter().any(|topic| topic.state.is_copy()) {
+    let known = status.topics.iter().map(|topic| &topic.name).chain(status.leftovers.keys());
+    selection::check_patterns(&status, patterns, &Vec::from_iter(known.map(String::as_str)))?;
+    let (mut topics, leftovers) =
+        (selection::in_states(&status, patterns, |_| true), Leftovers::matching(&status, patterns));
+    if !topics.is_empty() && !topics.iter().any(|topic| topic.state.is_copy()) && leftovers.is_empty() {
         return Err(format!(
             "the promotion is complete: {} moves the topics back",
             session.command("return", "")
         ));
     }
     topics.retain(TopicStatus::is_being_promoted);
-    if topics.is_empty() {
+    if topics.is_empty() && leftovers.is_empty() {
         session.operator.show("no promotion is in progress");
         return Ok(());
     }
     let mut source = None;
-    if topics.iter().any(TopicStatus::has_fence_acls) {
-        source = Some(session.open_source(&status).await?);
-        show_changes(session, &fence::describe_removal(&topics));
+    if topics.iter().any(TopicStatus::has_fence_acls) || !leftovers.is_empty() {
+        let source = source.insert(session.open_source(&status).await?);
+        show_changes(
+            session,
+            &Vec::from_iter(fence::describe_removal(&topics).into_iter().chain(leftovers.describe())),
+        );
         session.operator.confirm()?;
+        Box::pin(leftovers.undo(session, source)).await?;
+    }
+    if topics.is_empty() {
+        session.operator.show("the changes in the source are undone");
+        return Ok(());
     }
     Box::pin(undo(session, source.as_mut(), patterns)).await?;
     let topics = topics_named(selection::names(&topics));
@@ -162,9 +187,18 @@ async fn repeat(
             topic.name
         ));
     }
+    let written = status.notices.iter().filter(|notice| {
+        notice.kind() == NoticeKind::SourceWritten && selection::matches(patterns, &notice.topic)
+    });
+    let differences = Vec::from_iter(
+        written.map(|notice| Difference::new(Subject::Records, &notice.topic, true, notice.text.clone())),
+    );
+    comparison::require(session, &differences)?;
     session.operator.show(&format!("already promoted: {}", extent(topics)));
     summary::show_promoted(session, topics);
-    finish(session, patterns).await
+    finish(session, patterns).await?;
+    comparison::show_unmoved(session, &differences);
+    Ok(())
 }
 
 /// Checks all that needs no fence, and lets the operator confirm the changes.
@@ -173,7 +207,7 @@ async fn prepare<'a>(
     source: &mut ClusterClient,
     options: &'a Options,
 ) -> Result<CutOver<'a>, String> {
-    let listed = proof::list_topics(source).await?;
+    let listed = source::list_topics(source).await?;
     create::refresh(session).await?;
     let mut status = session.status().await?;
     proof::check_conflicts(session, &status, &options.topics)?;
@@ -191,8 +225,22 @@ async fn prepare<'a>(
         status = Box::pin(catch_up::wait(session, &options.topics, Some(options.wait_timeout))).await?;
         topics = selection::in_states(&status, &options.topics, MirrorState::is_copy);
     }
+    let old_fences = Box::pin(OldFences::find(session, source, &topics)).await?;
+    let omissions =
+        Omissions { acls: &old_fences.acls, groups: &[], allows_everyone: options.allows_everyone };
+    Box::pin(copies::require(session, source, &selection::names(&topics), Stage::Copying, omissions)).await?;
+    old_fences.describe().iter().for_each(|line| session.operator.show(line));
     let plan = confirm(session, source, &topics, options).await?;
-    let old_fences = fence::offer_local_removal(session, &topics, &plan).await?;
+    // The fence would fail the sends of producers, although a consumer prevents the promotion.
+    let wait = session.wait(Some(options.wait_timeout));
+    while !topics.iter().any(TopicStatus::is_being_promoted)
+        && let Some(awaited) = Box::pin(proof::members(source, &status.spec, &topics)).await?
+    {
+        session
+            .pause(wait, &awaited)
+            .await
+            .map_err(|problem| problem + ". Nothing was promoted: the source is not fenced")?;
+    }
     session.operator.catch_interrupts();
     Ok(CutOver::new(options, plan, old_fences))
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_metadata::mirror::{MirrorSpec, MirrorState};
-use quorate_protocol::{apis::ApiKey, errors::ErrorCode};
+use quorate_protocol::apis::ApiKey;
 
 use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription, topics_request},
@@ -13,16 +13,13 @@ use crate::{
         reader::{self, Bound},
         selection,
         session::Session,
-        source,
+        source::{self, Listing},
         status::{MirrorStatus, TopicStatus},
         wording::{some_of, topics_named},
     },
     offsets::TopicPartition,
     transactions::{self, OPEN_STATES},
 };
-
-/// All topics of the source that the operator may describe.
-pub(super) type Listing = BTreeMap<String, Result<TopicDescription, ErrorCode>>;
 
 /// The source at one time, as far as it concerns the topics of a promotion.
 #[derive(Clone, Default)]
@@ -36,11 +33,6 @@ pub(super) struct Observation {
     pub(super) ends: BTreeMap<TopicPartition, i64>,
 }
 
-pub(super) async fn list_topics(source: &mut ClusterClient) -> Result<Listing, String> {
-    let listed = source.retry(async |source| source.metadata(&topics_request(None)).await);
-    Ok(Box::pin(listed).await.map_err(source::failed)?.into_iter().collect())
-}
-
 /// Reads the ends last, so that they include the markers of the transactions that were found complete.
 pub(super) async fn observe(
     source: &mut ClusterClient,
@@ -49,11 +41,7 @@ pub(super) async fn observe(
 ) -> Result<Observation, String> {
     let names = BTreeSet::from_iter(topics.iter().map(|topic| topic.name.as_str()));
     let observed = source.retry(async |source| {
-        let mut groups = Box::pin(groups::positions(source, &|group| spec.selects_group(group))).await?;
-        groups.retain(|_, group| {
-            group.offsets.retain(|(topic, _), _| names.contains(topic.as_str()));
-            !group.offsets.is_empty() || group.assigned.iter().any(|topic| names.contains(topic.as_str()))
-        });
+        let groups = Box::pin(consumers(source, spec, &names)).await?;
         let transactions = Box::pin(open_transactions(source, &names)).await?;
         let listing = Listing::from_iter(source.metadata(&topics_request(None)).await?);
         let described = Vec::from_iter(topics.iter().map(|topic| describe(&listing, topic)));
@@ -62,6 +50,33 @@ pub(super) async fn observe(
         Ok(Observation { listing, transactions, groups, ends })
     });
     Box::pin(observed).await.map_err(source::failed)
+}
+
+/// Names the groups whose members consume `topics` in the source, after "waiting for".
+pub(super) async fn members(
+    source: &mut ClusterClient,
+    spec: &MirrorSpec,
+    topics: &[TopicStatus],
+) -> Result<Option<String>, String> {
+    let names = BTreeSet::from_iter(topics.iter().map(|topic| topic.name.as_str()));
+    let groups = Box::pin(source.retry(async |source| Box::pin(consumers(source, spec, &names)).await)).await;
+    Ok(Observation { groups: groups.map_err(source::failed)?, ..Observation::default() }.members(topics))
+}
+
+/// Returns the groups that move with the topics `names`, with their offsets in those.
+async fn consumers(
+    source: &mut ClusterClient,
+    spec: &MirrorSpec,
+    names: &BTreeSet<&str>,
+) -> Result<BTreeMap<String, Position>, AttemptError> {
+    let mut groups = Box::pin(groups::positions(source, &|group| spec.selects_group(group))).await?;
+    groups.retain(|name, group| {
+        let moves =
+            |topic: &String| names.contains(topic.as_str()) && spec.options(topic).selects_group(name);
+        group.offsets.retain(|(topic, _), _| moves(topic));
+        !group.offsets.is_empty() || group.assigned.iter().any(moves)
+    });
+    Ok(groups)
 }
 
 /// Fails if the source has a matching topic that the mirror cannot copy.
@@ -102,41 +117,46 @@ impl Observation {
         unmirrored(&self.listing, status, patterns).into_iter().cloned().chain(partitions).collect()
     }
 
+    fn members(&self, topics: &[TopicStatus]) -> Option<String> {
+        let names = BTreeSet::from_iter(topics.iter().map(|topic| &topic.name));
+        let active = Vec::from_iter(
+            self.groups.iter().filter(|(_, group)| group.consumes(&|topic| names.contains(topic))),
+        );
+        let shared = active.iter().find_map(|(name, group)| {
+            let others = Vec::from_iter(group.assigned.iter().filter(|topic| !names.contains(topic)));
+            let remedy = "stop it until the promotion, or promote those too";
+            (!others.is_empty()).then(|| format!(" ({name} also reads {}: {remedy})", topics_named(others)))
+        });
+        let names = some_of(active.iter().map(|(name, _)| name));
+        (!active.is_empty()).then(|| {
+            format!(
+                "the members of these groups to stop on the source: {names}{}",
+                shared.unwrap_or_default()
+            )
+        })
+    }
+
     /// Names the applications that still use `topics` on the source, each after "waiting for".
     pub(super) fn users(&self, topics: &[TopicStatus]) -> Vec<String> {
-        let names = BTreeSet::from_iter(topics.iter().map(|topic| &topic.name));
-        let (mut active, mut unstable, mut shared) = (Vec::new(), Vec::new(), None);
-        for (name, group) in &self.groups {
-            if group.consumes(&|topic| names.contains(topic)) {
-                let others = Vec::from_iter(group.assigned.iter().filter(|topic| !names.contains(topic)));
-                active.push(name);
-                shared = shared.or((!others.is_empty()).then_some((name, others)));
-            } else if group.is_unstable && !group.has_members {
-                unstable.push(name);
-            }
-        }
-        let shared = shared.map(|(name, others)| {
-            format!(
-                " ({name} also reads {}: stop it until the promotion, or promote those too)",
-                topics_named(others)
-            )
-        });
+        let unstable = self
+            .groups
+            .iter()
+            .filter(|(_, group)| group.is_unstable && !group.has_members)
+            .map(|(name, _)| name);
         let open = topics.iter().flat_map(|topic| {
             let led = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref());
             led.filter(|led| led.open_transactions > 0).map(|led| format!("{}-{}", topic.name, led.index))
         });
         let awaited = [
-            (
-                some_of(active),
-                "the members of these groups to stop on the source",
-                shared.unwrap_or_default(),
-            ),
-            (some_of(&self.transactions), "the open transactions of these ids to end", String::new()),
-            (some_of(open), "the open transactions in these partitions to end", String::new()),
-            (some_of(unstable), "the open transactions with offsets of these groups to end", String::new()),
+            (some_of(&self.transactions), "the open transactions of these ids to end"),
+            (some_of(open), "the open transactions in these partitions to end"),
+            (some_of(unstable), "the open transactions with offsets of these groups to end"),
         ];
-        let awaited = awaited.into_iter().filter(|(names, ..)| !names.is_empty());
-        awaited.map(|(names, awaited, remedy)| format!("{awaited}: {names}{remedy}")).collect()
+        let awaited = awaited.into_iter().filter(|(names, _)| !names.is_empty());
+        self.members(topics)
+            .into_iter()
+            .chain(awaited.map(|(names, awaited)| format!("{awaited}: {names}")))
+            .collect()
     }
 
     /// Returns the partitions whose committed records are not proven to be those of the source.
@@ -225,6 +245,8 @@ async fn open_transactions(
 
 #[cfg(test)]
 mod tests {
+    use quorate_protocol::errors::ErrorCode;
+
     use super::*;
     use crate::mirror::testing::{mirror, topic};
 

@@ -1,16 +1,20 @@
 //! The report of a promotion: the ends and the offsets of both clusters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_metadata::mirror::MirrorSpec;
 
 use super::proof::Observation;
 use crate::{
     cluster::{endpoint, topics_request},
     groups::Position,
     mirror::{
+        comparison::{self, Difference},
         offset_tables::{offset_of, show_ends, show_offsets},
         operator::StepResult,
         session::Session,
-        status::{PartitionStatus, TopicStatus},
+        status::{MirrorStatus, PartitionStatus, TopicStatus},
+        subject::Subject,
         wording::{counted, extent, short_table, skipped, some_of},
     },
 };
@@ -22,9 +26,28 @@ pub(super) struct Summary {
     pub(super) groups: BTreeMap<String, Position>,
     /// The groups that keep their own offsets.
     pub(super) moved: Vec<String>,
+    /// The result of the last comparison.
+    pub(super) differences: Vec<Difference>,
 }
 
 impl Summary {
+    /// `before` is the status from before the promotion.
+    pub(super) fn show_unmoved(&self, session: &mut Session<'_>, before: &MirrorStatus) {
+        let promoted = BTreeSet::from_iter(
+            self.topics
+                .iter()
+                .chain(before.topics.iter().filter(|topic| topic.state.is_writable()))
+                .map(|topic| &topic.name),
+        );
+        let all = MirrorSpec::new("");
+        let others =
+            self.source.listing.keys().filter(|name| all.selects_topic(name) && !promoted.contains(name));
+        let others = others.map(|name| {
+            Difference::new(Subject::Topics, name, false, "the applications stay on the source".to_owned())
+        });
+        comparison::show_unmoved(session, &Vec::from_iter(self.differences.iter().cloned().chain(others)));
+    }
+
     pub(super) fn show(&self, session: &mut Session<'_>, is_fenced: bool) {
         let ends = partitions(&self.topics).map(|(topic, partition)| {
             let key = (topic.name.clone(), partition.index);

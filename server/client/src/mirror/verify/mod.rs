@@ -7,35 +7,81 @@ use std::collections::BTreeSet;
 
 use quorate_metadata::{
     command::Id,
-    configs::{keys::topic::CLEANUP_POLICY, resource_type::TOPIC},
+    configs::keys::topic::CLEANUP_POLICY,
     mirror::{
         MirrorState,
         action::{MirrorAction, Resume},
     },
 };
-use quorate_protocol::{
-    bodies::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource, text},
-    errors::ErrorCode,
-};
+use quorate_protocol::apis::ApiKey;
 
 use self::batches::{Comparison, Mismatch, Range, Sides};
 use super::{
+    comparison::{
+        self, Stage,
+        copies::{self, Omissions},
+    },
     operator::StepResult,
     reader::Bound,
     selection,
     session::Session,
     source,
-    status::{MirrorStatus, TopicStatus},
+    status::{MirrorStatus, PartitionStatus, TopicStatus},
+    topic_configs,
     wording::{ROWS_MAX, counted, extent, some_of},
 };
-use crate::{
-    cluster::{AttemptError, ClusterClient},
-    terminal::units::size,
-};
+use crate::{cluster::ClusterClient, terminal::units::size};
 
 /// Compares the matching copies up to their high watermarks. If there are none, compares the promoted topics up to their
 /// promotion. Fails if there is a difference, and otherwise ends the halts for tombstones that may have been missed.
 pub async fn run(session: &mut Session<'_>, patterns: &[String]) -> Result<(), String> {
+    Box::pin(records(session, patterns)).await?;
+    let status = session.status().await?;
+    let names = selection::names(&selection::in_states(&status, patterns, MirrorState::is_copy));
+    if !names.is_empty() {
+        let mut source = session.open_source(&status).await?;
+        let differences =
+            Box::pin(copies::require(session, &mut source, &names, Stage::Copying, Omissions::default()))
+                .await?;
+        comparison::record(session, &differences);
+    }
+    Ok(())
+}
+
+/// Verifies copies in a time that does not depend on their size, unless tombstones may have been missed. Their leaders have checked
+/// the checksum and the position of each batch while they copied it.
+pub(super) async fn recent(
+    session: &mut Session<'_>,
+    status: &MirrorStatus,
+    copies: &[TopicStatus],
+) -> Result<(), String> {
+    let mut source = session.open_source(status).await?;
+    let is_old = source.retry(async |source| {
+        let node = source.brokers().await?.pop().unwrap_or_default();
+        Ok(source.broker(node).await?.offered_version(ApiKey::OFFSET_FETCH) < Some(8))
+    });
+    // Kafka 2.8 ages tombstones by the times of files, so a missed one causes no halt.
+    let mut whole = match Box::pin(is_old).await.map_err(source::failed)? {
+        true => compacted(session.cluster, copies.iter().map(|topic| &topic.name)).await?,
+        false => BTreeSet::new(),
+    };
+    let halted =
+        copies.iter().filter(|topic| topic.partitions.iter().any(PartitionStatus::awaits_verification));
+    whole.extend(halted.map(|topic| topic.name.clone()));
+    let others = Vec::from_iter(copies.iter().filter(|topic| !whole.contains(&topic.name)).cloned());
+    if !others.is_empty() {
+        let (offsets, bytes) = Box::pin(tails(session, &mut source, &others)).await?;
+        session.operator.record(StepResult::Verified { topics: &others, offsets, bytes, is_complete: false });
+        let extent = extent(&others);
+        session.operator.show(&format!(
+            "verified {extent}: the checksums of all batches during the copy, and the last batches now"
+        ));
+    }
+    if whole.is_empty() { Ok(()) } else { Box::pin(records(session, &Vec::from_iter(whole))).await }
+}
+
+/// As [`run`], only for the records.
+pub(super) async fn records(session: &mut Session<'_>, patterns: &[String]) -> Result<(), String> {
     let status = session.status().await?;
     let mut topics = selection::select(&status, patterns)?;
     if patterns.is_empty() && status.copies().next().is_some() {
@@ -52,9 +98,10 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String]) -> Result<(), S
     let mut sides = Sides::open(session, &mut source, &selection::names(&topics)).await?;
     let mut differences = other_topics(session, &sides, &topics);
     let provable = Box::pin(provable(session, &mut sides, &topics)).await?;
-    let ranges = Box::pin(ranges(session, &mut sides, &status, &topics)).await?;
+    let ranges = Box::pin(ranges(session, &mut sides, &topics)).await?;
     let Comparison { mismatches, bytes, offsets } = Box::pin(sides.compare(session, ranges)).await?;
-    let (by_key, mut is_complete) = (compacted(session.cluster, &mismatches).await?, true);
+    let (by_key, mut is_complete) =
+        (compacted(session.cluster, mismatches.iter().map(|one| &one.partition.0)).await?, true);
     let mut compacted_count = 0;
     for Mismatch { partition, offset, text, .. } in mismatches {
         let name = format!("{}-{}", partition.0, partition.1);
@@ -146,12 +193,12 @@ async fn provable(
     }
 }
 
-/// Compares the last batch of each partition.
+/// Compares the last batch of each partition. Returns the number of their offsets and bytes.
 pub(super) async fn tails(
     session: &mut Session<'_>,
     source: &mut ClusterClient,
     topics: &[TopicStatus],
-) -> Result<(), String> {
+) -> Result<(i64, u64), String> {
     let mut ranges = Vec::new();
     for topic in topics {
         let led = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref());
@@ -162,16 +209,19 @@ pub(super) async fn tails(
         }));
     }
     let mut sides = Sides::open(session, source, &selection::names(topics)).await?;
-    let mismatches = Box::pin(sides.compare(session, ranges)).await?.mismatches;
-    let compacted = compacted(session.cluster, &mismatches).await?;
+    let Comparison { mismatches, offsets, bytes } = Box::pin(sides.compare(session, ranges)).await?;
+    let compacted = compacted(session.cluster, mismatches.iter().map(|one| &one.partition.0)).await?;
     let mut real =
         mismatches.iter().filter(|found| !(found.is_same_append && compacted.contains(&found.partition.0)));
-    real.next().map_or(Ok(()), |Mismatch { partition: (topic, index), offset, text, .. }| {
-        Err(format!(
-            "{topic}-{index} differs at offset {offset}: {text}; run {}",
-            session.command("verify", "")
-        ))
-    })
+    real.next().map_or(
+        Ok((offsets, bytes)),
+        |Mismatch { partition: (topic, index), offset, text, .. }| {
+            Err(format!(
+                "{topic}-{index} differs at offset {offset}: {text}; run {}",
+                session.command("verify", "")
+            ))
+        },
+    )
 }
 
 /// Describes the topics of the source that have another id or partition count.
@@ -203,13 +253,12 @@ fn other_topics(session: &mut Session<'_>, sides: &Sides<'_>, topics: &[TopicSta
 async fn ranges(
     session: &mut Session<'_>,
     sides: &mut Sides<'_>,
-    status: &MirrorStatus,
     topics: &[TopicStatus],
 ) -> Result<Vec<Range>, String> {
     let ends = sides.ours.offsets(session.cluster, Bound::HighWatermark).await?;
     let our_starts = sides.ours.offsets(session.cluster, Bound::LogStart).await?;
     let their_starts = sides.theirs.offsets(sides.source, Bound::LogStart).await.map_err(source::failed)?;
-    let (mut ranges, mut shorter) = (Vec::new(), Vec::new());
+    let mut ranges = Vec::new();
     for (topic, one) in topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one))) {
         let partition = (topic.name.clone(), one.index);
         let end = if topic.state.is_copy() {
@@ -222,48 +271,22 @@ async fn ranges(
         else {
             continue;
         };
-        if ours > theirs && topic.state == MirrorState::Mirroring && status.spec.from_ms == 0 {
-            shorter.push(format!("{}-{} ({ours}, not {theirs})", topic.name, one.index));
-        }
         ranges.push(Range { partition, start: *ours.max(theirs), end });
-    }
-    if !shorter.is_empty() {
-        session
-            .operator
-            .warn(&format!("these copies start at a later offset than the source: {}", some_of(shorter)));
     }
     Ok(ranges)
 }
 
-/// Returns the compacted topics among those of `mismatches`. Their configs are copies of the source's.
-async fn compacted(cluster: &mut ClusterClient, mismatches: &[Mismatch]) -> Result<BTreeSet<String>, String> {
-    let names = BTreeSet::from_iter(mismatches.iter().map(|mismatch| &mismatch.partition.0));
-    if names.is_empty() {
-        return Ok(BTreeSet::new());
-    }
-    let resources = names.into_iter().map(|name| {
-        DescribeConfigsResource::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(text(name))
-            .with_configuration_keys(Some(vec![text(CLEANUP_POLICY.name)]))
+/// Returns the compacted topics among `names`. Their configs are copies of the source's.
+async fn compacted(
+    cluster: &mut ClusterClient,
+    names: impl Iterator<Item = &String>,
+) -> Result<BTreeSet<String>, String> {
+    let names = Vec::from_iter(BTreeSet::from_iter(names.cloned()));
+    let mut described = Box::pin(topic_configs::describe(cluster, &names)).await?;
+    described.retain(|_, configs| {
+        configs.get(CLEANUP_POLICY.name).is_some_and(|policy| policy.value.contains("compact"))
     });
-    let request = DescribeConfigsRequest::default().with_resources(resources.collect());
-    let described = cluster.retry(async |cluster| {
-        let mut compacted = BTreeSet::new();
-        for result in cluster.send(&request).await?.results {
-            AttemptError::check(
-                ErrorCode(result.error_code),
-                &format!("topic '{}'", result.resource_name),
-                None,
-            )?;
-            let mut policies = result.configs.iter().filter_map(|config| config.value.as_ref());
-            compacted.extend(
-                policies.any(|policy| policy.contains("compact")).then(|| result.resource_name.to_string()),
-            );
-        }
-        Ok(compacted)
-    });
-    Box::pin(described).await
+    Ok(described.into_keys().collect())
 }
 
 fn report_differences(session: &mut Session<'_>, differences: &[String]) -> String {

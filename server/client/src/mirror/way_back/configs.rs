@@ -1,20 +1,8 @@
 //! The configs of the source's topics that would alter or reject returned records, and their change for the duration.
 
-use std::collections::BTreeMap;
+use quorate_metadata::configs::keys;
 
-use quorate_metadata::configs::{Source, keys, resource_type::TOPIC};
-use quorate_protocol::{
-    bodies::{
-        DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
-        describe_configs_request::DescribeConfigsResource, text,
-    },
-    errors::ErrorCode,
-};
-
-use crate::{
-    cluster::{AttemptError, ClusterClient},
-    resource_configs::config_changes,
-};
+use crate::mirror::topic_configs::{Configs, Overrides};
 
 const NO_LIMIT: &str = "9223372036854775807";
 
@@ -28,20 +16,6 @@ const PERMISSIVE: [(&str, &str); 6] = [
     ("message.timestamp.difference.max.ms", NO_LIMIT),
     (keys::topic::MESSAGE_TIMESTAMP_TYPE.key.name, "CreateTime"),
 ];
-
-/// Far below the limits of a request's elements, and of the records of one change in Kafka's controller.
-const TOPICS_PER_REQUEST: usize = 500;
-
-/// Overrides by key. An empty value stands for none.
-pub(super) type Overrides = BTreeMap<String, String>;
-
-pub(super) type Configs = BTreeMap<String, Config>;
-
-#[derive(Debug)]
-pub(super) struct Config {
-    pub(super) value: String,
-    pub(super) is_override: bool,
-}
 
 /// Returns the overrides with which a topic accepts every batch as it is.
 pub(super) fn needed(configs: &Configs) -> Overrides {
@@ -61,91 +35,4 @@ pub(super) fn save(configs: &Configs, saved: &mut Overrides) {
         let own = configs.get(&key).filter(|config| config.is_override);
         saved.entry(key).or_insert_with(|| own.map(|config| config.value.clone()).unwrap_or_default());
     }
-}
-
-/// Returns the effective configs of topics, from any broker.
-pub(super) async fn describe(
-    cluster: &mut ClusterClient,
-    topics: &[String],
-) -> Result<BTreeMap<String, Configs>, String> {
-    let mut described = BTreeMap::new();
-    for topics in topics.chunks(TOPICS_PER_REQUEST) {
-        described
-            .extend(cluster.retry(async |cluster| by_topic(cluster.send(&request(topics)).await?)).await?);
-    }
-    Ok(described)
-}
-
-pub(super) async fn alter(cluster: &mut ClusterClient, changes: &[(&str, &Overrides)]) -> Result<(), String> {
-    let changes = Vec::from_iter(changes.iter().filter(|(_, overrides)| !overrides.is_empty()));
-    for changes in changes.chunks(TOPICS_PER_REQUEST) {
-        let resources = changes.iter().map(|(topic, overrides)| {
-            let values = overrides
-                .iter()
-                .map(|(key, value)| (key.as_str(), Some(value.as_str()).filter(|value| !value.is_empty())));
-            config_changes(TOPIC, topic, &Vec::from_iter(values))
-        });
-        let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
-        let altered = cluster.retry(async |cluster| {
-            cluster.send_to_controller(&request).await?.responses.iter().try_for_each(|result| {
-                let subject = format!("the configs of topic '{}' in the source", result.resource_name);
-                AttemptError::check(ErrorCode(result.error_code), &subject, result.error_message.as_deref())
-            })
-        });
-        altered.await?;
-    }
-    Ok(())
-}
-
-/// Waits until every broker has the values that [`alter`] has set.
-pub(super) async fn await_applied(
-    cluster: &mut ClusterClient,
-    changes: &[(&str, &Overrides)],
-) -> Result<(), String> {
-    for changes in changes.chunks(TOPICS_PER_REQUEST) {
-        let request = request(&Vec::from_iter(changes.iter().map(|(topic, _)| (*topic).to_owned())));
-        let applied = cluster.retry(async |cluster| {
-            for node in cluster.brokers().await? {
-                let described = by_topic(cluster.send_to(node, &request).await?)?;
-                let value = |topic: &str, key: &str| Some(&described.get(topic)?.get(key)?.value);
-                let lacks = |(topic, set): &&(&str, &Overrides)| {
-                    set.iter().any(|(key, set)| value(topic, key) != Some(set))
-                };
-                if let Some((topic, _)) = changes.iter().find(lacks) {
-                    let problem =
-                        format!("broker {node} of the source has not applied the configs of topic '{topic}'");
-                    return Err(AttemptError::Retriable(problem));
-                }
-            }
-            Ok(())
-        });
-        applied.await?;
-    }
-    Ok(())
-}
-
-fn request(topics: &[String]) -> DescribeConfigsRequest {
-    let resource = |topic| {
-        DescribeConfigsResource::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(text(topic))
-            .with_configuration_keys(None)
-    };
-    DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect())
-}
-
-fn by_topic(response: DescribeConfigsResponse) -> Result<BTreeMap<String, Configs>, AttemptError> {
-    let topics = response.results.into_iter().map(|result| {
-        let subject = format!("the configs of topic '{}'", result.resource_name);
-        AttemptError::check(ErrorCode(result.error_code), &subject, result.error_message.as_deref())?;
-        let configs = result.configs.iter().filter_map(|config| {
-            let is_override = config.config_source == Source::Topic as i8;
-            Some((
-                config.name.to_string(),
-                Config { value: config.value.as_deref()?.to_owned(), is_override },
-            ))
-        });
-        Ok((result.resource_name.to_string(), configs.collect()))
-    });
-    topics.collect()
 }

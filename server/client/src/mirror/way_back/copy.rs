@@ -76,6 +76,11 @@ impl Copier {
         self.cursors.iter().map(|(partition, cursor)| (partition.clone(), cursor.end)).collect()
     }
 
+    /// The topics in which offsets of the source are filled with markers.
+    pub(super) fn filled(&self) -> BTreeSet<&String> {
+        self.cursors.iter().filter(|(_, cursor)| cursor.has_markers).map(|((topic, _), _)| topic).collect()
+    }
+
     /// Proves that the source has nothing but our records above the ends of the promotion. Changes nothing.
     pub(super) async fn prove(&mut self, session: &mut Session<'_>) -> Result<(), String> {
         self.is_located = false;

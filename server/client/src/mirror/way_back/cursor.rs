@@ -29,6 +29,8 @@ pub(super) struct Cursor {
     marker_epoch: i16,
     /// The producer id and the coordinator epoch of the last marker in the source.
     last_marker: Option<(ProducerId, i32)>,
+    /// This run or an earlier one has filled an offset with a marker.
+    pub(super) has_markers: bool,
     /// A marker with `marker_epoch` was sent.
     has_fenced: bool,
 }
@@ -53,7 +55,15 @@ impl Cursor {
     /// Begins one offset early, so that the proof includes the last batch of the common history.
     pub(super) fn new(promotion_end: i64) -> Self {
         let end = (promotion_end - 1).max(0);
-        Self { promotion_end, end, sequence: None, marker_epoch: -1, last_marker: None, has_fenced: false }
+        Self {
+            promotion_end,
+            end,
+            sequence: None,
+            marker_epoch: -1,
+            last_marker: None,
+            has_markers: false,
+            has_fenced: false,
+        }
     }
 
     /// Begins an attempt at [`Cursor::end`]. `producers` must have been read before that end: a batch that has arrived in
@@ -66,6 +76,7 @@ impl Cursor {
         let used = self.marker_epoch.saturating_sub(i16::from(!self.has_fenced));
         self.marker_epoch = markers.map_or(-1, |state| state.epoch).max(used).saturating_add(1);
         self.has_fenced = false;
+        self.has_markers |= markers.is_some();
     }
 
     /// Takes the next write out of `chunk`, which continues at [`Cursor::end`]. The caller advances that end.
@@ -73,6 +84,7 @@ impl Cursor {
         while chunk.spans.pop_front_if(|span| !matches!(span.content, Content::Records(_))).is_some() {}
         let next_record = chunk.spans.front().map_or(chunk.end, |span| span.offsets.start);
         if self.end < next_record {
+            self.has_markers = true;
             // The first marker goes alone: those of a late request may arrive just before it.
             let count = if std::mem::replace(&mut self.has_fenced, true) { MARKERS_MAX } else { 1 };
             let offsets = self.end..next_record.min(self.end.saturating_add(count));

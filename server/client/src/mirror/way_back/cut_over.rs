@@ -30,14 +30,15 @@ const LAST_COPY_TIME: Duration = Duration::from_secs(2);
 /// They also stop if the copy does not gain on them.
 const COPIES_MAX: usize = 5;
 
-/// After it, the source has everything, and only its configs and its fence remain to be restored.
+/// After it, the source has everything, and only its configs and its fence remain to be restored. Returns the groups that keep
+/// their offsets there.
 pub(super) async fn run(
     session: &mut Session<'_>,
     copier: &mut Copier,
     claim: &mut Claim,
     spec: &MirrorSpec,
     wait_timeout: Duration,
-) -> Result<(), String> {
+) -> Result<Vec<String>, String> {
     for _ in 0..COPIES_MAX {
         let begun = session.now();
         copier.catch_up(session, claim).await?;
@@ -109,8 +110,8 @@ async fn commit_offsets(
     spec: &MirrorSpec,
     commits: &BTreeMap<String, Returned>,
     ends: &Offsets,
-) -> Result<(), String> {
-    let names = copier.names.clone();
+) -> Result<Vec<String>, String> {
+    let (names, mut left) = (copier.names.clone(), Vec::new());
     let listed = copier.source.retry(groups::list).await.map_err(source::failed)?;
     for (group, ours) in commits {
         session.check_interrupt()?;
@@ -119,7 +120,10 @@ async fn commit_offsets(
             .retry(async |source| groups::examine(source, (spec, &listed), &names, (group, ours)).await);
         match Box::pin(examined).await.map_err(source::failed)? {
             Verdict::Commit => Box::pin(commit_group(session, copier, (group, ours), ends)).await?,
-            Verdict::Leave(warning) => session.operator.warn(&warning),
+            Verdict::Leave(warning) | Verdict::Lose(warning) => {
+                session.operator.warn(&warning);
+                left.push(group.clone());
+            }
             Verdict::Blocked(problem) => return Err(problem),
         }
     }
@@ -132,7 +136,7 @@ async fn commit_offsets(
             .map(move |(key, (offset, _))| (group, key, offset_of(theirs, group, key), *offset))
     });
     show_offsets(session, offsets);
-    Ok(())
+    Ok(left)
 }
 
 async fn commit_group(

@@ -11,9 +11,9 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use super::configs::{Config, Configs, Overrides};
 use crate::{
     cluster::{AttemptError, ClusterClient},
+    mirror::topic_configs::{Config, Configs, Overrides},
     resource_configs::config_changes,
 };
 

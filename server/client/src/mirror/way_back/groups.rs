@@ -39,6 +39,8 @@ pub(super) enum Verdict {
     Commit,
     /// With the warning.
     Leave(String),
+    /// The source cannot take the offsets. With the reason.
+    Lose(String),
     /// With the error.
     Blocked(String),
 }
@@ -82,9 +84,10 @@ pub(super) async fn examine(
     topics: &[String],
     (group, ours): (&str, &Returned),
 ) -> Result<Verdict, AttemptError> {
+    let was_mirrored = ours.commits.keys().all(|(topic, _)| spec.options(topic).selects_group(group));
     if listed.groups.get(group).is_some_and(|theirs| is_share_group(theirs) != ours.is_share_group) {
         let conflict = format!("group '{group}' is a share group in only one of the clusters");
-        return Ok(match spec.selects_group(group) {
+        return Ok(match was_mirrored {
             true => Verdict::Blocked(format!("{conflict}: delete it in one of them, and repeat the command")),
             false => Verdict::Leave(format!("{conflict}, and keeps its own offsets in the source")),
         });
@@ -94,13 +97,13 @@ pub(super) async fn examine(
     } else if Box::pin(groups::serves_share_offsets(source, group)).await? {
         share_groups::fetch(source, group, topics).await?
     } else {
-        return Ok(Verdict::Leave(format!(
+        return Ok(Verdict::Lose(format!(
             "share group '{group}' is not returned, because the source needs Kafka 4.1 or later, with the feature \
              share.version"
         )));
     };
     let is_active = describe_group(source, group).await?.is_some_and(|group| !group.members.is_empty());
-    Ok(verdict(group, (&ours.commits, &theirs), is_active, spec.selects_group(group)))
+    Ok(verdict(group, (&ours.commits, &theirs), is_active, was_mirrored))
 }
 
 fn is_share_group(group: &ListedGroup) -> bool {

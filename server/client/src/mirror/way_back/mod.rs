@@ -43,7 +43,9 @@ use self::{
     selection::{Selection, is_completed},
 };
 use super::{
-    Session, fence,
+    Session,
+    comparison::{self, Comparison, Difference, Stage},
+    fence,
     promote::show_changes,
     selection::{arguments, in_states},
     status::{MirrorStatus, TopicStatus},
@@ -98,17 +100,28 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
     if let Some(topic) = claim.topics.iter().find(|topic| is_completed(topic)) {
         return Err(format!("another run has returned topic '{}' meanwhile: repeat the command", topic.name));
     }
-    if let Err(problem) = Box::pin(transfer(session, &mut copier, &mut claim, &plan, &status, options)).await
+    let differences = match Box::pin(transfer(session, &mut copier, &mut claim, &plan, &status, options))
+        .await
     {
-        return Box::pin(give_up(session, &mut copier, &mut claim, problem, options)).await;
-    }
+        Ok(differences) => differences,
+        Err(problem) => return Box::pin(give_up(session, &mut copier, &mut claim, problem, options)).await,
+    };
     let again = session.command("return", &arguments(&options.topics, ""));
     let unfinished =
         |problem| format!("{problem}. The source has all records, and may still be fenced: repeat {again}");
     claim.update(session, |_, record| record.is_complete = true).await.map_err(unfinished)?;
     let returned = [claim.topics, selection.completed].concat();
     Box::pin(fence::remove(session, &mut copier.source, &returned)).await.map_err(unfinished)?;
+    let filled = copier.filled();
+    if !filled.is_empty() {
+        session.operator.warn(&format!(
+            "in {} of the source, a search by time may find an earlier offset than here, and never a later one: the markers that fill \
+             offsets without a record have the time of the return",
+            topics_named(filled)
+        ));
+    }
     show_completion(session, &returned);
+    comparison::show_unmoved(session, &[differences, plan.differences].concat());
     Ok(())
 }
 
@@ -160,7 +173,7 @@ fn abortable(status: &MirrorStatus, patterns: &[String]) -> Vec<TopicStatus> {
     topics
 }
 
-/// With `follow`, it ends only with an error.
+/// Returns the differences that remain. With `follow`, it ends only with an error.
 async fn transfer(
     session: &mut Session<'_>,
     copier: &mut Copier,
@@ -168,15 +181,24 @@ async fn transfer(
     plan: &Plan,
     status: &MirrorStatus,
     options: &Options,
-) -> Result<(), String> {
+) -> Result<Vec<Difference>, String> {
     claim.await_earlier_run(session).await;
     session.check_interrupt()?;
     Box::pin(preparation::prepare(session, copier, claim, plan)).await?;
     // The source may have changed during the confirmation.
     copier.prove(session).await?;
     if !options.follow {
-        Box::pin(cut_over::run(session, copier, claim, &status.spec, options.wait_timeout)).await?;
-        return preparation::restore_configs(session, &mut copier.source, claim).await;
+        let left =
+            Box::pin(cut_over::run(session, copier, claim, &status.spec, options.wait_timeout)).await?;
+        // The status has the configs that are about to be restored, which the source's brokers would show only later.
+        let status = session.status().await?;
+        let read =
+            Comparison::read(session, Some(&mut copier.source), (&status, &copier.names), Stage::Returned);
+        let mut compared = Box::pin(read).await?;
+        compared.omit_groups(left);
+        let differences = compared.differences();
+        comparison::require(session, &differences)?;
+        return preparation::restore_configs(session, &mut copier.source, claim).await.map(|()| differences);
     }
     copier.retry_timeout = None;
     loop {

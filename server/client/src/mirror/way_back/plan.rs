@@ -11,8 +11,7 @@ use quorate_metadata::{
 use quorate_protocol::apis::ApiKey;
 
 use super::{
-    Options,
-    configs::{self, Configs},
+    Options, configs,
     copy::{Copier, NO_WAY_BACK},
     group_configs,
     groups::{self, Verdict},
@@ -23,10 +22,14 @@ use super::{
 use crate::{
     cluster::{AttemptError, ClusterClient},
     mirror::{
-        Session, fence,
+        Session,
+        comparison::{self, Comparison, Difference, Stage},
+        fence,
         promote::show_changes,
         source,
         status::MirrorStatus,
+        subject::Subject,
+        topic_configs::{self, Configs, Overrides, assignments},
         wording::{counted, some_of, topics_named},
     },
     offsets::{EARLIEST, Isolation, LATEST, TopicPartition, list_offsets},
@@ -40,6 +43,12 @@ pub(super) struct Plan {
     pub(super) created: Vec<String>,
     /// The changes of the source, a line each.
     pub(super) changes: Vec<String>,
+    /// The configs that have changed here since the promotion, by topic.
+    pub(super) carried: BTreeMap<String, Overrides>,
+    /// The differences that only this cluster's history or the source's release show.
+    pub(super) differences: Vec<Difference>,
+    /// The groups that keep their offsets in the source.
+    left_groups: Vec<String>,
 }
 
 impl Plan {
@@ -60,9 +69,13 @@ impl Plan {
         })?;
         plan.find_topics(&copier.source(), selection)?;
         let existing = Vec::from_iter(copier.source_topics.iter().map(|topic| topic.name.clone()));
-        let configs = configs::describe(&mut copier.source, &existing).await.map_err(source::failed)?;
+        let configs = topic_configs::describe(&mut copier.source, &existing).await.map_err(source::failed)?;
         Box::pin(copier.prove(session)).await?;
         check_first_run(copier, selection)?;
+        let read = Comparison::read(session, Some(&mut copier.source), (status, &names), Stage::Returning);
+        let mut compared = Box::pin(read).await?;
+        let brokers = copier.source.retry(ClusterClient::brokers).await.map_err(source::failed)?.len();
+        plan.carried = compared.plan_return(status, brokers);
         plan.check_permissions(copier, selection, &configs).await?;
         if is_quorate(&mut copier.source).await {
             session.operator.show(
@@ -87,7 +100,11 @@ impl Plan {
             let fenced = [selection.topics.as_slice(), &selection.completed].concat();
             plan.changes.extend(fence::describe_removal(&fenced));
         }
-        Ok(plan)
+        compared.omit_groups(plan.left_groups.clone());
+        let mut differences = [compared.differences(), plan.differences.clone()].concat();
+        // No offset is committed before the cut-over.
+        differences.retain(|difference| !options.follow || difference.subject != Subject::Offsets);
+        comparison::require(session, &differences).map(|()| plan)
     }
 
     pub(super) fn show(&self, session: &mut Session<'_>, selection: &Selection, options: &Options) {
@@ -142,7 +159,8 @@ impl Plan {
                 (Operation::Write, !is_lifted),
                 (
                     Operation::AlterConfigs,
-                    configs.get(&name).is_some_and(|configs| !configs::needed(configs).is_empty()),
+                    self.carried.contains_key(&name)
+                        || configs.get(&name).is_some_and(|configs| !configs::needed(configs).is_empty()),
                 ),
                 (Operation::Alter, !operations.include(Operation::Alter) && growing(copier, &name)),
             ];
@@ -168,6 +186,8 @@ impl Plan {
         if !growing.is_empty() {
             self.changes.push(format!("raise the partitions of {growing}"));
         }
+        let carried = self.carried.iter().map(|(topic, changes)| (topic, changes.clone()));
+        self.changes.extend(describe_overrides(carried, ", as in this cluster"));
         self.changes.extend(describe_configs(configs));
         if !self.lifted.is_empty() {
             self.changes.push(format!(
@@ -213,7 +233,7 @@ impl Plan {
         }
         let behind =
             BTreeSet::from_iter(ends.iter().filter(|end| missing(*end) > 0).map(|((topic, _), _)| topic));
-        let configs = configs::describe(session.cluster, &copier.names).await?;
+        let configs = topic_configs::describe(session.cluster, &copier.names).await?;
         let now_ms = session.cluster.runtime.clock.wall_ms();
         let outdated = selection.topics.iter().filter(|topic| {
             let value = |key: &str| {
@@ -225,18 +245,16 @@ impl Plan {
             let is_compacted = value(keys::topic::CLEANUP_POLICY.key.name)
                 .is_some_and(|policy| items(policy).contains(&"compact"));
             is_compacted
+                && topic.copied_configs.is_none()
                 && is_from_source(topic)
                 && behind.contains(&topic.name)
                 && now_ms - topic.promoted_ms > retention_ms
         });
-        let outdated = Vec::from_iter(outdated.map(|topic| &topic.name));
-        if !outdated.is_empty() {
-            session.operator.warn(&format!(
-                "the promotion of {} is older than delete.retention.ms: unless --follow has returned a tombstone before \
-                 compaction has removed it, the source keeps the old value of its key",
-                topics_named(outdated)
-            ));
-        }
+        let text = "an earlier release has promoted it more than delete.retention.ms ago, and kept no tombstones: unless --follow has \
+                    returned one in time, the source keeps the old value of its key";
+        self.differences.extend(
+            outdated.map(|topic| Difference::new(Subject::Records, &topic.name, true, text.to_owned())),
+        );
         Ok(())
     }
 
@@ -266,7 +284,13 @@ impl Plan {
                     }
                     committed.push(group);
                 }
-                Verdict::Leave(warning) => session.operator.warn(&warning),
+                Verdict::Leave(warning) => {
+                    session.operator.warn(&warning);
+                    self.left_groups.push(group);
+                }
+                Verdict::Lose(text) => {
+                    self.differences.push(Difference::new(Subject::Offsets, "", true, text))
+                }
                 Verdict::Blocked(problem) => return Err(problem),
             }
         }
@@ -297,9 +321,7 @@ impl Plan {
         match group_configs::changes(session.cluster, source, group).await {
             Ok(changes) if changes.is_empty() => {}
             Ok(changes) => {
-                let values =
-                    Vec::from_iter(changes.iter().map(|(key, value)| format!("{key}={value}"))).join(", ");
-                self.changes.push(format!("set {values} on group {group}"));
+                self.changes.push(format!("set {} on group {group}", assignments(&changes)));
             }
             Err(problem) => {
                 session.operator.warn(&format!("group '{group}' keeps its configs in the source: {problem}"))
@@ -327,15 +349,26 @@ fn check_first_run(copier: &Copier, selection: &Selection) -> Result<(), String>
 pub(super) fn describe_configs<'a>(
     configs: impl IntoIterator<Item = (&'a String, &'a Configs)>,
 ) -> Vec<String> {
+    describe_overrides(
+        configs.into_iter().map(|(topic, configs)| (topic, configs::needed(configs))),
+        " while this command runs",
+    )
+}
+
+fn describe_overrides<'a>(
+    changes: impl Iterator<Item = (&'a String, Overrides)>,
+    remark: &str,
+) -> Vec<String> {
     let mut topics = BTreeMap::<_, Vec<_>>::new();
-    for (topic, configs) in configs {
-        topics.entry(configs::needed(configs)).or_default().push(topic);
+    for (topic, overrides) in changes.filter(|(_, overrides)| !overrides.is_empty()) {
+        topics.entry(overrides).or_default().push(topic);
     }
-    let lines = topics.into_iter().filter(|(needed, _)| !needed.is_empty()).map(|(needed, topics)| {
-        let values = Vec::from_iter(needed.iter().map(|(key, value)| format!("{key}={value}"))).join(", ");
-        format!("set {values} on {} while this command runs", topics_named(topics))
-    });
-    lines.collect()
+    topics
+        .into_iter()
+        .map(|(overrides, topics)| {
+            format!("set {} on {}{remark}", assignments(&overrides), topics_named(topics))
+        })
+        .collect()
 }
 
 async fn is_quorate(source: &mut ClusterClient) -> bool {

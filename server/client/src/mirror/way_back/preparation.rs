@@ -10,7 +10,7 @@ use quorate_metadata::{
 
 use super::{
     claim::Claim,
-    configs::{self, Overrides},
+    configs,
     copy::Copier,
     permissions,
     plan::{self, Plan},
@@ -23,6 +23,7 @@ use crate::{
         Session,
         fence::{self, ACLS_PER_REQUEST, deny_write},
         source,
+        topic_configs::{self, Overrides, assignments},
         wording::topics_named,
     },
     topics::{self, new_topic},
@@ -32,8 +33,11 @@ use crate::{
 const CONFIG_DELAY: Duration = Duration::from_secs(1);
 
 /// A topic that is created in the source gets these even if it only inherits them: they decide which records remain.
-const RETENTION_KEYS: [&str; 3] = [
+const RETENTION_KEYS: [&str; 6] = [
     keys::topic::CLEANUP_POLICY.key.name,
+    keys::topic::DELETE_RETENTION_MS.key.name,
+    keys::topic::MIN_COMPACTION_LAG_MS.key.name,
+    keys::topic::UNCLEAN_LEADER_ELECTION_ENABLE.key.name,
     keys::topic::RETENTION_BYTES.key.name,
     keys::topic::RETENTION_MS.key.name,
 ];
@@ -47,7 +51,8 @@ pub(super) async fn prepare(
 ) -> Result<(), String> {
     Box::pin(create_topics(session, copier, claim, plan)).await?;
     let source = &mut copier.source;
-    let described = configs::describe(source, &copier.names).await.map_err(source::failed)?;
+    Box::pin(carry_configs(session, source, claim, &plan.carried)).await?;
+    let described = topic_configs::describe(source, &copier.names).await.map_err(source::failed)?;
     let save = |topic: &str, record: &mut ReturnRecord| {
         described
             .get(topic)
@@ -63,11 +68,36 @@ pub(super) async fn prepare(
     for line in plan::describe_configs(&described).iter().filter(|line| !plan.changes.contains(line)) {
         session.operator.show(&format!("This changes the source: {line}"));
     }
-    configs::alter(source, &changes).await?;
-    configs::await_applied(source, &changes).await?;
+    topic_configs::alter(source, &changes).await?;
+    topic_configs::await_applied(source, &changes).await?;
     Box::pin(lift_fence(source, &plan.lifted)).await.map_err(source::failed)?;
     source.runtime.clock.sleep(CONFIG_DELAY).await;
     Ok(())
+}
+
+/// Sets the configs that have changed here. One that an interrupted run has overridden gets its value when it is restored.
+async fn carry_configs(
+    session: &mut Session<'_>,
+    source: &mut ClusterClient,
+    claim: &mut Claim,
+    carried: &BTreeMap<String, Overrides>,
+) -> Result<(), String> {
+    if carried.is_empty() {
+        return Ok(());
+    }
+    let replace = |topic: &str, record: &mut ReturnRecord| {
+        for (key, saved) in &mut record.saved_configs {
+            carried
+                .get(topic)
+                .and_then(|changes| changes.get(key))
+                .into_iter()
+                .for_each(|value| saved.clone_from(value));
+        }
+    };
+    claim.update(session, replace).await?;
+    let changes = Vec::from_iter(carried.iter().map(|(topic, changes)| (topic.as_str(), changes)));
+    topic_configs::alter(source, &changes).await?;
+    topic_configs::await_applied(source, &changes).await
 }
 
 /// Restores the overrides that this run or an interrupted one has saved.
@@ -86,7 +116,7 @@ pub(super) async fn restore_configs(
     }
     let names = topics_named(saved.iter().map(|(topic, _)| topic));
     session.operator.show(&format!("restoring the configs of {names} in the source"));
-    configs::alter(source, &saved).await?;
+    topic_configs::alter(source, &saved).await?;
     claim.update(session, |_, record| record.saved_configs.clear()).await
 }
 
@@ -140,8 +170,14 @@ async fn create_topics(
 ) -> Result<(), String> {
     let source = &mut copier.source;
     let brokers = source.retry(ClusterClient::brokers).await.map_err(source::failed)?.len();
+    let factors = copier
+        .our_topics
+        .iter()
+        .map(|topic| (topic.name.clone(), topic.partitions.first().map_or(1, |one| one.replicas.len())));
+    let factors = BTreeMap::from_iter(factors);
+    let replicas = |name: &String| factors.get(name).map_or(1, |factor| brokers.min(*factor));
     for topic in copier.our_topics.iter().filter(|topic| plan.created.contains(&topic.name)) {
-        let replicas = topic.partitions.first().map_or(1, |partition| partition.replicas.len()).min(brokers);
+        let replicas = replicas(&topic.name);
         let creation =
             new_topic(&topic.name, topic.partitions.len().try_into().ok(), replicas.try_into().ok(), &[]);
         topics::create(source, creation).await.map_err(source::failed)?;
@@ -151,21 +187,30 @@ async fn create_topics(
         |name: &String| ends.range((name.clone(), 0)..=(name.clone(), i32::MAX)).all(|(_, end)| *end == 0);
     let new = claim.topics.iter().filter(|topic| !is_from_source(topic) && is_empty(&topic.name));
     let (new, source) = (Vec::from_iter(new.map(|topic| topic.name.clone())), &mut copier.source);
-    let ours = configs::describe(session.cluster, &new).await?;
-    for (topic, theirs) in configs::describe(source, &new).await.map_err(source::failed)? {
+    let ours = topic_configs::describe(session.cluster, &new).await?;
+    for (topic, theirs) in topic_configs::describe(source, &new).await.map_err(source::failed)? {
         let copied = ours.get(&topic).into_iter().flatten().filter(|(key, config)| {
-            let is_local =
-                *key == keys::topic::MIN_INSYNC_REPLICAS.key.name || key.ends_with(".throttled.replicas");
-            let is_copied = (config.is_override && !is_local) || RETENTION_KEYS.contains(&key.as_str());
+            let count = |value: &str| value.parse::<usize>().unwrap_or(0);
+            let is_copied = match key.as_str() {
+                key if key == keys::topic::MIN_INSYNC_REPLICAS.name => {
+                    let wanted = count(&config.value);
+                    theirs.get(key).is_some_and(|other| count(&other.value) < wanted)
+                        && wanted <= replicas(&topic)
+                }
+                key => {
+                    (config.is_override && !key.ends_with(".throttled.replicas"))
+                        || RETENTION_KEYS.contains(&key)
+                }
+            };
             is_copied && theirs.get(*key).is_some_and(|other| other.value != config.value)
         });
         let copied: Overrides = copied.map(|(key, config)| (key.clone(), config.value.clone())).collect();
         if !copied.is_empty() {
-            let values =
-                Vec::from_iter(copied.iter().map(|(key, value)| format!("{key}={value}"))).join(", ");
-            session.operator.show(&format!("setting {values} on topic {topic} in the source"));
-            configs::alter(source, &[(&topic, &copied)]).await?;
-            configs::await_applied(source, &[(&topic, &copied)]).await?;
+            session
+                .operator
+                .show(&format!("setting {} on topic {topic} in the source", assignments(&copied)));
+            topic_configs::alter(source, &[(&topic, &copied)]).await?;
+            topic_configs::await_applied(source, &[(&topic, &copied)]).await?;
         }
     }
     Ok(())

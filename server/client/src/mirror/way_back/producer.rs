@@ -4,19 +4,19 @@
 //! their coordinator epoch is the offset that they are meant for. A broker rejects a late marker after any newer one.
 
 use quorate_consensus::ids::ProducerId;
+use quorate_metadata::mirror::ReturnRecord;
 use quorate_protocol::{
     batch::BatchHeader,
     transaction::{Marker, MarkerRecord, TransactionResult, TransactionVersion},
 };
 
-/// "QUORATE" in ASCII, far above the ids that a cluster allocates.
-pub(super) const RECORDS_PRODUCER: ProducerId = ProducerId(0x5155_4f52_4154_4500);
+pub(super) const RECORDS_PRODUCER: ProducerId = ReturnRecord::PRODUCER;
 
 /// The bits of an offset that fit in a coordinator epoch. The others select the producer id.
 const EPOCH_BITS: u32 = 31;
 
 pub(super) fn is_own(producer: ProducerId) -> bool {
-    (RECORDS_PRODUCER..=marker_producer(i64::MAX)).contains(&producer)
+    ReturnRecord::is_producer(producer)
 }
 
 pub(super) fn marker_producer(offset: i64) -> ProducerId {

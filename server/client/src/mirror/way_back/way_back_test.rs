@@ -16,7 +16,7 @@ use quorate_protocol::{
 use super::{
     abortable,
     chunk::{Chunk, Content},
-    configs::{self, Config, Configs, Overrides},
+    configs,
     cursor::{Cursor, ProducerState, Write},
     group_configs,
     groups::{Commits, Verdict, verdict},
@@ -24,6 +24,7 @@ use super::{
     proof::{check_producers, compare},
     share_groups,
 };
+use crate::mirror::topic_configs::{Config, Configs, Overrides};
 use crate::mirror::{
     selection::names,
     stop::unsettled,

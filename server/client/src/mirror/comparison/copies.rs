@@ -1,0 +1,93 @@
+//! Compares copies, and those that a mirror will create, with the source.
+
+use quorate_metadata::{
+    command::NoOp,
+    mirror::{action::MirrorAction, report::CheckReport},
+    security::Acl,
+};
+
+use super::{
+    Comparison, Difference, Stage,
+    description::{Access, Topic},
+    is_error,
+};
+use crate::{
+    cluster::ClusterClient,
+    mirror::{session::Session, status::MirrorStatus},
+};
+
+/// A config or an ACL of the source may have changed since the controller has copied it.
+const ATTEMPTS_MAX: usize = 3;
+
+/// Facts that the command has, and the clusters do not show.
+#[derive(Clone, Copy, Default)]
+pub(in crate::mirror) struct Omissions<'a> {
+    /// ACLs of this cluster that the command deletes.
+    pub(in crate::mirror) acls: &'a [Acl],
+    /// Groups that keep their offsets here.
+    pub(in crate::mirror) groups: &'a [String],
+    /// The operator's value of `allow.everyone.if.no.acl.found`, for a source that hides it.
+    pub(in crate::mirror) allows_everyone: Option<bool>,
+}
+
+/// Returns the differences of the copies `names`, unless one stops the command.
+pub(in crate::mirror) async fn require(
+    session: &mut Session<'_>,
+    source: &mut ClusterClient,
+    names: &[String],
+    stage: Stage,
+    omissions: Omissions<'_>,
+) -> Result<Vec<Difference>, String> {
+    let mut attempts = 1..ATTEMPTS_MAX;
+    loop {
+        let status = session.status().await?;
+        let mut comparison =
+            Box::pin(Comparison::read(session, Some(source), (&status, names), stage)).await?;
+        comparison.omit_groups(omissions.groups.iter().cloned());
+        comparison
+            .ours
+            .access
+            .iter_mut()
+            .for_each(|ours| ours.acls.retain(|acl| !omissions.acls.contains(acl)));
+        if let Some(theirs) = &mut comparison.theirs.access {
+            theirs.allows_everyone = theirs.allows_everyone.or(omissions.allows_everyone);
+        }
+        let differences = comparison.differences();
+        if !differences.iter().any(|difference| is_error(session, difference))
+            || attempts.next().is_none()
+            || session.alter(MirrorAction::Refresh(NoOp {})).await.is_err()
+        {
+            return super::require(session, &differences).map(|()| differences);
+        }
+    }
+}
+
+/// Returns the differences that new copies of the topics `names` will have. `report` is that of a node on the source.
+pub(in crate::mirror) async fn preview(
+    session: &mut Session<'_>,
+    source: Option<&mut ClusterClient>,
+    (status, names): (&MirrorStatus, &[String]),
+    report: &CheckReport,
+) -> Result<Vec<Difference>, String> {
+    let mut comparison = Box::pin(Comparison::read(session, source, (status, names), Stage::Planned)).await?;
+    let Comparison { ours, theirs, .. } = &mut comparison;
+    let brokers = session.cluster.retry(ClusterClient::brokers).await?.len();
+    for (name, original) in &theirs.topics {
+        let requested =
+            usize::try_from(status.spec.options(name).replication_factor).ok().filter(|factor| *factor > 0);
+        ours.topics.insert(
+            name.clone(),
+            Topic { replicas: requested.unwrap_or(original.replicas.min(brokers)), ..original.clone() },
+        );
+    }
+    theirs.access = theirs.access.take().or(report.lacks_authorizer.then_some(Access::OPEN));
+    if let Some(access) =
+        ours.access.as_mut().filter(|access| status.spec.copies_access && access.has_authorizer)
+    {
+        match &theirs.access {
+            Some(copied) => access.acls.extend(copied.acls.iter().cloned()),
+            None => ours.access = None,
+        }
+    }
+    Ok(comparison.differences())
+}

@@ -1,0 +1,253 @@
+//! Lists the differences between the cluster that applications leave, the origin, and their destination. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_metadata::{
+    configs::{items, keys::topic, topic_key},
+    mirror::{is_local_config, matches_any},
+};
+
+use super::{
+    access,
+    description::{Description, SETTINGS, Topic},
+};
+use crate::mirror::{subject::Subject, wording::some_of};
+
+/// The keys with which a lower value deletes records or tombstones earlier. A negative value is no limit.
+const RETENTIONS: [(&str, &str); 4] = [
+    (topic::RETENTION_MS.key.name, "delete"),
+    (topic::RETENTION_BYTES.key.name, "delete"),
+    (topic::DELETE_RETENTION_MS.key.name, "compact"),
+    (topic::MIN_COMPACTION_LAG_MS.key.name, "compact"),
+];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::mirror) struct Difference {
+    pub(in crate::mirror) subject: Subject,
+    /// Empty if it concerns no topic.
+    pub(in crate::mirror) topic: String,
+    pub(in crate::mirror) text: String,
+    /// It loses data, safety or protection.
+    pub(in crate::mirror) is_loss: bool,
+}
+
+/// The move that a command was asked for.
+#[derive(Debug, Default)]
+pub(super) struct Move {
+    pub(super) topics: BTreeMap<String, Wanted>,
+    /// From this cluster to the source.
+    pub(super) is_return: bool,
+    /// The applications have stopped, and all records and offsets should have arrived.
+    pub(super) is_complete: bool,
+    /// They keep the offsets that they have in the destination, for a reason that the command has reported.
+    pub(super) kept_groups: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Wanted {
+    /// The destination may start at a later offset: by `--from`, or by the same retention.
+    pub(super) may_start_later: bool,
+    /// `--replication-factor` was given.
+    pub(super) has_own_factor: bool,
+    /// Patterns.
+    pub(super) groups: Vec<String>,
+}
+
+/// Collects the differences of one topic.
+pub(super) struct Found<'a> {
+    all: &'a mut Vec<Difference>,
+    topic: &'a str,
+    /// The origin and the destination, each as it ends a sentence.
+    pub(super) places: [&'static str; 2],
+}
+
+impl Difference {
+    pub(in crate::mirror) fn new(subject: Subject, topic: &str, is_loss: bool, text: String) -> Self {
+        Self { subject, topic: topic.to_owned(), text, is_loss }
+    }
+}
+
+impl Found<'_> {
+    pub(super) fn add(&mut self, subject: Subject, is_loss: bool, text: String) {
+        self.all.push(Difference::new(subject, self.topic, is_loss, text));
+    }
+
+    fn unequal(&mut self, subject: Subject, is_loss: bool, name: &str, [before, after]: [&str; 2]) {
+        let [origin, destination] = self.places;
+        self.add(subject, is_loss, format!("{name} is {before} {origin}, and {after} {destination}"));
+    }
+}
+
+pub(super) fn compare(origin: &Description, destination: &Description, planned: &Move) -> Vec<Difference> {
+    let places = if planned.is_return { ["here", "in the source"] } else { ["in the source", "here"] };
+    let (mut all, permissions) = (Vec::new(), access::Sides::new(origin, destination));
+    for (name, wanted) in &planned.topics {
+        let found = &mut Found { all: &mut all, topic: name, places };
+        let both = origin.topics.get(name).zip(destination.topics.get(name));
+        match both {
+            Some((before, after)) => {
+                compare_records(found, (before, after), wanted, planned.is_complete);
+                compare_configs(found, before, after);
+                compare_replication(found, (before, after), wanted);
+            }
+            None if planned.is_complete => {
+                found.add(Subject::Topics, true, "only one of the clusters has it".to_owned())
+            }
+            None => {}
+        }
+        if planned.is_complete && !wanted.groups.iter().any(|pattern| pattern == "*") {
+            let selected = if wanted.groups.is_empty() { "none".to_owned() } else { some_of(&wanted.groups) };
+            found.add(
+                Subject::Offsets,
+                false,
+                format!("only the groups of --groups have their offsets: {selected}"),
+            );
+        }
+        permissions.compare_topic(found, name);
+    }
+    compare_offsets(&mut all, (origin, destination), planned, places);
+    let found = &mut Found { all: &mut all, topic: "", places };
+    permissions.compare_others(found);
+    compare_settings(found, origin, destination);
+    all
+}
+
+fn compare_records(
+    found: &mut Found<'_>,
+    (before, after): (&Topic, &Topic),
+    wanted: &Wanted,
+    is_complete: bool,
+) {
+    let (mut heads, mut tails) = (Vec::<String>::new(), Vec::<&i32>::new());
+    for (index, range) in &before.ranges {
+        let other = after.ranges.get(index);
+        let start = other.map_or(range.start, |other| other.start.min(range.end));
+        heads.extend(
+            (start > range.start).then(|| format!("{index} (offsets {} to {})", range.start, start - 1)),
+        );
+        tails.extend((is_complete && other.is_none_or(|other| other.end != range.end)).then_some(index));
+    }
+    let [origin, destination] = found.places;
+    if !heads.is_empty() {
+        let text = format!("the first records of these partitions are only {origin}: {}", some_of(heads));
+        found.add(Subject::Records, !wanted.may_start_later, text);
+    }
+    if !tails.is_empty() {
+        found.add(
+            Subject::Records,
+            true,
+            format!("these partitions have another end {destination}: {}", some_of(tails)),
+        );
+    }
+}
+
+fn compare_configs(found: &mut Found<'_>, before: &Topic, after: &Topic) {
+    if before.configs.is_empty() || after.configs.is_empty() {
+        let text = "its configs are not compared, which needs DescribeConfigs on the topic in both clusters";
+        return found.add(Subject::Configs, false, text.to_owned());
+    }
+    for (key, values) in unequal_configs(before, after) {
+        found.unequal(Subject::Configs, deletes_earlier(key, before, after), key, values);
+    }
+}
+
+/// Returns the keys of both topics that move with a topic and differ, with both values.
+pub(super) fn unequal_configs<'a>(
+    one: &'a Topic,
+    other: &'a Topic,
+) -> impl Iterator<Item = (&'a str, [&'a str; 2])> {
+    let moving = one.configs.iter().filter(|(key, _)| !is_local_config(key));
+    let both =
+        moving.filter_map(|(key, config)| Some((key.as_str(), [config.value.as_str(), other.value(key)?])));
+    both.filter(|(key, [one, other])| !is_equal(key, one, other))
+}
+
+pub(super) fn is_equal(key: &str, one: &str, other: &str) -> bool {
+    let canonical = |value| topic_key(key).and_then(|key| key.read(value)).ok();
+    one == other || canonical(one).is_some_and(|one| Some(one) == canonical(other))
+}
+
+/// Returns whether the value of `key` in `after` removes records that stay in `before`.
+pub(super) fn deletes_earlier(key: &str, before: &Topic, after: &Topic) -> bool {
+    let policies =
+        [before, after].map(|topic| items(topic.value(topic::CLEANUP_POLICY.name).unwrap_or_default()));
+    let [kept, applied] = &policies;
+    if key == topic::CLEANUP_POLICY.name {
+        return applied.iter().any(|policy| !kept.contains(policy));
+    }
+    let limit = |topic: &Topic| Some(topic.value(key)?.parse::<i64>().ok()?.cast_unsigned());
+    RETENTIONS.iter().any(|(name, policy)| *name == key && applied.contains(policy))
+        && limit(after) < limit(before)
+}
+
+fn compare_replication(found: &mut Found<'_>, (before, after): (&Topic, &Topic), wanted: &Wanted) {
+    let min_isr = |topic: &Topic| {
+        Some(topic.value(topic::MIN_INSYNC_REPLICAS.name)?.parse::<usize>().ok()?.min(topic.replicas))
+    };
+    let counts = [
+        ("the replication factor", Some((before.replicas, after.replicas)), true),
+        (
+            topic::MIN_INSYNC_REPLICAS.name,
+            min_isr(before).zip(min_isr(after)),
+            min_isr(before) > Some(after.replicas),
+        ),
+    ];
+    for (name, counts, follows_from_factor) in counts {
+        if let Some((before, after)) = counts.filter(|(before, after)| after < before) {
+            let is_loss = !(wanted.has_own_factor && follows_from_factor);
+            found.unequal(Subject::Replication, is_loss, name, [&before.to_string(), &after.to_string()]);
+        }
+    }
+    let key = topic::UNCLEAN_LEADER_ELECTION_ENABLE.name;
+    if (before.value(key), after.value(key)) == (Some("false"), Some("true")) {
+        found.unequal(Subject::Replication, true, key, ["false", "true"]);
+    }
+}
+
+/// An offset beyond the end counts as the end, to which an import or a return lowers it.
+fn compare_offsets(
+    all: &mut Vec<Difference>,
+    (origin, destination): (&Description, &Description),
+    planned: &Move,
+    places: [&str; 2],
+) {
+    let mut differing = BTreeMap::<&String, BTreeSet<&String>>::new();
+    for (name, group) in origin.groups.iter().filter(|(name, _)| !planned.kept_groups.contains(*name)) {
+        let other = destination.groups.get(name);
+        for (partition @ (topic, index), offset) in &group.offsets {
+            let is_wanted = planned.topics.get(topic).is_some_and(|wanted| matches_any(&wanted.groups, name));
+            let range = destination.topics.get(topic).and_then(|topic| topic.ranges.get(index));
+            let Some(end) = range.map(|range| range.end).filter(|_| is_wanted) else { continue };
+            let (before, after) = (
+                *offset.min(&end),
+                other.and_then(|other| other.offsets.get(partition)).map(|offset| *offset.min(&end)),
+            );
+            if if planned.is_complete { after != Some(before) } else { after > Some(before) } {
+                differing.entry(topic).or_default().insert(name);
+            }
+        }
+    }
+    let [origin, destination] = places;
+    all.extend(differing.into_iter().map(|(topic, groups)| {
+        let text = match planned.is_complete {
+            true => format!("these groups have other offsets {destination}: {}", some_of(groups)),
+            false => format!(
+                "these groups have higher offsets {destination} than {origin}, which would be lowered: {}",
+                some_of(groups)
+            ),
+        };
+        Difference::new(Subject::Offsets, topic, true, text)
+    }));
+}
+
+fn compare_settings(found: &mut Found<'_>, origin: &Description, destination: &Description) {
+    for (position, key) in SETTINGS.into_iter().enumerate() {
+        let Some((before, after)) = origin.settings.get(key).zip(destination.settings.get(key)) else {
+            continue;
+        };
+        let numbers = before.parse::<i64>().ok().zip(after.parse::<i64>().ok());
+        if numbers.map_or(before != after, |(before, after)| after < before) {
+            found.unequal(Subject::Settings, position == 0, key, [before, after]);
+        }
+    }
+}

@@ -1,0 +1,167 @@
+use quorate_metadata::{
+    mirror::{CopiedConfigs, MirrorState},
+    security::{Acl, Operation, PatternType, PermissionType, ResourceType},
+};
+
+use super::{description::Topic, *};
+use crate::{
+    groups::Position,
+    mirror::testing::{mirror, topic},
+};
+
+fn set(cluster: &mut Description, key: &str, value: &str) {
+    let config = Config { value: value.to_owned(), is_override: true };
+    cluster.topics.get_mut("a").unwrap().configs.insert(key.to_owned(), config);
+}
+
+/// An open cluster with three replicas of the offsets 0 to 9 of `a`, which the group `g` has read up to 4.
+fn cluster() -> Description {
+    let topic = Topic { replicas: 3, ranges: [(0, 0..10)].into(), ..Topic::default() };
+    let group = Position { offsets: [(("a".to_owned(), 0), 4)].into(), ..Position::default() };
+    let mut cluster = Description {
+        topics: [("a".to_owned(), topic)].into(),
+        groups: [("g".to_owned(), group)].into(),
+        access: Some(Access::OPEN),
+        settings: [("offsets.retention.minutes".to_owned(), "10080".to_owned())].into(),
+    };
+    for (key, value) in [
+        ("cleanup.policy", "delete"),
+        ("retention.ms", "1000"),
+        ("min.insync.replicas", "2"),
+        ("delete.retention.ms", "9"),
+    ] {
+        set(&mut cluster, key, value);
+    }
+    cluster
+}
+
+fn equal_clusters() -> Comparison {
+    let wanted = Wanted { groups: vec!["*".to_owned()], ..Wanted::default() };
+    let planned = Move { topics: [("a".to_owned(), wanted)].into(), is_complete: true, ..Move::default() };
+    Comparison { ours: cluster(), theirs: cluster(), planned }
+}
+
+/// The subjects of the differences, with `!` for a loss.
+fn found(comparison: &Comparison) -> String {
+    let differences = comparison.differences().into_iter();
+    Vec::from_iter(differences.map(|one| one.subject.name() + if one.is_loss { "!" } else { "" })).join(" ")
+}
+
+fn copy(comparison: &mut Comparison) -> &mut Topic {
+    comparison.ours.topics.get_mut("a").unwrap()
+}
+
+fn wanted(comparison: &mut Comparison) -> &mut Wanted {
+    comparison.planned.topics.get_mut("a").unwrap()
+}
+
+#[test]
+fn only_a_difference_that_loses_something_is_a_loss() {
+    let cases: [(fn(&mut Comparison), &str); 15] = [
+        (|_| {}, ""),
+        (|one| one.ours.topics.clear(), "topics!"),
+        (|one| copy(one).ranges = [(0, 3..10)].into(), "records!"),
+        (|one| (copy(one).ranges, wanted(one).may_start_later) = ([(0, 3..10)].into(), true), "records"),
+        (|one| copy(one).ranges = [(0, 0..9)].into(), "records!"),
+        (|one| one.ours.groups.clear(), "offsets!"),
+        (|one| (one.ours.groups, wanted(one).groups) = Default::default(), "offsets"),
+        (|one| set(&mut one.ours, "retention.ms", "999"), "configs!"),
+        (|one| set(&mut one.ours, "retention.ms", "-1"), "configs"),
+        (|one| set(&mut one.theirs, "retention.ms", "-1"), "configs!"),
+        (|one| set(&mut one.ours, "delete.retention.ms", "1"), "configs"),
+        (|one| set(&mut one.ours, "cleanup.policy", "compact,delete"), "configs!"),
+        (|one| copy(one).replicas = 1, "replication! replication!"),
+        (|one| (copy(one).replicas, wanted(one).has_own_factor) = (1, true), "replication replication"),
+        (|one| one.ours.settings.values_mut().for_each(|value| *value = "60".to_owned()), "settings!"),
+    ];
+    for (number, (change, expected)) in cases.into_iter().enumerate() {
+        let mut comparison = equal_clusters();
+        change(&mut comparison);
+        assert_eq!(found(&comparison), expected, "case {number}");
+    }
+}
+
+#[test]
+fn a_replication_factor_on_the_command_line_does_not_accept_a_lower_minimum() {
+    let mut comparison = equal_clusters();
+    wanted(&mut comparison).has_own_factor = true;
+    set(&mut comparison.ours, "min.insync.replicas", "1");
+    assert_eq!(found(&comparison), "replication!");
+}
+
+/// Each word is an ACL for Read: `+user` allows and `-user` denies it on `a`, `>user` on all topics, and `guser` on a group.
+fn secured(allows_everyone: Option<bool>, acls: &str) -> Option<Access> {
+    let acl = |word: &str| Acl {
+        principal: format!("User:{}", &word[1..]),
+        operation: Operation::Read,
+        permission: if word.starts_with('-') { PermissionType::Deny } else { PermissionType::Allow },
+        resource_type: if word.starts_with('g') { ResourceType::Group } else { ResourceType::Topic },
+        pattern_type: PatternType::Literal,
+        ..fence::deny_write(if word.starts_with('>') { "*" } else { "a" })
+    };
+    Some(Access { acls: acls.split_whitespace().map(acl).collect(), has_authorizer: true, allows_everyone })
+}
+
+#[test]
+fn a_permission_that_only_the_destination_grants_is_a_loss() {
+    let (open, closed) = (Some(true), Some(false));
+    for (theirs, ours, expected) in [
+        (secured(open, "+ops"), secured(open, ""), "access!"),
+        (secured(open, "+ops"), Some(Access::OPEN), "access!"),
+        (secured(open, "+ops"), secured(closed, ">ops"), ""),
+        (secured(open, "+ops"), secured(closed, ""), "access"),
+        (secured(open, ""), Some(Access::OPEN), ""),
+        (secured(None, ""), Some(Access::OPEN), "access!"),
+        (secured(closed, ">* -eve"), secured(closed, ">*"), "access!"),
+        (secured(closed, "+ops -eve"), secured(closed, "+ops"), ""),
+        (secured(open, "gops"), secured(open, ""), "access!"),
+        (None, Some(Access::OPEN), "access! access"),
+        (None, secured(closed, ""), "access"),
+    ] {
+        let mut comparison = equal_clusters();
+        (comparison.theirs.access, comparison.ours.access) = (theirs.clone(), ours.clone());
+        assert_eq!(found(&comparison), expected, "{theirs:?} {ours:?}");
+    }
+}
+
+#[test]
+fn a_return_carries_the_configs_that_have_changed_only_here() {
+    let mut status = mirror(vec![topic("a", MirrorState::Promoted)]);
+    let mut copied = CopiedConfigs::default();
+    copied.overrides.insert("retention.ms".into(), "1000".into());
+    for (here, there, has_record, carried, expected) in [
+        ("-1", "1000", true, Some("-1"), ""),
+        ("-1", "1000", false, None, "configs!"),
+        ("1000", "2000", true, None, "configs"),
+        ("1000", "500", true, None, "configs!"),
+        ("-1", "2000", true, None, "configs!"),
+    ] {
+        let mut comparison = equal_clusters();
+        (comparison.planned.is_return, status.topics[0].copied_configs) =
+            (true, has_record.then(|| copied.clone()));
+        set(&mut comparison.ours, "retention.ms", here);
+        set(&mut comparison.theirs, "retention.ms", there);
+        let changes = comparison.plan_return(&status, 3);
+        assert_eq!(
+            (changes.get("a").map(|changes| changes["retention.ms"].as_str()), found(&comparison).as_str()),
+            (carried, expected)
+        );
+    }
+}
+
+#[test]
+fn a_return_does_not_lower_an_offset_of_the_source_unnoticed() {
+    for (there, expected) in [(3, ""), (4, ""), (5, "offsets!")] {
+        let mut comparison = equal_clusters();
+        (comparison.planned.is_return, comparison.planned.is_complete) = (true, false);
+        comparison
+            .theirs
+            .groups
+            .get_mut("g")
+            .unwrap()
+            .offsets
+            .values_mut()
+            .for_each(|offset| *offset = there);
+        assert_eq!(found(&comparison), expected);
+    }
+}
