@@ -15,6 +15,7 @@ use quorate_tests::{
     cluster::{Backend, Cluster, binary, http_get, installed, quorate, run, wait_for},
     etcd::EtcdServer,
     history::{PARTITIONS, check_history},
+    migration::{OPEN_AUTHORIZER, Side, define_source, prepare_target, start},
 };
 
 /// The duration of the load, which must outlast the restarts.
@@ -86,6 +87,42 @@ fn a_rolling_upgrade_is_not_finalized_before_its_dedicated_controllers() {
     replace(&mut cluster, 3, &binary());
     assert!(cluster.quorate(&["feature", "upgrade"], "").ok);
     assert_eq!(metadata_version(&cluster), MetadataVersion::LATEST.level());
+}
+
+#[test]
+fn a_migration_is_finished_and_returned_after_a_rolling_upgrade() {
+    let (primary, mut cluster) =
+        (start(prepare_target(1, OPEN_AUTHORIZER)), prepare_target(1, OPEN_AUTHORIZER));
+    cluster.node(1).start_binary(&last_release());
+    cluster.wait_ready();
+    let (source, target) = (Side::of(&primary), Side::of(&cluster));
+    define_source(&cluster, &source);
+    for topic in ["promoted", "copied", "later"] {
+        source.quorate(&format!("topic create {topic} --partitions 1"));
+        source.produce(topic, "a");
+        source.commit("billing", topic, 1);
+    }
+    for line in
+        ["migrate source --topics promoted --yes", "mirror create source --topics copied --groups billing"]
+    {
+        let out = run(
+            Command::new(last_release()).args(line.split(' ')).args(["-b", &target.bootstrap]),
+            "",
+            TIMEOUT,
+        );
+        assert!(out.ok, "{out:?}");
+    }
+    replace(&mut cluster, 1, &binary());
+    target.quorate("migrate source --topics copied,later --yes");
+    for topic in ["promoted", "copied", "later"] {
+        target.produce(topic, "b");
+        target.commit("billing", topic, 2);
+    }
+    target.quorate("mirror return source --yes");
+    for topic in ["promoted", "copied", "later"] {
+        assert_eq!((source.values(topic).as_str(), source.committed("billing", topic)), ("0=a 1=b", Some(2)));
+    }
+    assert!(!source.quorate("acl list").contains("promoted"));
 }
 
 /// Adds or removes the keys of [`HELD`] for the next start.

@@ -5,6 +5,8 @@ mod applications;
 
 use std::{collections::BTreeMap, fs, path::Path, process::Command, time::Duration};
 
+use serde_json::Value;
+
 pub use self::applications::{Applications, TOPICS};
 use crate::{
     clients::Client,
@@ -18,6 +20,10 @@ pub const TIMEOUT: Duration = Duration::from_secs(180);
 const CONFIGS: &str = "group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=3\n\
                            transaction.state.log.num.partitions=3\nlog.cleaner.backoff.ms=500\n\
                            replica.fetch.max.bytes=6000000\n";
+
+/// Topics without ACLs are open, and the nodes and the tests pass all ACLs.
+pub const OPEN_AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+                                   allow.everyone.if.no.acl.found=true\nsuper.users=User:ANONYMOUS\n";
 
 /// A cluster of any broker, with a login if it is secured.
 #[derive(Clone)]
@@ -63,6 +69,16 @@ pub fn define_source(target: &Cluster, source: &Side) {
     fs::write(&new, format!("bootstrap.servers={}\n{}", source.bootstrap, login.unwrap_or_default()))
         .unwrap();
     fs::rename(new, target.directory().join("sources/source.properties")).unwrap();
+}
+
+/// Starts a source and its target, each one node of Quorate with these further configs.
+#[must_use]
+pub fn start_pair(extra: &str) -> ([Cluster; 2], [Side; 2]) {
+    let clusters = [(); 2].map(|()| start(prepare_target(1, extra)));
+    let sides = clusters.each_ref().map(Side::of);
+    let ([_, target], [source, _]) = (&clusters, &sides);
+    define_source(target, source);
+    (clusters, sides)
 }
 
 impl Side {
@@ -125,6 +141,37 @@ impl Side {
             output.find(text)
         });
         assert!(printed.is_some(), "{arguments} lacks {text:?}:\n{output}");
+    }
+
+    /// Runs a command that must succeed with `--json`.
+    #[must_use]
+    #[track_caller]
+    pub fn json(&self, arguments: &str) -> Value {
+        serde_json::from_str(&self.quorate(&format!("{arguments} --json"))).unwrap()
+    }
+
+    /// The effective value of a topic's config.
+    #[must_use]
+    pub fn config(&self, topic: &str, key: &str) -> String {
+        let described = self.json(&format!("config get {key} --topic {topic}"));
+        described.pointer("/configs/0/value").and_then(Value::as_str).unwrap().to_owned()
+    }
+
+    pub fn commit(&self, group: &str, topic: &str, offset: i64) {
+        self.quorate(&format!("group reset-offsets {group} --topic {topic} --to-offset {offset} --execute"));
+    }
+
+    /// The offset of a group in a topic with one partition.
+    #[must_use]
+    pub fn committed(&self, group: &str, topic: &str) -> Option<i64> {
+        let described = self.try_quorate(&format!("group describe {group} --json"), "").stdout;
+        let described: Value = serde_json::from_str(&described).ok()?;
+        let partitions = described.pointer("/groups/0/partitions")?.as_array()?;
+        partitions
+            .iter()
+            .find(|one| one.get("topic").is_some_and(|name| name == topic))?
+            .get("committed_offset")?
+            .as_i64()
     }
 
     /// Writes each word as a record to partition 0.

@@ -35,6 +35,7 @@ mod limits;
 mod matrix;
 mod metadata_images;
 mod migration;
+mod migration_waves;
 mod monitoring;
 mod odd_values;
 mod operating;

@@ -96,6 +96,10 @@ fn first_copy(source: &Side, durability: &str) {
         100.0 * rate / produced,
         resident(pid).1
     );
+    println!(
+        "  {durability:<14} migrate afterwards: {:.1} s",
+        seconds(&target, "migrate source --topics bulk --yes")
+    );
 }
 
 fn mirror_maker(source: &Side) {
@@ -156,12 +160,12 @@ fn cut_over(source: &Side) {
     println!("1,000 partitions and 100 groups on three synced nodes, seconds");
     create_topic(&source.bootstrap, "wide", 1000);
     output(&mut probe("groups", source, source, "wide", 100));
-    for command in ["promote", "failover"] {
+    for command in ["migrate", "mirror promote", "mirror failover"] {
         let (_cluster, target) = start_target(3, source, "");
         let check = seconds(&target, "mirror check source --topics wide");
         target.quorate("mirror create source --topics wide");
         target.quorate("mirror status source --wait");
-        let moved = seconds(&target, &format!("mirror {command} source --yes"));
+        let moved = seconds(&target, &format!("{command} source --topics wide --yes"));
         let written = seconds(&target, "produce wide --partition 999 --value first");
         println!("  check {check:.1}; {command} to the first record {:.1}", moved + written);
     }

@@ -101,8 +101,8 @@ fn clients_keep_running_when_quorate_takes_over_the_address() {
     let source = Side::open(kafka.bootstrap());
     let (mut cluster, target) = start_target(1, &source);
     let mut all = start_all(&source, cluster.directory());
-    // kcat exits when no broker is reachable, and franz-go does not follow a topic to its new id.
-    all.retain(|clients| !["kcat", "franz-go"].iter().any(|name| clients.topic.starts_with(name)));
+    // kcat exits when no broker is reachable.
+    all.retain(|clients| !clients.topic.starts_with("kcat"));
     exchange(&mut all, 0..10);
     catch_up(&target);
     target.quorate("mirror verify source");

@@ -3,6 +3,8 @@
 mod applications;
 mod clients;
 mod faults;
+mod flags;
+mod model;
 mod round_trip;
 mod secured;
 mod share_groups;
