@@ -114,7 +114,8 @@ impl ConfigPlanner<'_> {
     /// Returns whether one broker is given the value that it has for a key of the whole cluster, as by a tool that writes the
     /// described configs back. As in Kafka, `min.insync.replicas` is rejected even then.
     fn is_value_of_all_brokers(self, target: &ConfigTarget, name: &str, value: &str) -> bool {
-        let (ConfigTarget::Broker(_), Ok(key)) = (target, broker_key(name)) else { return false };
+        let ConfigTarget::Broker(_) = target else { return false };
+        let Ok(key) = broker_key(name) else { return false };
         key.scope == ConfigScope::ClusterOnly
             && name != MIN_ISR
             && key.read(value).is_ok_and(|value| Some(value) == self.effective_value(target, key))
