@@ -16,7 +16,7 @@ use super::{
     config::TransactionConfig,
     connections::{ConnectionOrder, Resignation},
     leader::Leader,
-    metadata::{TransactionalId, duration},
+    metadata::{Producer, TransactionalId, duration},
     metrics::{Counters, ShardMetrics},
     record,
     request::{InitProducerId, Request, Response},
@@ -111,6 +111,12 @@ impl TransactionShard {
     fn check_init(&self, request: &InitProducerId, image: &Image) -> Result<(), ErrorCode> {
         if request.timeout_ms <= 0 || duration(request.timeout_ms.into()) > self.config.timeout_max {
             return Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT);
+        }
+        // The producer of a mirror's source may have been fenced there. Some clients always send the id and the epoch 0.
+        let is_of_source =
+            |own: Producer| own.id.0 < image.mirrors.producer_id_min && (own.id.0, own.epoch) > (0, 0);
+        if request.expected.is_some_and(is_of_source) && self.table.get(&request.transactional_id).is_none() {
+            return Err(ErrorCode::PRODUCER_FENCED);
         }
         // No id is evicted for a new one: a flood of ids would then fence the producers of other applications.
         if self.table.id_bytes() >= self.config.shard_id_bytes_max(image)

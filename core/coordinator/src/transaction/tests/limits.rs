@@ -46,6 +46,16 @@ fn transactions_can_end_above_the_limit_of_partitions() {
 }
 
 #[test]
+fn a_producer_of_a_source_does_not_continue_under_a_new_id() {
+    let errors = ["init 5/1", "init 100/1", "init 0/0", "init"].map(|line| {
+        let mut driver = Driver::default();
+        std::sync::Arc::make_mut(&mut driver.image.mirrors).producer_id_min = 100;
+        error_of(&mut driver, line)
+    });
+    assert_eq!(errors, [Some(ErrorCode::PRODUCER_FENCED), None, None, None]);
+}
+
+#[test]
 fn an_id_must_fit_into_a_key() {
     let errors = [32_767, 32_768]
         .map(|bytes| error_of(&mut Driver::default(), &format!("init id={}", "x".repeat(bytes))));
