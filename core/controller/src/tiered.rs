@@ -42,7 +42,7 @@ pub(crate) fn check_configs(
 /// # Errors
 /// The reason, with its remedy.
 pub fn check_mirror(image: &Image, file: &Configs, spec: &MirrorSpec) -> Result<(), String> {
-    if !spec.is_tiered && spec.waves.iter().all(|wave| wave.is_tiered != Some(true)) {
+    if !spec.is_tiered && spec.waves.iter().all(|wave| !wave.options.is_tiered) {
         return Ok(());
     }
     if !tiered::is_configured(file) {

@@ -349,6 +349,7 @@ fn specs_and_notices_have_limits() {
         assert_rejected(with_copy().alter_mirror(MirrorChange::put(spec, 1)), rule);
     }
     let notice = |number: i32| Notice {
+        was_promoted: false,
         kind: number % 6,
         topic: format!("{number:300}"),
         text: format!("{number}{:é<400}", ""),
@@ -432,6 +433,7 @@ fn the_fence_of_a_deleted_topic_stays_recorded_until_its_name_is_copied_again() 
     }
     metadata.accept(Command::DeleteTopic(DeleteTopic { topic: Some(id("a")) }));
     assert_eq!(metadata.image.mirrors.mirrors[MIRROR].leftovers["a"].fence, fence);
+    assert!(!metadata.image.mirrors.selects_topic("a"));
     Arc::make_mut(&mut Arc::make_mut(&mut metadata.image).mirrors).taken_ids.insert(topic_id("b"));
     assert_eq!(snapshot::decode(&snapshot::encode(metadata.image.clone())).unwrap(), *metadata.image);
 
@@ -442,10 +444,14 @@ fn the_fence_of_a_deleted_topic_stays_recorded_until_its_name_is_copied_again() 
 }
 
 #[test]
-fn waves_need_the_feature_because_earlier_releases_would_drop_them() {
+fn with_the_feature_a_copy_keeps_the_options_of_its_wave() {
     let (mut metadata, mut spec) = (with_copy(), MirrorSpec::new(MIRROR));
-    spec.waves.push(Wave { topics: vec!["a".into()], from_ms: Some(1), ..Wave::default() });
+    spec.waves.push(Wave::new(vec!["*".into()], TopicOptions { from_ms: 7, ..spec.own_options() }));
     assert_eq!(metadata.alter_mirror(MirrorChange::put(spec.clone(), 1)), Err(MirrorError::NoWaves.into()));
     metadata.finalize_mirror_version();
     metadata.alter_mirror(MirrorChange::put(spec, 1)).unwrap();
+    metadata.create_copy("b", &[&[1]], &[]);
+    metadata.alter_mirror(MirrorChange::put(MirrorSpec::new(MIRROR), 1)).unwrap();
+    assert_eq!(["a", "b"].map(|name| metadata.image.mirror_options(topic_id(name)).unwrap().from_ms), [0, 7]);
+    assert_eq!(snapshot::decode(&snapshot::encode(metadata.image.clone())).unwrap(), *metadata.image);
 }

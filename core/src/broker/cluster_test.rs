@@ -460,10 +460,16 @@ async fn a_process_whose_registration_is_replaced_stops_and_never_registers_agai
     let old = cluster.broker(3).broker_epoch();
     let controller = cluster.broker(cluster.controller());
     let incarnation = Uuid::from_u64_pair(1, 1);
+    let listener = |endpoint: &Endpoint| {
+        let listener =
+            bodies::broker_registration_request::Listener::default().with_name(text(&endpoint.listener));
+        listener.with_host(text(&endpoint.host)).with_port(endpoint.port)
+    };
     let request = BrokerRegistrationRequest::default()
         .with_broker_id(BrokerId(3))
         .with_cluster_id(text(base64_id(controller.image().bootstrap.unwrap().cluster)))
         .with_incarnation_id(incarnation)
+        .with_listeners(controller.image().brokers[&NodeId(3)].endpoints.iter().map(listener).collect())
         .with_features(registration::features())
         .with_log_dirs(vec![storage_state(3).directories[0].0]);
     let mut body = BytesMut::new();

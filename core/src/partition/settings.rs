@@ -18,6 +18,7 @@ use crate::{
         },
         image::{Configs, DurabilityLevel, Topic},
         internal_topics::SHARE_GROUP_STATE,
+        mirror::CopiedConfigs,
         settings,
     },
 };
@@ -83,6 +84,11 @@ impl Settings {
         // The bucket keeps the batches as they are, whichever `cleanup.policy` the topic inherits later.
         if image.tiered.epoch(topic.id).is_some() {
             (local.log.compaction, local.compacted) = (None, false);
+        }
+        // A copy lacks no record of its source. The topic's own compaction begins with the promotion, as its retention does.
+        let copy = image.mirrors.topics.get(&topic.id).filter(|mirrored| mirrored.state().is_copy());
+        if let Some(copied) = copy.and_then(|copy| copy.copied_configs.as_ref()) {
+            local.log.compaction = local.log.compaction.and_then(|own| limited(own, copied));
         }
         // All nodes must agree on these, so they come from the image alone.
         Self {
@@ -160,6 +166,16 @@ fn compaction(values: Values<'_>) -> CompactionConfig {
     }
 }
 
+/// Returns the compaction that removes no more than the source's.
+fn limited(own: CompactionConfig, copied: &CopiedConfigs) -> Option<CompactionConfig> {
+    let of_source = |key| copied.value(key).and_then(|value| value.parse().ok()).unwrap_or(0);
+    items(copied.value(topic::CLEANUP_POLICY.name)?).contains(&"compact").then(|| CompactionConfig {
+        lag_ms_min: own.lag_ms_min.max(of_source(topic::MIN_COMPACTION_LAG_MS.name)),
+        delete_retention_ms: own.delete_retention_ms.max(of_source(topic::DELETE_RETENTION_MS.name)),
+        ..own
+    })
+}
+
 fn timestamps(values: Values<'_>) -> TimestampType {
     if values.text(topic::MESSAGE_TIMESTAMP_TYPE).as_deref() == Some("LogAppendTime") {
         return TimestampType::LogAppendTime;
@@ -192,6 +208,28 @@ mod tests {
             partitions: crate::metadata::image::Partitions::default(),
             configs: std::sync::Arc::new(configs.collect()),
             synced_since: None,
+        }
+    }
+
+    #[test]
+    fn a_copy_is_compacted_no_more_than_its_source() {
+        use crate::metadata::mirror::{MirrorState, MirroredTopic};
+        let own = topic(&[("cleanup.policy", "compact"), ("delete.retention.ms", "1")]);
+        for (state, policy, retention_ms) in [
+            (MirrorState::Mirroring, "delete", None),
+            (MirrorState::Mirroring, "compact", Some(86_400_000)),
+            (MirrorState::Promoted, "delete", Some(1)),
+        ] {
+            let (mut image, mut mirrored) = (Image::default(), MirroredTopic::default());
+            mirrored.set_state(state);
+            mirrored
+                .copied_configs
+                .get_or_insert_default()
+                .overrides
+                .insert("cleanup.policy".into(), policy.into());
+            std::sync::Arc::make_mut(&mut image.mirrors).topics.insert(own.id, mirrored.into());
+            let compaction = Settings::of(&image, &own, NodeId(1), &Configs::new()).log.compaction;
+            assert_eq!(compaction.map(|compaction| compaction.delete_retention_ms), retention_ms);
         }
     }
 

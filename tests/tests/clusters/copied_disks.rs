@@ -1,4 +1,5 @@
 //! A copy of a cluster's disks that starts beside its original, with controllers that are no brokers.
+#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{fs, process::Command, time::Duration};
 

@@ -18,12 +18,12 @@ fn each_wave_has_its_own_options_and_the_last_one_moves_the_rest() {
     }
     source.quorate("acl add ops --operation Read --topic salaries");
     let pilot = target.quorate("migrate source --topics logs --from latest --groups indexer --yes");
+    let (_, last_lines) = pilot.split_once("Start the applications").unwrap();
     assert!(
-        pilot
-            .trim_end()
-            .ends_with("not moved: 2 topics (orders, salaries): the applications stay on the source"),
+        last_lines.contains("not moved: 2 topics (orders, salaries): the applications stay on the source"),
         "{pilot}"
     );
+    target.assert_refused("migrate source --topics logs --from earliest --yes", "cannot change");
     assert_eq!((target.values("logs").as_str(), target.committed("billing", "logs")), ("", None));
 
     target.assert_refused("migrate source --yes", "--accept access");
@@ -40,6 +40,8 @@ fn each_wave_has_its_own_options_and_the_last_one_moves_the_rest() {
 
     target.produce("orders", "d");
     target.assert_refused("mirror resync source --yes", "--topics");
+    source.produce("salaries", "late");
+    target.assert_refused("migrate source --yes", "--accept records");
     target.quorate("topic delete logs");
     assert!(target.quorate("mirror status source").contains("--abort --topics logs"));
     target.quorate("mirror promote source --abort --topics logs --yes");

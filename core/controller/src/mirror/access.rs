@@ -60,6 +60,7 @@ pub fn plan_acls(image: &Image, mirror: &Mirror, listed: &[AclCreation]) -> (Vec
     let is_outdated = |acl: &&Acl| !scope.includes(acl) && !of_promoted.contains(*acl);
     let outdated: Vec<&Acl> = mirror.acls.iter().filter(is_outdated).collect();
     deleted.retain(|deny| !outdated.iter().any(|allow| overrides(deny, allow)));
+    deleted.retain(|acl| !scope.is_in_use(acl));
     deleted.sort_by_key(|acl| acl.permission == PermissionType::Deny);
     let list = |acls: &[&Acl]| acls.iter().copied().collect::<AclList>();
     let change = |created, deleted| MirrorChange::access(mirror.fence_changes, created, deleted, Vec::new());
@@ -101,6 +102,33 @@ pub fn withhold_cluster_acls(
         "the ACLs of the cluster are not copied, because they could lock out its nodes or its operator: {remedy}"
     );
     Some(Notice::new(NoticeKind::Access, "", text))
+}
+
+/// Returns those of the topics `names` that everyone could read here, and that ACLs in `listed` protect in the source. With `None`
+/// those are unknown.
+#[must_use]
+pub fn exposed_topics<'a>(
+    image: &Image,
+    allows_everyone: bool,
+    listed: Option<&[AclCreation]>,
+    mut names: Vec<&'a str>,
+) -> Vec<&'a str> {
+    let of_topics = |acl: &Acl| acl.resource_type == ResourceType::Topic;
+    let own = Vec::from_iter(image.security.acls.iter().filter(|acl| of_topics(acl)));
+    names.retain(|name| allows_everyone && !own.iter().any(|acl| acl.matches_name(name)));
+    let Some(listed) = listed.filter(|_| !names.is_empty()) else { return names };
+    let listed = Vec::from_iter(
+        listed.iter().filter_map(|entry| acl(entry).ok().or_else(|| substitute(entry))).filter(of_topics),
+    );
+    names.retain(|name| {
+        let acls = Vec::from_iter(listed.iter().filter(|acl| acl.matches_name(name)));
+        let mut reads = acls.iter().filter(|acl| [Operation::All, Operation::Read].contains(&acl.operation));
+        let is_for_all = |acl: &&&Acl| acl.principal == WILDCARD_PRINCIPAL && acl.host.as_str() == WILDCARD;
+        !acls.is_empty()
+            && (reads.clone().any(|acl| acl.permission == PermissionType::Deny)
+                || !reads.any(|acl| is_for_all(&acl)))
+    });
+    names
 }
 
 /// Returns whether a DENY and an ALLOW have a principal and a resource in common.
@@ -151,6 +179,8 @@ struct Scope<'a> {
     /// The names of the topics that are not promoted.
     copies: BTreeSet<&'a str>,
     promoted: BTreeSet<&'a str>,
+    /// The names of the topics that applications use here, also if they have left the mirror.
+    moved: BTreeSet<&'a str>,
     patterns: Vec<&'a str>,
 }
 
@@ -160,9 +190,16 @@ impl<'a> Scope<'a> {
         let copies = topics.filter(|(_, topic)| topic.state().is_copy() && !topic.may_be_promoted());
         let promoted =
             image.mirrors.topics_of(&mirror.spec.name).filter(|(_, topic)| !topic.state().is_copy());
+        let writable =
+            image.mirrors.topics_of(&mirror.spec.name).filter(|(_, topic)| topic.state().is_writable());
+        let departed = mirror.spec.departed_topics.iter().filter_map(|name| image.topic(name));
         Self {
             image,
             mirror,
+            moved: writable
+                .filter_map(|(id, _)| Some(&*image.topics.get(&id)?.name))
+                .chain(departed.map(|topic| &*topic.name))
+                .collect(),
             promoted: promoted.filter_map(|(id, _)| Some(&*image.topics.get(&id)?.name)).collect(),
             patterns: open_patterns(image, &mirror.spec).collect(),
             copies: copies.filter_map(|(id, _)| Some(&*image.topics.get(&id)?.name)).collect(),
@@ -185,6 +222,16 @@ impl<'a> Scope<'a> {
                 self.copies.range(prefix..).next().is_some_and(|copy| copy.starts_with(prefix))
                     || self.patterns.iter().any(may_match)
             }
+        }
+    }
+
+    /// Returns whether applications that have moved here may depend on an ACL, while its owners tidy up the source.
+    fn is_in_use(&self, acl: &Acl) -> bool {
+        let first = self.moved.range(acl.prefix().unwrap_or(&acl.name)..).next();
+        if acl.resource_type == ResourceType::Topic {
+            first.is_some_and(|name| acl.matches_name(name))
+        } else {
+            !self.moved.is_empty()
         }
     }
 

@@ -7,6 +7,6 @@ mod topics;
 #[cfg(test)]
 mod plans_test;
 
-pub use access::{copies_access, plan_acls, plan_quotas, withhold_cluster_acls};
+pub use access::{copies_access, exposed_topics, plan_acls, plan_quotas, withhold_cluster_acls};
 pub use configs::{copied_configs, tiering_configs, tiering_configs_if};
 pub use topics::{SourceTopic, TopicPlan, conflict, plan_copy, plan_update, replication_factor};

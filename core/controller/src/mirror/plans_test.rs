@@ -32,7 +32,7 @@ fn plan<T>(metadata: &TestMetadata, node: i32, plan: impl FnOnce(&TopicPlanner<'
         image: &metadata.image,
         node: NodeId(node),
         file: &Configs::new(),
-        rng: &Rng::seeded(1),
+        rng: &Rng::seeded(metadata.image.index.0),
     })
 }
 
@@ -234,6 +234,37 @@ fn acls_of_the_cluster_are_withheld_if_they_could_lock_out_the_nodes() {
 }
 
 #[test]
+fn a_topic_is_exposed_if_only_the_source_limits_its_readers() {
+    let mut listed = vec![
+        acl(PermissionType::Allow, Operation::Read, "open"),
+        acl(PermissionType::Allow, Operation::Write, "closed"),
+    ];
+    listed.extend(PermissionType::VALUES.map(|kind| acl(kind, Operation::Read, "denied")));
+    let exposed = |allows_everyone, listed| {
+        exposed_topics(&mirrored().image, allows_everyone, listed, vec!["closed", "denied", "open", "plain"])
+    };
+    assert_eq!(exposed(true, Some(&listed)), ["closed", "denied"]);
+    assert_eq!([exposed(true, None).len(), exposed(false, None).len()], [4, 0]);
+}
+
+#[test]
+fn an_acl_that_a_promoted_topic_depends_on_outlasts_its_original() {
+    let mut metadata = mirrored();
+    let of_group =
+        acl(PermissionType::Allow, Operation::Read, "g").with_resource_type(ResourceType::Group.code());
+    copy(
+        &mut metadata,
+        &[
+            acl(PermissionType::Allow, Operation::Read, "*"),
+            acl(PermissionType::Allow, Operation::Read, "a"),
+            of_group,
+        ],
+    );
+    copy(&mut metadata, &[]);
+    assert_eq!(stored(&metadata), ["* User:*", "g User:*"]);
+}
+
+#[test]
 fn a_grant_that_was_deleted_here_is_not_copied_again() {
     let mut metadata = mirrored();
     metadata.finalize_mirror_version();
@@ -272,7 +303,7 @@ fn fences_and_the_acls_of_other_topics_are_left_alone() {
         metadata.set_mirror_state("a", state, 0).unwrap();
     }
     copy(&mut metadata, &[]);
-    assert_eq!(stored(&metadata), ["a User:*"]);
+    assert_eq!(stored(&metadata), ["* User:*", "a User:*"], "both apply to the promoted topic");
     let is_copying =
         |metadata: &TestMetadata| copies_access(&metadata.image, &metadata.image.mirrors.mirrors[MIRROR]);
     assert!(is_copying(&metadata));
@@ -289,7 +320,7 @@ fn a_wildcard_does_not_open_a_promoted_topic_that_the_source_denies() {
         (&[][..], &[(Deny, "a"), (Allow, "*")][..], &["* User:*", "a User:*"][..]),
         (&[], &[(Deny, "a")], &[]),
         (&[(Deny, "*"), (Allow, "a")], &[], &["* User:*", "a User:*"]),
-        (&[(Deny, "*"), (Allow, "a")], &[(Allow, "a")], &["a User:*"]),
+        (&[(Deny, "*"), (Allow, "a")], &[(Allow, "a")], &["* User:*", "a User:*"]),
     ] {
         let listing = |acls: &[(PermissionType, &str)]| {
             Vec::from_iter(acls.iter().map(|(kind, name)| acl(*kind, Operation::Read, name)))

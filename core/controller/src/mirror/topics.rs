@@ -160,7 +160,7 @@ pub fn replication_factor(
     name: &str,
     in_source: usize,
 ) -> usize {
-    let brokers = planner.image.live_brokers().filter(|broker| !is_cordoned(planner.image, broker.node));
+    let brokers = planner.image.brokers.values().filter(|broker| !is_cordoned(planner.image, broker.node));
     let requested = usize::try_from(spec.options(name).replication_factor).ok().filter(|factor| *factor > 0);
     requested.unwrap_or_else(|| in_source.min(brokers.count()).max(planner.default_replication_factor()))
 }

@@ -42,6 +42,22 @@ pub(super) fn exclude(draft: &mut Image, name: &str, topics: &[Arc<str>]) -> Res
     Ok(())
 }
 
+/// Keeps a mirror from copying promoted topics again, whichever patterns it gets later. An error changes nothing.
+pub(super) fn depart(draft: &mut Image, name: &str, topics: &[Arc<str>]) -> Result<(), Rejection> {
+    if !version::has_mirror_version(draft) {
+        return exclude(draft, name, topics);
+    }
+    let Some(mut spec) = draft.mirrors.mirrors.get(name).map(|mirror| mirror.spec.clone()) else {
+        return Ok(());
+    };
+    spec.departed_topics.extend(topics.iter().map(ToString::to_string));
+    spec.departed_topics.sort_unstable();
+    spec.departed_topics.dedup();
+    spec.check().map_err(MirrorError::InvalidSpec)?;
+    edit_mirror(draft, name, |mirror| mirror.spec = spec);
+    Ok(())
+}
+
 /// Prepares the deletion of a topic by a client.
 pub(super) fn before_deletion(draft: &mut Image, id: TopicId) -> Result<(), Rejection> {
     let Some((topic, mirrored)) = draft.topics.get(&id).zip(draft.mirrors.topics.get(&id)) else {
@@ -49,6 +65,7 @@ pub(super) fn before_deletion(draft: &mut Image, id: TopicId) -> Result<(), Reje
     };
     draft.mirrors.check_deletion(topic)?;
     let (name, mirror) = (topic.name.clone(), mirrored.mirror.clone());
+    let exclude = if mirrored.state() == MirrorState::Returned { exclude } else { depart };
     record_leftover(draft, id);
     // A full list of patterns does not prevent the deletion.
     exclude(draft, &mirror, &[name]).or(Ok(()))

@@ -2,7 +2,7 @@
 
 use prost::{Message, Oneof};
 
-use super::{Fence, MirrorSpec, MirrorState, ReturnRecord};
+use super::{CopiedConfigs, Fence, MirrorSpec, MirrorState, ReturnRecord, TopicOptions};
 use crate::command::{Id, NoOp};
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -10,7 +10,7 @@ use crate::command::{Id, NoOp};
 pub struct MirrorRequest {
     #[prost(string, tag = "1")]
     pub mirror: String,
-    #[prost(oneof = "MirrorAction", tags = "2, 3, 4, 5, 6, 7, 8, 9, 16, 17")]
+    #[prost(oneof = "MirrorAction", tags = "2, 3, 4, 5, 6, 7, 8, 9, 16, 17, 18")]
     pub action: Option<MirrorAction>,
 }
 
@@ -43,6 +43,28 @@ pub enum MirrorAction {
     /// Removes the records of [leftovers](super::Leftover) that were undone in the source.
     #[prost(message, tag = "17")]
     ForgetLeftovers(TopicNames),
+    #[prost(message, tag = "18")]
+    UpdateTopics(UpdateTopics),
+}
+
+/// Replaces the records of topics that are present.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct UpdateTopics {
+    #[prost(message, repeated, tag = "1")]
+    pub topics: Vec<TopicUpdate>,
+    /// For all of them.
+    #[prost(message, optional, tag = "2")]
+    pub options: Option<TopicOptions>,
+}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct TopicUpdate {
+    #[prost(message, optional, tag = "1")]
+    pub topic: Option<Id>,
+    #[prost(message, optional, tag = "2")]
+    pub copied_configs: Option<CopiedConfigs>,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -159,6 +181,22 @@ impl MirrorRequest {
     #[must_use]
     pub fn new(mirror: &str, action: MirrorAction) -> Self {
         Self { mirror: mirror.to_owned(), action: Some(action) }
+    }
+}
+
+impl UpdateTopics {
+    #[must_use]
+    pub fn options(topics: impl IntoIterator<Item = Id>, options: TopicOptions) -> Self {
+        let topics = topics.into_iter().map(|topic| TopicUpdate { topic: Some(topic), copied_configs: None });
+        Self { topics: topics.collect(), options: Some(options) }
+    }
+
+    #[must_use]
+    pub fn copied_configs(topics: impl IntoIterator<Item = (Id, CopiedConfigs)>) -> Self {
+        let topics = topics
+            .into_iter()
+            .map(|(topic, configs)| TopicUpdate { topic: Some(topic), copied_configs: Some(configs) });
+        Self { topics: topics.collect(), options: None }
     }
 }
 

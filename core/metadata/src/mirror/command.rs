@@ -5,7 +5,7 @@ use quorate_consensus::ids::TopicId;
 
 use super::{
     CopiedConfigs, MirrorSpec, Notice,
-    action::{Remove, Resume, SetFences, SetReturns, SetState, TopicNames},
+    action::{Remove, Resume, SetFences, SetReturns, SetState, TopicNames, UpdateTopics},
     events::PartitionEvents,
 };
 use crate::{
@@ -23,7 +23,7 @@ pub struct AlterMirror {
     /// The cluster that was read for the change; empty if none was. The command is rejected if the mirror has another one.
     #[prost(string, tag = "2")]
     pub source_cluster: String,
-    #[prost(oneof = "MirrorChange", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16")]
+    #[prost(oneof = "MirrorChange", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17")]
     pub change: Option<MirrorChange>,
     /// The controller's time.
     #[prost(int64, tag = "15")]
@@ -59,6 +59,8 @@ pub enum MirrorChange {
     SetReturns(SetReturns),
     #[prost(message, tag = "16")]
     ForgetLeftovers(TopicNames),
+    #[prost(message, tag = "17")]
+    UpdateTopics(UpdateTopics),
 }
 
 /// Creates a mirror, or replaces its spec.

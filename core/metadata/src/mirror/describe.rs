@@ -72,6 +72,14 @@ impl AlterMirror {
                 .iter()
                 .map(|topic| format!("removed the leftovers of topic {topic:?}"))
                 .collect(),
+            Some(MirrorChange::UpdateTopics(change)) => {
+                let subject = if change.options.is_some() { "options" } else { "copied configs" };
+                change
+                    .topics
+                    .iter()
+                    .map(|one| format!("recorded the {subject} of topic {}", name(one.topic)))
+                    .collect()
+            }
             Some(MirrorChange::SetNotices(change)) => vec![format!("notices {}", change.notices.len())],
             Some(MirrorChange::CopyAccess(change)) => describe_access(change),
         };

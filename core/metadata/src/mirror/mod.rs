@@ -17,7 +17,11 @@ mod spec;
 mod topic;
 mod wave;
 
-use std::sync::Arc;
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 pub use configs::{CopiedConfigs, is_local_config};
 pub use error::MirrorError;
@@ -29,7 +33,7 @@ pub use topic::{
     Fence, Halt, HaltReason, Leftover, MirrorState, MirroredPartition, MirroredTopic, OffsetRange, Promotion,
     ReturnRecord, Truncation,
 };
-pub use wave::{Patterns, TopicOptions, Wave};
+pub use wave::{TopicOptions, Wave};
 
 use crate::{
     image::{Image, Topic},
@@ -75,6 +79,8 @@ pub struct Mirror {
     pub quotas: OrdMap<QuotaEntity, Quotas>,
     /// By the name of the topic.
     pub leftovers: OrdMap<String, Leftover>,
+    /// The distinct options of its topics, which may have long lists of groups. Some may be unused.
+    pub topic_options: Vec<TopicOptions>,
 }
 
 /// A difference from the source that the controller cannot remove. Its text is the same as long as its cause is.
@@ -89,6 +95,9 @@ pub struct Notice {
     /// The cause and the remedy.
     #[prost(string, tag = "3")]
     pub text: String,
+    /// The conflict is with a topic that this cluster has promoted.
+    #[prost(bool, tag = "4")]
+    pub was_promoted: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Enumeration)]
@@ -141,7 +150,7 @@ impl Notice {
 
     #[must_use]
     pub fn new(kind: NoticeKind, topic: &str, text: impl Into<String>) -> Self {
-        Self { kind: kind.into(), topic: topic.to_owned(), text: text.into() }
+        Self { kind: kind.into(), topic: topic.to_owned(), text: text.into(), was_promoted: false }
     }
 }
 
@@ -168,7 +177,7 @@ impl MirrorMetadata {
         self.mirrors.values().any(|mirror| mirror.spec.selects_topic(name))
     }
 
-    /// As [`Image::imports`], but also true for a group that only another wave selects.
+    /// As [`Image::imports`], by the mirror's options for new copies instead of those of the topic.
     #[must_use]
     pub fn imports(&self, topic: TopicId, group: &str) -> bool {
         let importing = self.topics.get(&topic).filter(|mirrored| mirrored.state().takes_imports());
@@ -206,13 +215,27 @@ impl MirrorMetadata {
 }
 
 impl Image {
+    /// Returns the options of a topic that belongs to a mirror.
+    #[must_use]
+    pub fn mirror_options(&self, id: TopicId) -> Option<Cow<'_, TopicOptions>> {
+        let (topic, mirrored) = self.topics.get(&id).zip(self.mirrors.topics.get(&id))?;
+        Some(self.mirrors.mirrors.get(mirrored.mirror.as_str())?.options(&topic.name, mirrored))
+    }
+
     /// Returns whether a mirror imports the offsets that `group` has in `topic` in its source.
     #[must_use]
-    pub fn imports(&self, topic: &Topic, group: &str) -> bool {
-        let importing =
-            self.mirrors.topics.get(&topic.id).filter(|mirrored| mirrored.state().takes_imports());
-        let mirror = importing.and_then(|mirrored| self.mirrors.mirrors.get(mirrored.mirror.as_str()));
-        mirror.is_some_and(|mirror| mirror.spec.options(&topic.name).selects_group(group))
+    pub fn imports(&self, topic: TopicId, group: &str) -> bool {
+        self.mirrors.state(topic).is_some_and(MirrorState::takes_imports)
+            && self.mirror_options(topic).is_some_and(|options| options.selects_group(group))
+    }
+
+    /// Returns the patterns of the groups whose offsets a mirror imports for some of its copies.
+    #[must_use]
+    pub fn imported_groups(&self, mirror: &str) -> Vec<String> {
+        let copies = self.mirrors.topics_of(mirror).filter(|(_, topic)| topic.state().takes_imports());
+        let distinct = BTreeMap::from_iter(copies.map(|(id, topic)| (topic.options, id)));
+        let options = distinct.into_values().filter_map(|id| self.mirror_options(id));
+        BTreeSet::from_iter(options.flat_map(|options| options.into_owned().groups)).into_iter().collect()
     }
 
     /// Returns whether the ACL exists, and no mirror has created it.

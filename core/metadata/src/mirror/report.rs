@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use prost::{Enumeration, Message};
 
-use super::{Leftover, MirrorSpec, MirroredTopic, Notice};
+use super::{Leftover, MirrorSpec, MirroredTopic, Notice, TopicOptions};
 use crate::command::Id;
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -51,6 +51,9 @@ pub struct MirrorReport {
     /// By the name of the topic.
     #[prost(btree_map = "string, message", tag = "10")]
     pub leftovers: BTreeMap<String, Leftover>,
+    /// See [`MirroredTopic::options`].
+    #[prost(message, repeated, tag = "11")]
+    pub topic_options: Vec<TopicOptions>,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]

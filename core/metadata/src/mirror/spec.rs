@@ -42,9 +42,15 @@ pub struct MirrorSpec {
     /// New copies are tiered unless they are compacted. Without it, those are whose source is.
     #[prost(bool, tag = "9")]
     pub is_tiered: bool,
-    /// They replace the groups, the start, the replication factor and the tiering for some topics: see [`MirrorSpec::options`].
+    /// They replace the groups, the start, the replication factor and the tiering for some new copies: see [`MirrorSpec::options`].
     #[prost(message, repeated, tag = "10")]
     pub waves: Vec<Wave>,
+    /// The names of the promoted topics that were deleted here, or removed from the mirror. They are not selected.
+    #[prost(string, repeated, tag = "11")]
+    pub departed_topics: Vec<String>,
+    /// A topic that ACLs protect in the source is copied although everyone can read the copy.
+    #[prost(bool, tag = "12")]
+    pub accepts_open_copies: bool,
 }
 
 impl MirrorSpec {
@@ -60,7 +66,7 @@ impl MirrorSpec {
     /// The violated rule.
     pub fn check(&self) -> Result<(), String> {
         check_name(&self.name)?;
-        let mut lists = vec![&self.topics, &self.excluded_topics];
+        let mut lists = vec![&self.topics, &self.excluded_topics, &self.departed_topics];
         lists.extend(self.group_patterns().chain(self.waves.iter().map(|wave| &wave.topics)));
         if lists.iter().any(|list| list.len() > PATTERNS_MAX) || self.encoded_len() > SPEC_BYTES_MAX {
             return Err(format!(
@@ -72,11 +78,11 @@ impl MirrorSpec {
             return Err(format!("a pattern has 1 to {PATTERN_BYTES_MAX} bytes"));
         }
         let mut factors =
-            self.waves.iter().filter_map(|wave| wave.replication_factor).chain([self.replication_factor]);
+            self.waves.iter().map(|wave| wave.options.replication_factor).chain([self.replication_factor]);
         if factors.any(|factor| !(0..=i16::MAX.into()).contains(&factor)) {
             return Err(format!("the replication factor is at most {}, or 0 for the default", i16::MAX));
         }
-        if self.waves.iter().filter_map(|wave| wave.from_ms).chain([self.from_ms]).any(i64::is_negative) {
+        if self.waves.iter().map(|wave| wave.options.from_ms).chain([self.from_ms]).any(i64::is_negative) {
             return Err("the time of the first record is before 1970".to_owned());
         }
         Ok(())
@@ -89,9 +95,10 @@ impl MirrorSpec {
             && name != "__share_group_state"
             && matches_any(&self.topics, name)
             && !matches_any(&self.excluded_topics, name)
+            && !self.departed_topics.iter().any(|departed| departed == name)
     }
 
-    /// Returns whether the offsets of a group are imported for some topics.
+    /// Returns whether the offsets of a group are imported for some new copies.
     #[must_use]
     pub fn selects_group(&self, name: &str) -> bool {
         self.group_patterns().any(|patterns| matches_any(patterns, name))

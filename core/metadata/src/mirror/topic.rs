@@ -46,6 +46,9 @@ pub struct MirroredTopic {
     /// Absent until they are copied with [`MIRROR_VERSION`](crate::version::MIRROR_VERSION).
     #[prost(message, optional, tag = "17")]
     pub copied_configs: Option<CopiedConfigs>,
+    /// An index of [`Mirror::topic_options`](super::Mirror::topic_options). Absent as `copied_configs` is.
+    #[prost(uint32, optional, tag = "18")]
+    pub options: Option<u32>,
 }
 
 impl MirroredTopic {

@@ -1,4 +1,4 @@
-//! The records of mirrors: one for each mirror, copied ACL, quota entity, leftover and taken id, and one or more for each topic.
+//! The records of mirrors: one for each mirror, copied ACL, quota entity, leftover, set of options and taken id, and one or more for each topic.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,16 +8,16 @@ use quorate_consensus::ids::TopicId;
 use super::PARTITIONS_PER_RECORD;
 use crate::{
     command::Id,
-    mirror::{Leftover, Mirror, MirrorMetadata, MirrorSpec, MirroredTopic, Notice},
+    mirror::{Leftover, Mirror, MirrorMetadata, MirrorSpec, MirroredTopic, Notice, TopicOptions},
     security::{AlterQuotas, commands::AclRecord},
 };
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct MirrorRecord {
-    /// The mirror of a header, an ACL, quotas or a leftover.
+    /// The mirror of the item; empty for a topic or an id.
     #[prost(string, tag = "1")]
     mirror: String,
-    #[prost(oneof = "Item", tags = "2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "Item", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     item: Option<Item>,
 }
 
@@ -38,6 +38,9 @@ enum Item {
     Leftover(LeftoverRecord),
     #[prost(message, tag = "8")]
     TakenId(Id),
+    /// In order of their indexes.
+    #[prost(message, tag = "9")]
+    Options(TopicOptions),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -76,7 +79,7 @@ pub(super) fn records(metadata: &MirrorMetadata) -> MirrorRecords {
     let unnamed = |item| MirrorRecord { mirror: String::new(), item: Some(item) };
     let first = (producer_id_min != 0).then_some(Item::ProducerIdMin(producer_id_min)).map(unnamed);
     let mirrors = mirrors.into_iter().flat_map(|(name, mirror)| {
-        let Mirror { spec, source_cluster, notices, fence_changes, acls, quotas, leftovers } =
+        let Mirror { spec, source_cluster, notices, fence_changes, acls, quotas, leftovers, topic_options } =
             Arc::unwrap_or_clone(mirror);
         let header = Item::Header(Header { spec, source_cluster, notices, fence_changes });
         let acls = acls.into_iter().map(|acl| Item::Acl((&acl).into()));
@@ -85,7 +88,12 @@ pub(super) fn records(metadata: &MirrorMetadata) -> MirrorRecords {
         });
         let leftovers =
             leftovers.into_iter().map(|(topic, leftover)| Item::Leftover(LeftoverRecord { topic, leftover }));
-        let items = [header].into_iter().chain(acls).chain(quotas).chain(leftovers);
+        let items = [header]
+            .into_iter()
+            .chain(acls)
+            .chain(quotas)
+            .chain(leftovers)
+            .chain(topic_options.into_iter().map(Item::Options));
         items.map(move |item| MirrorRecord { mirror: name.to_string(), item: Some(item) })
     });
     let topics = topics.into_iter().flat_map(|(id, topic)| topic_records(id, Arc::unwrap_or_clone(topic)));
@@ -121,6 +129,9 @@ impl MirrorRecord {
             }
             Item::Leftover(LeftoverRecord { topic, leftover }) => {
                 Arc::make_mut(metadata.mirrors.get_mut(name)?).leftovers.insert(topic, leftover);
+            }
+            Item::Options(options) => {
+                Arc::make_mut(metadata.mirrors.get_mut(name)?).topic_options.push(options)
             }
             Item::TakenId(id) => _ = metadata.taken_ids.insert(TopicId(id.into())),
             Item::Topic(TopicRecord { id, mut topic }) => {

@@ -151,7 +151,7 @@ async fn a_cluster_at_new_addresses_changes_nothing_in_its_bucket_without_its_op
 #[tokio::test(start_paused = true)]
 async fn an_unreadable_backup_does_not_admit_a_copy() {
     let mut cluster = copy_of_a_stopped_owner().await;
-    cluster.bucket.memory.insert(keys::METADATA_BACKUP, bytes::Bytes::from_static(b"damaged"));
+    cluster.bucket.memory.insert(keys::METADATA_BACKUP, Bytes::from_static(b"damaged"));
     let before = (objects(&cluster), owner(&cluster).token);
     cluster.start(1).await;
     cluster.clock.sleep(SETTLED).await;

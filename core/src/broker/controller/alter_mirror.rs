@@ -93,6 +93,9 @@ async fn alter(client: &ClientRequest<'_>, request: &AlterMirrorRequest) -> Resu
         MirrorAction::ForgetLeftovers(change) if version::has_mirror_version(&client.context.image) => {
             vec![MirrorChange::ForgetLeftovers(change)]
         }
+        MirrorAction::UpdateTopics(change) if version::has_mirror_version(&client.context.image) => {
+            split(change, |change| &mut change.topics, MirrorChange::UpdateTopics)
+        }
         MirrorAction::Remove(change) => vec![MirrorChange::Remove(change)],
         MirrorAction::Follow(ids) => return resync(client, &name, Job::Follow(ids.topics)).await,
         MirrorAction::Recreate(ids) => return resync(client, &name, Job::Recreate(ids.topics)).await,

@@ -87,6 +87,7 @@ impl Reader<'_> {
         report.spec = mirror.spec.clone();
         report.source_cluster.clone_from(&mirror.source_cluster);
         report.notices.clone_from(&mirror.notices);
+        report.topic_options.clone_from(&mirror.topic_options);
         report.leftovers = mirror.leftovers.clone().into_iter().collect();
         (report.byte_rate, report.catch_up_rate) = self.fetcher.and_then(rates).unwrap_or_default();
         for (id, mirrored) in self.image.mirrors.topics_of(name) {

@@ -163,7 +163,11 @@ impl Verifier {
             source_epoch: located.leader.epoch,
             has_topic_id: partition.leadership.source_id.and(located.leader.topic_id).is_some(),
             is_first_start: *status.is_first_start.get_or_insert(position.log_end == Offset(0)),
-            from_ms: fetcher.mirror().map_or(0, |mirror| mirror.spec.options(&partition.topic).from_ms),
+            from_ms: fetcher
+                .node
+                .image()
+                .mirror_options(partition.id.topic)
+                .map_or(0, |options| options.from_ms),
             followed_ms: partition.leadership.followed_ms,
             skipped,
             may_be_oversized: status.may_be_oversized,

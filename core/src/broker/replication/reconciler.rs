@@ -184,10 +184,10 @@ impl Reconciler {
                 self.settings.remove(&topic.id);
             }
         }
-        // Retention begins with a promotion, and so waits for it as for a config.
-        let is_promoted = |id| {
+        // Retention and the topic's own compaction begin with a promotion, and so wait for it as for a config.
+        let changes_role = |id| {
             let is_copy = |image: &Image| image.mirrors.state(id).is_some_and(MirrorState::is_copy);
-            is_copy(before) && !is_copy(image)
+            is_copy(before) != is_copy(image)
         };
         let is_retiered = |id| before.tiered.epoch(id) != image.tiered.epoch(id);
         for change in topic_changes(before, image) {
@@ -197,7 +197,7 @@ impl Reconciler {
                     partitions(topic).for_each(|(id, partition)| self.update(image, topic, id, partition));
                 }
                 TopicChange::Changed { before, after } => {
-                    if before.configs != after.configs || is_promoted(after.id) || is_retiered(after.id) {
+                    if before.configs != after.configs || changes_role(after.id) || is_retiered(after.id) {
                         self.configs_index = image.index;
                         self.reconfigure(after);
                     }

@@ -2,10 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use quorate_metadata::mirror::report::{CheckReport, Finding, Severity};
+use quorate_metadata::mirror::{
+    MirrorState,
+    report::{CheckReport, Finding, Severity},
+};
 
 use super::{
-    comparison::{self, Difference},
+    comparison::{
+        self, Difference, Stage,
+        copies::{self, Omissions},
+    },
     create::{self, Changes},
     fence,
     operator::StepResult,
@@ -21,7 +27,34 @@ use crate::{
 
 /// Shows the topics and the findings of the mirror that `changes` would result in. Fails if a finding is an error.
 pub async fn run(session: &mut Session<'_>, changes: &Changes) -> Result<(), String> {
-    let differences = examine(session, changes, false).await?;
+    let (mut changes, existing) = (changes.clone(), session.find().await?);
+    // As a last wave.
+    if changes.topics.is_empty() && existing.as_ref().is_some_and(|status| create::is_closed(&status.spec)) {
+        changes.topics = vec![create::ALL.to_owned()];
+    }
+    let mut differences = Box::pin(examine(session, &changes, false)).await?;
+    let copies = existing
+        .iter()
+        .flat_map(|status| selection::in_states(status, &changes.topics, MirrorState::is_copy));
+    let names = Vec::from_iter(copies.map(|copy| copy.name));
+    if let Some(status) = existing.filter(|_| !names.is_empty()) {
+        match source::open_briefly(
+            session.cluster,
+            &session.source_access,
+            &status.bootstrap_servers,
+            &status.source_cluster,
+        )
+        .await
+        {
+            Ok(mut source) => differences.extend(
+                Box::pin(copies::require(session, &mut source, &names, Stage::Copying, Omissions::default()))
+                    .await?,
+            ),
+            Err(problem) => session
+                .operator
+                .warn(&format!("the existing copies are not compared with the source: {problem}")),
+        }
+    }
     comparison::record(session, &differences);
     session.operator.show("no errors");
     Ok(())
@@ -129,9 +162,17 @@ fn show_source(session: &mut Session<'_>, report: &CheckReport, patterns: &[Stri
 
 /// Returns the reason why a promotion with the operator's access could not create the fence.
 async fn check_fence(session: &mut Session<'_>, report: &CheckReport) -> Result<(), String> {
-    let opened = source::open_briefly(session.cluster, &session.source_access, report).await;
+    let opened = source::open_briefly(
+        session.cluster,
+        &session.source_access,
+        &report.bootstrap_servers,
+        &report.source_cluster,
+    )
+    .await;
     let mut source = opened
         .map_err(|problem| format!("a promotion needs --source-config with your own login: {problem}"))?;
+    source.timeout = source::BRIEF_TIMEOUT;
+    let is_known = session.allows_everyone.is_some();
     let checked = source.retry(async |source| {
         if !acls::has_authorizer(source).await? {
             return Ok(Some("the source has no authorizer, so a promotion cannot fence it: stop its producers first"));
@@ -142,7 +183,7 @@ async fn check_fence(session: &mut Session<'_>, report: &CheckReport) -> Result<
         }
         let names = Vec::from_iter(report.topics.iter().map(|topic| topic.name.as_str()));
         let acls = acls::of_topics(source, None).await?;
-        Ok(fence::are_open(source, &names, &acls).await?.is_none().then_some(fence::UNKNOWN_ACCESS))
+        Ok((!is_known && fence::are_open(source, &names, &acls).await?.is_none()).then_some(fence::UNKNOWN_ACCESS))
     });
     Box::pin(checked).await.map_err(source::failed)?.map_or(Ok(()), |problem| Err(problem.to_owned()))
 }

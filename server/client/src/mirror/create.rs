@@ -3,17 +3,20 @@
 use quorate_metadata::{
     command::NoOp,
     mirror::{
-        MirrorError, MirrorSpec, NoticeKind, Wave, action::MirrorAction, matches_any, report::CheckReport,
+        MirrorError, MirrorSpec, NoticeKind, TopicOptions, Wave,
+        action::{MirrorAction, UpdateTopics},
+        matches_any,
+        report::CheckReport,
     },
 };
 
 use super::{
     comparison::{self, Difference},
+    difference_kind::DifferenceKind,
     requests, selection,
     session::Session,
     source,
     status::MirrorStatus,
-    waves,
     wording::{self, ROWS_MAX, counted},
 };
 use crate::terminal::shell::quoted;
@@ -21,8 +24,8 @@ use crate::terminal::shell::quoted;
 /// Excluded when all topics are promoted. The other patterns remain for a later migration.
 pub(super) const ALL: &str = "*";
 
-/// The options of `quorate mirror create`. Those that are absent keep their values, and begin with their defaults
-/// for new patterns. The groups, the start, the replication factor and the tiering apply only to `topics`, if there are any.
+/// The options of `quorate mirror create`. Those that are absent keep their values, and have their defaults for topics that `topics`
+/// adds. The groups, the start, the replication factor and the tiering apply only to `topics`, and to no promoted topic.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Changes {
@@ -42,49 +45,71 @@ impl Changes {
     pub fn apply(&self, name: &str, existing: Option<&MirrorStatus>) -> Result<MirrorSpec, String> {
         let mut spec = existing.map_or_else(|| MirrorSpec::new(name), |status| status.spec.clone());
         let was_closed = is_closed(&spec);
-        let names = existing.map(|status| selection::names(&status.topics)).unwrap_or_default();
-        if existing.is_some()
-            && self.topics.iter().any(|pattern| was_closed || !matches_any(&spec.topics, pattern))
-        {
-            let owners = if was_closed { vec![ALL.to_owned()] } else { spec.topics.clone() };
-            waves::confine(&mut spec, owners);
-            if was_closed {
-                waves::freeze(&mut spec, &names);
-            }
-        }
+        let adds_topics =
+            existing.is_none() || self.topics.iter().any(|pattern| !spec.selects_topic(pattern));
         if !self.topics.is_empty() {
             if existing.is_none() || was_closed {
                 spec.topics.clear();
             }
             spec.excluded_topics.retain(|excluded| excluded != ALL && !self.topics.contains(excluded));
+            spec.departed_topics.retain(|departed| !self.topics.contains(departed));
             spec.topics.retain(|pattern| !self.topics.contains(pattern));
             spec.topics.extend(self.topics.iter().cloned());
         }
         if let Some(excluded) = &self.excluded_topics {
-            spec.excluded_topics.clone_from(excluded);
-            spec.excluded_topics.extend((was_closed && self.topics.is_empty()).then(|| ALL.to_owned()));
+            // The exclusions of other waves stay.
+            spec.excluded_topics.retain(|old| {
+                !excluded.contains(old) && (old == ALL || !selection::matches(&self.topics, old))
+            });
+            spec.excluded_topics.extend(excluded.iter().cloned());
         }
         spec.copies_access = self.copies_access.unwrap_or(spec.copies_access);
         spec.throttle = self.throttle.unwrap_or(spec.throttle);
-        let mut given = Wave::default();
-        if !spec.topics.iter().chain(&names).all(|selected| selection::matches(&self.topics, selected)) {
-            given.topics.clone_from(&self.topics);
-        }
-        (given.groups, given.from_ms) = (self.groups.clone().map(Into::into), self.from_ms);
-        (given.replication_factor, given.is_tiered) = (self.replication_factor, self.is_tiered);
-        waves::set(&mut spec, given);
+        self.set_options(&mut spec, adds_topics);
         if let Some(status) = existing {
             exclude_promoted(&mut spec, status);
         }
         spec.check().map(|()| spec)
+    }
+
+    /// Returns `options` with those of these changes.
+    pub(super) fn replace(&self, options: &TopicOptions) -> TopicOptions {
+        let mut options = options.clone();
+        options.groups = self.groups.clone().unwrap_or(options.groups);
+        options.from_ms = self.from_ms.unwrap_or(options.from_ms);
+        options.replication_factor = self.replication_factor.unwrap_or(options.replication_factor);
+        options.is_tiered = self.is_tiered.unwrap_or(options.is_tiered);
+        options
+    }
+
+    /// Sets the options for new copies. A wave exists only while it differs from the mirror, which earlier releases can store.
+    fn set_options(&self, spec: &mut MirrorSpec, adds_topics: bool) {
+        let Some(first) = self.topics.first() else {
+            spec.set_own_options(self.replace(&spec.own_options()));
+            return spec.waves.iter_mut().for_each(|wave| wave.options = self.replace(&wave.options));
+        };
+        let before =
+            if adds_topics { MirrorSpec::new("").own_options() } else { spec.options(first).into_owned() };
+        let options = self.replace(&before);
+        let is_replaced =
+            |patterns: &[String]| patterns.iter().all(|pattern| matches_any(&self.topics, pattern));
+        spec.waves.retain(|wave| !is_replaced(&wave.topics));
+        if is_replaced(&spec.topics) {
+            spec.waves.clear();
+            spec.set_own_options(options);
+        } else if !spec.waves.is_empty() || options != spec.own_options() {
+            spec.waves.push(Wave::new(self.topics.clone(), options));
+        }
     }
 }
 
 /// Creates or changes the mirror, and adds the source's topics to it.
 pub async fn run(session: &mut Session<'_>, changes: &Changes) -> Result<(), String> {
     let existing = session.find().await?;
-    if existing.is_none() || !changes.topics.is_empty() {
-        let spec = changes.apply(&session.name, existing.as_ref())?;
+    let spec = changes.apply(&session.name, existing.as_ref())?;
+    let selection =
+        |spec: &MirrorSpec| [&spec.topics, &spec.excluded_topics, &spec.departed_topics].map(Clone::clone);
+    if existing.as_ref().is_none_or(|status| selection(&status.spec) != selection(&spec)) {
         let checked =
             session.cluster.retry(async |cluster| requests::check_source(cluster, &spec, false).await);
         let reports = Box::pin(checked).await?;
@@ -104,13 +129,18 @@ pub(super) async fn preview(
     patterns: &[String],
     report: &CheckReport,
 ) -> Result<Vec<Difference>, String> {
+    let before = existing.as_ref().map(|status| status.spec.clone()).unwrap_or_default();
     let status = MirrorStatus { spec, ..existing.unwrap_or_default() };
-    let mut source = source::open_briefly(session.cluster, &session.source_access, report).await.ok();
+    let mut source = source::open_briefly(
+        session.cluster,
+        &session.source_access,
+        &report.bootstrap_servers,
+        &report.source_cluster,
+    )
+    .await
+    .ok();
     let mut names = match &mut source {
-        Some(source) => {
-            source.timeout = session.cluster.timeout;
-            Vec::from_iter(source::list_topics(source).await?.into_keys())
-        }
+        Some(source) => Vec::from_iter(source::list_topics(source).await?.into_keys()),
         None => Vec::new(),
     };
     names.extend(report.topics.iter().map(|topic| topic.name.clone()));
@@ -118,9 +148,8 @@ pub(super) async fn preview(
     if names.is_empty() && !report.lacks_authorizer {
         names = if patterns.is_empty() { status.spec.topics.clone() } else { patterns.to_vec() };
     }
-    names.retain(|name| {
-        status.topic(name).is_none() && status.spec.selects_topic(name) && selection::matches(patterns, name)
-    });
+    let is_named = |name: &String| selection::matches(patterns, name) || !before.selects_topic(name);
+    names.retain(|name| status.topic(name).is_none() && status.spec.selects_topic(name) && is_named(name));
     names.sort();
     names.dedup();
     if names.is_empty() {
@@ -132,21 +161,36 @@ pub(super) async fn preview(
 /// As [`run`], without the comparison.
 pub(super) async fn put(session: &mut Session<'_>, changes: &Changes) -> Result<(), String> {
     let existing = session.find().await?;
-    let spec = changes.apply(&session.name, existing.as_ref())?;
-    let verb = match &existing {
-        None => "was created",
-        Some(status) if status.spec == spec => "exists",
-        Some(_) => "was changed",
-    };
-    if existing.is_none_or(|status| status.spec != spec) {
+    let mut spec = changes.apply(&session.name, existing.as_ref())?;
+    spec.accepts_open_copies |= session.accepted.contains(&DifferenceKind::Access);
+    let is_changed = existing.as_ref().is_none_or(|status| status.spec != spec);
+    if is_changed {
         session.alter(MirrorAction::Put(spec.clone())).await?;
-        if !spec.waves.is_empty() && session.status().await?.spec.waves.is_empty() {
-            return Err(format!(
-                "mirror '{}' {verb} without its options: {}",
-                session.name,
-                MirrorError::NoWaves
-            ));
+    }
+    let (status, mut updates) = (session.status().await?, Vec::<(TopicOptions, Vec<_>)>::new());
+    if status.spec.waves.is_empty() && !spec.waves.is_empty() {
+        return Err(format!(
+            "mirror '{}' was changed without its options: {}",
+            session.name,
+            MirrorError::NoWaves
+        ));
+    }
+    for copy in
+        status.copies().filter(|copy| copy.has_own_options && selection::matches(&changes.topics, &copy.name))
+    {
+        let options = changes.replace(&copy.options);
+        match updates.iter_mut().find(|(known, _)| *known == options) {
+            Some((_, ids)) => ids.push(copy.id),
+            None => updates.extend((options != *copy.options).then(|| (options, vec![copy.id]))),
         }
+    }
+    let verb = match (&existing, is_changed || !updates.is_empty()) {
+        (None, _) => "was created",
+        (_, true) => "was changed",
+        (_, false) => "exists",
+    };
+    for (options, ids) in updates {
+        session.alter(MirrorAction::UpdateTopics(UpdateTopics::options(ids, options))).await?;
     }
     if let Err(problem) = refresh(session).await {
         return Err(format!(
@@ -228,11 +272,13 @@ fn closed(status: &MirrorStatus, patterns: &[String]) -> MirrorSpec {
     spec
 }
 
-/// Otherwise a promoted topic that is deleted here would be copied again. One that is a copy again is included.
+/// Without `quorate.mirror.version`, a promoted topic that is deleted here would be copied again. One that is a copy again is included.
 fn exclude_promoted(spec: &mut MirrorSpec, status: &MirrorStatus) {
     spec.excluded_topics.retain(|name| !status.topic(name).is_some_and(|topic| topic.state.is_copy()));
-    let promoted =
-        status.topics.iter().filter(|topic| !topic.state.is_copy() && spec.selects_topic(&topic.name));
+    let promoted = status
+        .topics
+        .iter()
+        .filter(|topic| !topic.state.is_copy() && !topic.has_own_options && spec.selects_topic(&topic.name));
     let promoted = Vec::from_iter(promoted.map(|topic| topic.name.clone()));
     spec.excluded_topics.extend(promoted);
 }
@@ -265,34 +311,43 @@ mod tests {
     }
 
     #[test]
-    fn the_options_of_a_command_stay_with_its_topics() {
-        let first = Changes { from_ms: Some(7), groups: Some(vec!["g".into()]), ..adding("a*") };
-        let options = |spec: &MirrorSpec| {
-            ["a", "a2", "b"]
-                .map(|name| format!("{} {}", spec.options(name).from_ms, spec.options(name).groups.concat()))
+    fn the_options_of_a_command_apply_to_the_new_copies_that_it_selects() {
+        let first = Changes {
+            from_ms: Some(7),
+            groups: Some(vec!["g".into()]),
+            excluded_topics: Some(vec!["a3".into()]),
+            ..adding("a*")
         };
         let mut status = mirror(vec![topic("a", Mirroring)]);
         status.spec = first.apply("source", None).unwrap();
-        assert_eq!(
-            (first.apply("source", Some(&status)).as_ref(), status.spec.waves.len()),
-            (Ok(&status.spec), 0)
-        );
-        let second = Changes { groups: Some(vec!["h".into()]), ..adding("b") };
-        let open = second.apply("source", Some(&status)).unwrap();
-        assert_eq!(options(&open), ["7 g", "7 g", "0 h"]);
-
-        status.topics[0].state = Promoted;
-        status.spec = closed(&status, &[]);
-        assert_eq!(options(&adding("*").apply("source", Some(&status)).unwrap()), ["7 g", "0 *", "0 *"]);
-        status.spec = open;
-        assert_eq!(second.apply("source", Some(&status)).as_ref(), Ok(&status.spec));
-        let all = Changes { from_ms: Some(9), ..Changes::default() };
-        assert_eq!(options(&all.apply("source", Some(&status)).unwrap()), ["9 g", "9 g", "9 h"]);
+        assert_eq!(adding("a*").apply("source", Some(&status)).as_ref(), Ok(&status.spec));
+        let second = Changes {
+            groups: Some(vec!["h".into()]),
+            excluded_topics: Some(vec!["b2".into()]),
+            ..adding("b*")
+        };
+        for (changes, expected) in [
+            (second, ["7 g", "-", "0 h"]),
+            (adding("a3"), ["7 g", "0 *", "0 h"]),
+            (Changes { from_ms: Some(9), ..Changes::default() }, ["9 g", "9 *", "9 h"]),
+            (adding("*"), ["0 *", "0 *", "0 *"]),
+        ] {
+            status.spec = changes.apply("source", Some(&status)).unwrap();
+            let options = ["a2", "a3", "b"].map(|name| {
+                match (status.spec.selects_topic(name), status.spec.options(name)) {
+                    (true, options) => format!("{} {}", options.from_ms, options.groups.concat()),
+                    (false, _) => "-".to_owned(),
+                }
+            });
+            assert_eq!(options, expected);
+        }
+        assert_eq!(status.spec.waves, []);
     }
 
     #[test]
     fn a_promoted_topic_is_never_selected_again_and_the_last_one_closes_the_mirror() {
         let mut status = mirror(vec![topic("a", Promoted), topic("b", Mirroring)]);
+        status.topics.iter_mut().for_each(|topic| topic.has_own_options = false);
         status.spec.excluded_topics.push("b".into());
         assert_eq!(selected(&closed(&status, &[])), "bc");
         status.spec.excluded_topics.clear();

@@ -287,10 +287,10 @@ impl Plan {
 
     fn new(topics: &[TopicStatus], acls: &[Acl], is_open: bool) -> Self {
         let mut plan = Self { has_authorizer: true, ..Self::default() };
-        let listed = BTreeSet::from_iter(acls);
+        let (listed, patterns) = (BTreeSet::from_iter(acls), Patterns::of(acls));
         for topic in topics {
             let (name, before) = (&topic.name, topic.fence.unwrap_or_default());
-            let opens = is_open && !is_covered(acls, name);
+            let opens = is_open && !patterns.cover(name);
             let denies = !listed.contains(&deny_write(name));
             let is_opened = opens || (before.allows_all && listed.contains(&allow_all(name)));
             let fence = Fence::new(denies || before.denies_write, is_opened);
@@ -310,13 +310,25 @@ fn recorded(topics: &[TopicStatus]) -> (Vec<&str>, Vec<&str>) {
     (with(|fence| fence.denies_write), with(|fence| fence.allows_all))
 }
 
-fn is_covered(acls: &[Acl], topic: &str) -> bool {
-    acls.iter().any(|acl| acl.resource_type == ResourceType::Topic && acl.matches_name(topic))
+/// The patterns of the ACLs of topics, each with whether it is a prefix.
+struct Patterns<'a>(BTreeSet<(bool, &'a str)>);
+
+impl<'a> Patterns<'a> {
+    fn of(acls: &'a [Acl]) -> Self {
+        let of_topics = acls.iter().filter(|acl| acl.resource_type == ResourceType::Topic);
+        Self(of_topics.map(|acl| (acl.prefix().is_some(), acl.prefix().unwrap_or(&acl.name))).collect())
+    }
+
+    fn cover(&self, topic: &str) -> bool {
+        let prefixes = (0..=topic.len()).filter_map(|end| Some((true, topic.get(..end)?)));
+        [(false, topic)].into_iter().chain(prefixes).any(|pattern| self.0.contains(&pattern))
+    }
 }
 
 /// Returns one of `topics` that has no ACL.
 pub(super) fn uncovered<'a>(topics: &[&'a str], acls: &[Acl]) -> Option<&'a str> {
-    topics.iter().copied().find(|topic| !is_covered(acls, topic))
+    let patterns = Patterns::of(acls);
+    topics.iter().copied().find(|topic| !patterns.cover(topic))
 }
 
 /// Returns whether some of `topics` are open to all for lack of ACLs; `None` if the source does not reveal that.

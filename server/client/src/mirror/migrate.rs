@@ -9,12 +9,12 @@ use super::{
     catch_up, check,
     comparison::{self, Difference},
     create::{self, Changes},
+    difference_kind::DifferenceKind,
     promote::{self, Options},
     resync, selection,
     session::Session,
     source,
     status::{MirrorStatus, TopicStatus},
-    subject::Subject,
     verify,
     wording::{counted, topics_named},
 };
@@ -24,25 +24,36 @@ use crate::{brokers::describe_configs, cluster::AttemptError};
 pub async fn run(session: &mut Session<'_>, changes: &Changes, options: &Options) -> Result<(), String> {
     let options = Options { topics: changes.topics.clone(), ..options.clone() };
     let (patterns, mut changes) = (&options.topics, changes.clone());
+    session.allows_everyone = options.allows_everyone.or(session.allows_everyone);
+    let mut is_copied = false;
     if let Some(status) = session.find().await? {
+        check_options(&status, &changes)?;
         let listed =
             Vec::from_iter(source::list_topics(&mut session.open_source(&status).await?).await?.into_keys());
-        let outside = Outside::new(&status, &changes, &listed);
-        comparison::require(session, &outside.differences)?;
-        let leaves_others = patterns.is_empty() && session.accepted.contains(&Subject::Topics);
-        let has_others = !(outside.added.is_empty() || leaves_others);
-        if has_others && patterns.is_empty() {
+        let unselected = Unselected::new(&status, &changes, &listed);
+        comparison::require(session, &unselected.differences)?;
+        let leaves_others = patterns.is_empty() && session.accepted.contains(&DifferenceKind::Topics);
+        let has_others = !(unselected.added.is_empty() || leaves_others);
+        let returned = selection::in_states(&status, patterns, |state| state == MirrorState::Returned);
+        if patterns.is_empty() && !leaves_others && create::is_closed(&status.spec) {
             changes.topics = vec![create::ALL.to_owned()];
         }
-        let returned = selection::in_states(&status, patterns, |state| state == MirrorState::Returned);
         if !returned.is_empty() {
-            Box::pin(follow_returned(session, &status, &returned, &options)).await?;
-        } else if !has_others && has_only_promotion_left(&status, patterns) {
+            Box::pin(follow_returned(session, &returned, &options)).await?;
+        }
+        is_copied = returned.is_empty() && !has_others && has_only_promotion_left(&status, patterns);
+        if is_copied && !status.copies().any(|copy| selection::matches(patterns, &copy.name)) {
+            check_promoted(&status, &changes, patterns)?;
+            if options.verifies_all {
+                Box::pin(verify::records(session, patterns)).await?;
+            }
             return Box::pin(promote::run(session, &options)).await;
         }
     }
-    Box::pin(await_brokers(session, &changes)).await?;
-    Box::pin(check::examine(session, &changes, true)).await?;
+    if !is_copied {
+        Box::pin(await_brokers(session, &changes)).await?;
+        Box::pin(check::examine(session, &changes, true)).await?;
+    }
     Box::pin(create::put(session, &changes)).await?;
     let status = Box::pin(catch_up::wait(session, patterns, None)).await?;
     let copies = selection::in_states(&status, patterns, MirrorState::is_copy);
@@ -56,22 +67,57 @@ pub async fn run(session: &mut Session<'_>, changes: &Changes, options: &Options
     Box::pin(promote::run(session, &options)).await
 }
 
+/// An exclusion keeps a topic from being copied, and not from being promoted.
+fn check_options(status: &MirrorStatus, changes: &Changes) -> Result<(), String> {
+    let mut moving = selection::in_states(status, &changes.topics, |state| !state.is_writable());
+    moving.retain(|topic| {
+        changes.excluded_topics.as_ref().is_some_and(|excluded| matches_any(excluded, &topic.name))
+    });
+    if moving.is_empty() {
+        return Ok(());
+    }
+    let names = topics_named(selection::names(&moving));
+    Err(format!(
+        "the mirror has {names} already, which --exclude-topics matches: name the topics to move with --topics"
+    ))
+}
+
+/// Fails if the command requests other records or offsets than a promoted topic has got.
+fn check_promoted(status: &MirrorStatus, changes: &Changes, patterns: &[String]) -> Result<(), String> {
+    let mut promoted = selection::in_states(status, patterns, MirrorState::is_writable);
+    promoted.retain(|topic| {
+        let (own, mut requested) = (&*topic.options, changes.replace(&topic.options));
+        // `--from latest` is later each time.
+        requested.from_ms = requested.from_ms.min(own.from_ms);
+        requested != *own
+    });
+    if promoted.is_empty() {
+        return Ok(());
+    }
+    let names = topics_named(selection::names(&promoted));
+    Err(format!(
+        "the promotion of {names} is complete, so --from, --groups, --replication-factor and --tiered cannot change"
+    ))
+}
+
 /// The topics of the source that a command names, and that the mirror does not select.
 #[derive(Default)]
-struct Outside {
+struct Unselected {
     /// Those that the command adds.
     added: Vec<String>,
     /// Those that an earlier command has left out, perhaps on purpose.
     differences: Vec<Difference>,
 }
 
-impl Outside {
+impl Unselected {
     fn new(status: &MirrorStatus, changes: &Changes, listed: &[String]) -> Self {
-        let (spec, mut named, mut outside) = (&status.spec, MirrorSpec::new(""), Self::default());
+        let (spec, mut named, mut unselected) = (&status.spec, MirrorSpec::new(""), Self::default());
         named.excluded_topics = changes.excluded_topics.clone().unwrap_or_default();
         let mut excluded = spec.excluded_topics.clone();
         excluded.retain(|pattern| {
-            pattern != create::ALL && !changes.topics.contains(pattern) && changes.excluded_topics.is_none()
+            let is_replaced =
+                changes.excluded_topics.is_some() && selection::matches(&changes.topics, pattern);
+            pattern != create::ALL && !changes.topics.contains(pattern) && !is_replaced
         });
         let is_named =
             |name: &&String| named.selects_topic(name) && selection::matches(&changes.topics, name);
@@ -79,24 +125,25 @@ impl Outside {
             .iter()
             .filter(is_named)
             .filter(|name| status.topic(name).is_none() && !spec.selects_topic(name))
+            .filter(|name| !spec.departed_topics.contains(name) || changes.topics.contains(name))
         {
             let text = match (matches_any(&excluded, name), create::is_closed(spec)) {
                 // The exclusion belongs to the copies that are about to be promoted.
                 (true, false) => continue,
                 (true, true) => {
-                    "it was excluded or deleted here: name it in --topics to move it, or in --exclude-topics"
+                    "excluded by an earlier command: use --topics to move, or --exclude-topics to leave"
                 }
                 (false, false) if changes.topics.is_empty() => {
-                    "the mirror does not select it: add --topics '*' to move all topics, or name those of this wave"
+                    "not selected by the mirror: add --topics '*' to move all topics, or name those of this wave"
                 }
                 (false, _) => {
-                    outside.added.push(name.clone());
+                    unselected.added.push(name.clone());
                     continue;
                 }
             };
-            outside.differences.push(Difference::new(Subject::Topics, name, true, text.to_owned()));
+            unselected.differences.push(Difference::new(DifferenceKind::Topics, name, true, text.to_owned()));
         }
-        outside
+        unselected
     }
 }
 
@@ -115,18 +162,14 @@ fn has_only_promotion_left(status: &MirrorStatus, patterns: &[String]) -> bool {
 
 async fn follow_returned(
     session: &mut Session<'_>,
-    status: &MirrorStatus,
     returned: &[TopicStatus],
     options: &Options,
 ) -> Result<(), String> {
     let names = selection::names(returned);
     session.operator.show(&format!(
-        "The source has had {} since the return, so a resync comes first.",
+        "The applications of {} have returned to the source, so a resync comes first.",
         topics_named(&names)
     ));
-    if options.topics.is_empty() {
-        create::reopen(session, status).await?;
-    }
     resync::run(session, &names, options.wait_timeout).await
 }
 
@@ -170,17 +213,17 @@ mod tests {
         let mut status = mirror(vec![topic("pilot", Mirroring)]);
         (status.spec.topics, status.spec.excluded_topics) = (vec!["pilot".into()], vec!["old".into()]);
         let listed = ["__consumer_offsets", "old", "orders", "pilot"].map(str::to_owned);
-        let outside = |status: &MirrorStatus, topics: &[&str]| {
+        let unselected = |status: &MirrorStatus, topics: &[&str]| {
             let changes =
                 Changes { topics: topics.iter().map(ToString::to_string).collect(), ..Changes::default() };
-            let Outside { added, differences } = Outside::new(status, &changes, &listed);
+            let Unselected { added, differences } = Unselected::new(status, &changes, &listed);
             (added.join(" "), String::from_iter(differences.into_iter().map(|difference| difference.topic)))
         };
-        assert_eq!(outside(&status, &[]), (String::new(), "orders".to_owned()));
-        assert_eq!(outside(&status, &["o*"]), ("orders".to_owned(), String::new()));
+        assert_eq!(unselected(&status, &[]), (String::new(), "orders".to_owned()));
+        assert_eq!(unselected(&status, &["o*"]), ("orders".to_owned(), String::new()));
         status.spec.excluded_topics.push("*".into());
-        assert_eq!(outside(&status, &[]), ("orders".to_owned(), "old".to_owned()));
-        assert_eq!(outside(&status, &["*", "old"]), ("old orders".to_owned(), String::new()));
+        assert_eq!(unselected(&status, &[]), ("orders".to_owned(), "old".to_owned()));
+        assert_eq!(unselected(&status, &["*", "old"]), ("old orders".to_owned(), String::new()));
     }
 
     #[test]

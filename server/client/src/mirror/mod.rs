@@ -8,6 +8,7 @@ pub mod check;
 mod comparison;
 pub mod create;
 pub mod delete;
+mod difference_kind;
 pub mod failover;
 pub mod fence;
 mod leftovers;
@@ -23,10 +24,8 @@ mod session;
 pub mod source;
 pub mod status;
 mod stop;
-mod subject;
 mod topic_configs;
 pub mod verify;
-mod waves;
 pub mod way_back;
 pub mod wording;
 
@@ -34,8 +33,8 @@ pub mod wording;
 mod testing;
 
 pub use self::{
+    difference_kind::DifferenceKind,
     operator::{Operator, StepResult},
     requests::alter,
     session::{Session, Wait},
-    subject::Subject,
 };

@@ -2,7 +2,7 @@
 
 use quorate_metadata::mirror::report::{CheckReport, Finding, SourceTopic};
 
-use super::{status::TopicStatus, subject::Subject};
+use super::{difference_kind::DifferenceKind, status::TopicStatus};
 use crate::offsets::TopicPartition;
 
 /// The data behind the lines of a step. Lists are complete, also where the lines are cut.
@@ -21,7 +21,7 @@ pub enum StepResult<'a> {
     },
     /// A result of the comparison of both clusters. `topic` is empty if it concerns none.
     Unmoved {
-        subject: Subject,
+        kind: DifferenceKind,
         topic: &'a str,
         text: &'a str,
         /// It stops the procedure.

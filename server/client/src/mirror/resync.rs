@@ -8,7 +8,7 @@ use std::{
 use quorate_metadata::{
     command::Id,
     mirror::{
-        HaltReason, MirrorSpec, MirrorState,
+        HaltReason, MirrorState,
         action::{MirrorAction, Resume, TopicIds},
     },
 };
@@ -57,7 +57,7 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration
     let topics = loop {
         let status = Box::pin(compared(session, patterns, &applied, limit)).await?;
         let topics = selection::in_states(&status, patterns, MirrorState::is_copy);
-        let plan = applied.plan(&topics, &status.spec);
+        let plan = applied.plan(&topics);
         if plan.resumed.is_empty() && plan.recreated.is_empty() {
             break topics;
         }
@@ -83,8 +83,12 @@ async fn follow(
     includes_promoted: bool,
 ) -> Result<usize, String> {
     let status = session.status().await?;
-    let conflicts = selection::conflicts(&status, patterns).map(|notice| &notice.topic);
-    let conflicts = Vec::from_iter(conflicts.filter(|name| status.topic(name).is_none()).cloned());
+    let conflicts =
+        selection::conflicts(&status, patterns).filter(|notice| status.topic(&notice.topic).is_none());
+    let (live, conflicts): (Vec<_>, Vec<_>) =
+        conflicts.partition(|notice| notice.was_promoted && patterns.is_empty());
+    let [mut live, conflicts] =
+        [live, conflicts].map(|notices| Vec::from_iter(notices.iter().map(|notice| notice.topic.clone())));
     let local =
         Box::pin(session.cluster.retry(async |cluster| cluster.existing_topics(&conflicts).await)).await?;
     let known = status
@@ -96,21 +100,24 @@ async fn follow(
     let is_meant = !patterns.is_empty() || (local.is_empty() && status.copies().next().is_none());
     let mut promoted = selection::in_states(&status, patterns, |state| !state.is_copy());
     promoted.retain(|_| includes_promoted && is_meant);
-    if let Some(topic) =
-        promoted.iter().find(|topic| topic.is_being_returned() || topic.state == MirrorState::Returning)
-    {
+    if let Some(topic) = promoted.iter().find(|topic| topic.is_being_returned()) {
         let command = session.command("return", "");
         return Err(format!("the return of topic {} is unfinished: {command} completes it", topic.name));
     }
     if patterns.is_empty() {
-        let live = Vec::from_iter(
-            promoted.extract_if(.., |topic| topic.state.is_writable()).map(|topic| topic.name),
+        live.extend(promoted.extract_if(.., |topic| topic.state.is_writable()).map(|topic| topic.name));
+    }
+    if includes_promoted && !live.is_empty() {
+        let problem = format!(
+            "{} would lose the records since the promotion, and must be named with --topics",
+            topics_named(live)
         );
-        if promoted.is_empty() && !live.is_empty() {
-            return Err(format!(
-                "no partition is halted. The promoted {} would lose the records since the promotion, and must be named with --topics",
-                topics_named(live)
-            ));
+        match promoted.is_empty()
+            && local.is_empty()
+            && status.copies().all(|topic| topic.halts().next().is_none())
+        {
+            true => return Err(format!("no partition is halted. The promoted {problem}")),
+            false => session.operator.warn(&format!("the promoted {problem}")),
         }
     }
     let targets = local.iter().map(|topic| (&topic.name, Id::from(topic.id.0)));
@@ -128,6 +135,9 @@ async fn follow(
     if patterns.is_empty() {
         create::reopen(session, &status).await?;
     }
+    let returning =
+        Vec::from_iter(promoted.iter().filter(|topic| topic.state == MirrorState::Returning).cloned());
+    session.set_state(MirrorState::Returned, &returning).await?;
     session.alter(MirrorAction::Follow(TopicIds::new(ids))).await?;
     fence::forget(session, &promoted, |topic| !topic.has_fence_acls()).await?;
     if promoted.iter().any(TopicStatus::has_fence_acls) {
@@ -177,10 +187,10 @@ impl Applied {
     }
 
     /// Returns the next remedies, and counts them as applied.
-    fn plan(&mut self, topics: &[TopicStatus], spec: &MirrorSpec) -> Plan {
+    fn plan(&mut self, topics: &[TopicStatus]) -> Plan {
         let mut plan = Plan::default();
         for topic in topics {
-            let has_start = spec.options(&topic.name).from_ms > 0;
+            let has_start = topic.options.from_ms > 0;
             let may_be_promoted = topic.halts().any(|(_, halt)| halt.reason() == HaltReason::MetadataLost);
             let fatal = topic
                 .partitions
@@ -302,10 +312,9 @@ mod tests {
         ] {
             let (mut topics, mut applied) = ([topic("a", MirrorState::Mirroring)], Applied::default());
             topics[0].partitions[0].mirrored.halt = Some(Halt::new(reason, "", common_end));
+            std::sync::Arc::make_mut(&mut topics[0].options).from_ms = 1;
             let steps = [(); 3].map(|()| {
-                let mut spec = MirrorSpec::new("source");
-                spec.from_ms = 1;
-                let plan = applied.plan(&topics, &spec);
+                let plan = applied.plan(&topics);
                 match (plan.resumed.as_slice(), plan.recreated.len(), plan.dropped.as_slice()) {
                     ([], 0, []) => "",
                     ([(_, 0, None)], 0, []) => "resume",

@@ -1,5 +1,7 @@
 //! Selects topics of a mirror by the patterns of `--topics`. No pattern selects all.
 
+use std::{collections::BTreeMap, sync::Arc};
+
 use quorate_metadata::mirror::{MirrorState, Notice, NoticeKind, matches_any};
 
 use super::status::{MirrorStatus, TopicStatus};
@@ -69,4 +71,13 @@ pub(super) fn conflicts<'a>(
 
 pub(super) fn names(topics: &[TopicStatus]) -> Vec<String> {
     topics.iter().map(|topic| topic.name.clone()).collect()
+}
+
+/// Returns the test for the groups whose offsets move with one of `topics`.
+pub(super) fn groups_of<'a>(topics: impl IntoIterator<Item = &'a TopicStatus>) -> impl Fn(&str) -> bool {
+    let distinct = BTreeMap::from_iter(
+        topics.into_iter().map(|topic| (Arc::as_ptr(&topic.options), topic.options.clone())),
+    );
+    let distinct = Vec::from_iter(distinct.into_values());
+    move |group| distinct.iter().any(|options| options.selects_group(group))
 }

@@ -10,11 +10,11 @@ use quorate_metadata::mirror::{
 };
 
 use super::{
+    difference_kind::DifferenceKind,
     operator::Operator,
     requests::{self, DescribeOptions},
     source::{self, SourceAccess},
     status::{MirrorStatus, Overview, TopicStatus},
-    subject::Subject,
     wording::{self, ROWS_MAX, some_of},
 };
 use crate::{cluster::ClusterClient, terminal::units::duration};
@@ -33,7 +33,9 @@ pub struct Session<'a> {
     /// The flags with which a suggested command reaches both clusters, each after a space.
     pub flags: String,
     /// The differences between the clusters that do not stop a procedure.
-    pub accepted: BTreeSet<Subject>,
+    pub accepted: BTreeSet<DifferenceKind>,
+    /// The source's `allow.everyone.if.no.acl.found`, for a source that hides it.
+    pub allows_everyone: Option<bool>,
     /// The differences that were shown.
     pub(super) shown: BTreeSet<String>,
     /// The index of the last change. Reports of earlier images are ignored.
@@ -57,6 +59,7 @@ impl<'a> Session<'a> {
             source_access,
             flags: String::new(),
             accepted: BTreeSet::new(),
+            allows_everyone: None,
             shown: BTreeSet::new(),
             index: 0,
         }

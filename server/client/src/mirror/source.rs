@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_consensus::runtime::Runtime;
-use quorate_metadata::mirror::report::CheckReport;
 use quorate_protocol::errors::ErrorCode;
 
 use crate::{
@@ -12,7 +11,7 @@ use crate::{
 };
 
 /// Where the operator's access is optional, an unreachable source must not delay the result.
-const BRIEF_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const BRIEF_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// All topics of the source that the operator may describe.
 pub(super) type Listing = BTreeMap<String, Result<TopicDescription, ErrorCode>>;
@@ -64,14 +63,17 @@ pub async fn open(
     Ok(source)
 }
 
-/// As [`open`] with a short timeout, for the source on which a node has reported.
+/// As [`open`], with a short timeout for the first response.
 pub(super) async fn open_briefly(
     cluster: &ClusterClient,
     access: &SourceAccess,
-    report: &CheckReport,
+    bootstrap_servers: &[String],
+    cluster_id: &str,
 ) -> Result<ClusterClient, String> {
     let brief = ClusterClient::new("", BRIEF_TIMEOUT, cluster.runtime.clone());
-    Box::pin(open(&brief, access, &report.bootstrap_servers, &report.source_cluster)).await
+    let mut source = Box::pin(open(&brief, access, bootstrap_servers, cluster_id)).await?;
+    source.timeout = cluster.timeout;
+    Ok(source)
 }
 
 pub(super) async fn list_topics(source: &mut ClusterClient) -> Result<Listing, String> {

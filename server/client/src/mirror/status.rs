@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
@@ -10,7 +11,7 @@ use quorate_metadata::{
     command::Id,
     mirror::{
         CopiedConfigs, Fence, Halt, HaltReason, Leftover, MirrorSpec, MirrorState, MirroredPartition, Notice,
-        ReturnRecord,
+        ReturnRecord, TopicOptions,
         report::{GroupsReport, MirrorReport, PartitionProgress, TopicReport},
     },
 };
@@ -69,6 +70,9 @@ pub struct TopicStatus {
     pub was_resynced: bool,
     /// Absent for a topic that an earlier release has promoted, or that was created here.
     pub copied_configs: Option<CopiedConfigs>,
+    pub options: Arc<TopicOptions>,
+    /// False until `quorate.mirror.version` is finalized: `options` then follow those of the mirror.
+    pub has_own_options: bool,
     /// All partitions, by index.
     pub partitions: Vec<PartitionStatus>,
 }
@@ -162,7 +166,15 @@ impl MirrorStatus {
     }
 
     fn new(report: &MirrorReport, absent: &[(i32, String)]) -> Self {
-        let mut topics = Vec::from_iter(report.topics.iter().map(TopicStatus::new));
+        let (recorded, own) = (
+            Vec::from_iter(report.topic_options.iter().cloned().map(Arc::new)),
+            Arc::new(report.spec.own_options()),
+        );
+        let options = |topic: &TopicReport| {
+            topic.mirrored.options.and_then(|index| recorded.get(index as usize)).unwrap_or(&own).clone()
+        };
+        let mut topics =
+            Vec::from_iter(report.topics.iter().map(|topic| TopicStatus::new(topic, options(topic))));
         topics.sort_by(|one, other| one.name.cmp(&other.name));
         let mut groups = GroupsReport::default();
         groups.age_ms = Some(0);
@@ -235,6 +247,11 @@ impl TopicStatus {
             || (self.state == MirrorState::Returned && !record.is_some_and(|record| record.is_complete))
     }
 
+    /// Returns false for a topic that was created in this cluster.
+    pub(super) fn was_promoted(&self) -> bool {
+        self.partitions.iter().any(|partition| partition.mirrored.promotion.is_some())
+    }
+
     /// Returns the halted partitions with their indexes.
     pub fn halts(&self) -> impl Iterator<Item = (i32, &Halt)> {
         self.partitions
@@ -242,7 +259,7 @@ impl TopicStatus {
             .filter_map(|partition| Some((partition.index, partition.mirrored.halt.as_ref()?)))
     }
 
-    fn new(report: &TopicReport) -> Self {
+    fn new(report: &TopicReport, options: Arc<TopicOptions>) -> Self {
         let partition = |index| PartitionStatus {
             index,
             mirrored: report.mirrored.partitions.get(&index).cloned().unwrap_or_default(),
@@ -257,6 +274,8 @@ impl TopicStatus {
             promoted_ms: report.mirrored.promoted_ms,
             return_record: report.mirrored.return_record.clone(),
             was_resynced: report.mirrored.had_records,
+            options,
+            has_own_options: report.mirrored.options.is_some(),
             copied_configs: report.mirrored.copied_configs.clone(),
             partitions: (0..report.partition_count).map(partition).collect(),
         }

@@ -29,6 +29,8 @@ pub(super) fn topic(name: &str, state: MirrorState) -> TopicStatus {
         return_record: None,
         was_resynced: false,
         copied_configs: None,
+        options: MirrorSpec::new("source").own_options().into(),
+        has_own_options: true,
         partitions,
     }
 }

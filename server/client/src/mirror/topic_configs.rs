@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_metadata::configs::{Source, resource_type::TOPIC};
+use quorate_metadata::configs::{Source, resource_type::TOPIC, topic_key};
 use quorate_protocol::{
     bodies::{
         DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
@@ -12,7 +12,7 @@ use quorate_protocol::{
 };
 
 use crate::{
-    cluster::{AttemptError, ClusterClient},
+    cluster::{AttemptError, ClusterClient, is_denial},
     resource_configs::config_changes,
 };
 
@@ -37,21 +37,30 @@ pub(super) async fn describe(
 ) -> Result<BTreeMap<String, Configs>, String> {
     let mut described = BTreeMap::new();
     for topics in topics.chunks(TOPICS_PER_REQUEST) {
-        described.extend(cluster.retry(async |cluster| describe_once(cluster, topics).await).await?);
+        described
+            .extend(cluster.retry(async |cluster| by_topic(cluster.send(&request(topics)).await?)).await?);
     }
     Ok(described)
 }
 
-/// As [`describe`], without retries.
-pub(super) async fn describe_once(
+/// As [`describe`], without retries, and without the topics whose configs the login may not read.
+pub(super) async fn describe_permitted(
     cluster: &mut ClusterClient,
     topics: &[String],
 ) -> Result<BTreeMap<String, Configs>, AttemptError> {
     let mut described = BTreeMap::new();
     for topics in topics.chunks(TOPICS_PER_REQUEST) {
-        described.extend(by_topic(cluster.send(&request(topics)).await?)?);
+        let mut response = cluster.send(&request(topics)).await?;
+        response.results.retain(|result| !is_denial(ErrorCode(result.error_code)));
+        described.extend(by_topic(response)?);
     }
     Ok(described)
+}
+
+/// Returns whether two texts are the same value of a key, such as `1` and `1.0`.
+pub(super) fn is_equal(key: &str, one: &str, other: &str) -> bool {
+    let canonical = |value| topic_key(key).and_then(|key| key.read(value)).ok();
+    one == other || canonical(one).is_some_and(|one| Some(one) == canonical(other))
 }
 
 /// `a=1, b=2`.
@@ -92,7 +101,8 @@ pub(super) async fn await_applied(
                 let described = by_topic(cluster.send_to(node, &request).await?)?;
                 let value = |topic: &str, key: &str| Some(&described.get(topic)?.get(key)?.value);
                 let lacks = |(topic, set): &&(&str, &Overrides)| {
-                    set.iter().any(|(key, set)| value(topic, key) != Some(set))
+                    set.iter()
+                        .any(|(key, set)| value(topic, key).is_none_or(|value| !is_equal(key, value, set)))
                 };
                 if let Some((topic, _)) = changes.iter().find(lacks) {
                     let problem =

@@ -6,7 +6,7 @@ use quorate_tests::{
     process::Process,
 };
 
-use super::{catch_up, start_kafka, start_target};
+use super::{start_kafka, start_target};
 
 fn fill(side: &Side, topics: &[&str]) {
     for topic in topics {
@@ -54,7 +54,7 @@ fn topics_that_an_earlier_command_has_left_out_must_be_named() {
     target.quorate("migrate source --yes --accept topics");
     assert!(!target.quorate("topic list").contains("\nb"));
     target.quorate("migrate source --exclude-topics c --yes");
-    target.assert_refused("migrate source --yes", "topic c: it was excluded");
+    target.assert_refused("migrate source --yes", "topic c: excluded by an earlier command");
     assert!(target.quorate("migrate source --topics c --verify --yes").contains("3 offsets"));
     assert_eq!(target.values("c"), "0=a 1=b 2=c");
 }
@@ -81,7 +81,6 @@ fn a_return_stops_before_it_loses_records_offsets_or_a_denial() {
     let target = Side::of(&cluster);
     fill(&source, &["a"]);
     source.commit("billing", "a", 1);
-    catch_up(&target);
     target.assert_refused("migrate source --yes", "--allow-everyone");
     target.quorate("migrate source --yes --allow-everyone true");
 
@@ -100,6 +99,49 @@ fn a_return_stops_before_it_loses_records_offsets_or_a_denial() {
         (source.committed("billing", "a"), source.config("a", "retention.ms").as_str()),
         (Some(1), "-1")
     );
+}
+
+#[test]
+fn a_protected_topic_that_appears_later_is_not_copied_into_the_open() {
+    let (_clusters, [source, target]) = start_pair(OPEN_AUTHORIZER);
+    fill(&source, &["a"]);
+    target.quorate("mirror create source");
+    target.assert_refused("migrate source --exclude-topics a --yes", "--topics");
+    source.quorate("acl add ops --operation Read --topic salaries");
+    fill(&source, &["salaries"]);
+    target.await_output("mirror status source", "everyone could read its copy");
+    assert!(!target.quorate("topic list").contains("salaries"));
+    target.quorate("mirror create source --accept access");
+    assert!(target.quorate("topic list").contains("salaries"));
+    target.assert_refused("mirror check source", "--accept access");
+}
+
+#[test]
+fn a_config_that_has_returned_follows_the_source_again() {
+    let (_clusters, [source, target]) = start_pair("");
+    fill(&source, &["a"]);
+    target.quorate("migrate source --yes");
+    target.produce("a", "without-a-key");
+    target.quorate("config set max.message.bytes=2000000 cleanup.policy=compact --topic a");
+    target.quorate("mirror return source --yes");
+    assert_eq!(
+        ["max.message.bytes", "cleanup.policy"].map(|key| source.config("a", key)),
+        ["2000000", "compact"]
+    );
+    source.quorate("config set max.message.bytes=5000000 --topic a");
+    target.quorate("migrate source --yes");
+    assert_eq!(target.config("a", "max.message.bytes"), "5000000");
+}
+
+#[test]
+fn a_topic_of_a_deleted_mirror_is_resynced_only_by_its_name() {
+    let (_clusters, [source, target]) = start_pair("");
+    fill(&source, &["a", "b"]);
+    target.quorate("migrate source --topics a --yes");
+    target.quorate("mirror delete source --yes");
+    target.quorate("mirror create source");
+    target.assert_refused("mirror resync source --yes", "must be named with --topics");
+    target.produce("a", "still-writable");
 }
 
 #[test]
@@ -153,7 +195,7 @@ fn the_options_for_the_copy_are_recorded_with_their_wave() {
     assert_eq!(["a", "b"].map(|topic| target.config(topic, "remote.storage.enable")), ["true", "false"]);
     let options =
         &target.json("mirror status source --wait --wait-timeout 60s --partitions")["mirrors"][0]["options"];
-    assert!(options["throttle"] != 0 && options["waves"][0]["tiered"] == true, "{options}");
+    assert!(options["throttle"] != 0 && options["waves"][0]["tiered"] == false, "{options}");
     target.assert_refused("mirror delete source --yes", "--delete-topics");
     target.quorate("mirror delete source --topics b --delete-topics --yes");
     assert!(!target.quorate("topic list").contains("\nb"));

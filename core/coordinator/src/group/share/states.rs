@@ -56,7 +56,7 @@ impl ShareUpdate<'_, '_> {
         for topic in incomplete {
             let shared = topics.entry(topic.id).or_default();
             // The group must not skip the records of an added partition, or those that wait for it in a mirror's source.
-            let is_new = shared.partition_count() == 0 && !image.imports(topic, self.id);
+            let is_new = shared.partition_count() == 0 && !image.imports(topic.id, self.id);
             let start_offset = if is_new { UNRESOLVED_OFFSET } else { 0 };
             shared.name = topic.name.clone();
             for index in
@@ -82,7 +82,7 @@ impl ShareUpdate<'_, '_> {
             let is_restore = request.restore_epoch.is_some();
             if !is_restore && subscribed.contains(&*topic.name) {
                 return Err(ErrorCode::NON_EMPTY_GROUP);
-            } else if !is_restore && request.is_import && !image.imports(topic, self.id) {
+            } else if !is_restore && request.is_import && !image.imports(topic.id, self.id) {
                 return Err(ErrorCode::POLICY_VIOLATION);
             }
             let shared = topics.entry(topic.id).or_default();

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use quorate_consensus::ids::{PartitionId, TopicId};
 
 use super::{
-    Outcome, edit_partition, find_topic, inherit_fence, member, partition_ids, renew, states, topic_mut,
+    Outcome, edit_partition, find_topic, inherit_fence, member, options, partition_ids, renew, states,
+    topic_mut,
 };
 use crate::{
     apply::{Rejection, cluster, topics},
@@ -50,6 +51,7 @@ pub(super) fn create(draft: &mut Image, spec: &MirrorSpec, change: CreateCopy, n
     topic_mut(draft, id).since_index = draft.index.0;
     topic_mut(draft, id).copied_configs.clone_from(&original.configs);
     inherit_fence(draft, &spec.name, id);
+    options::record(draft, &spec.name, vec![id]);
     raise_epochs(draft, (id, 0), &original, epoch_min)
 }
 
@@ -65,7 +67,12 @@ fn replace(draft: &mut Image, name: &str, old: Id) -> Result<(MirroredTopic, i32
     let forgotten = (mirrored.replaced.len() + 1).saturating_sub(REPLACED_MAX);
     let replaced = mirrored.replaced.iter().copied().skip(forgotten).chain([old]).collect();
     let epoch = topic.partitions.iter().map(|partition| partition.leader_epoch.0).max().unwrap_or(0);
-    let inherited = MirroredTopic { fence: mirrored.fence, replaced, ..MirroredTopic::default() };
+    let inherited = MirroredTopic {
+        fence: mirrored.fence,
+        options: mirrored.options,
+        replaced,
+        ..MirroredTopic::default()
+    };
     Ok((inherited, epoch.checked_add(1).ok_or(Rejection::Exhausted)?))
 }
 
@@ -98,6 +105,7 @@ pub(super) fn follow(draft: &mut Image, name: &str, change: &Follow, now_ms: i64
         from => return Err(states::refused(&topic, name, from, MirrorState::Mirroring)),
     }
     topic_mut(draft, topic.id).since_index = draft.index.0;
+    options::record(draft, name, vec![topic.id]);
     let mirrored = topic_mut(draft, topic.id);
     mirrored.set_state(MirrorState::Mirroring);
     // With the earlier id, the partitions halt if the source has created the topic again.

@@ -3,6 +3,7 @@
 mod access;
 mod copies;
 mod halts;
+mod options;
 mod states;
 
 use std::sync::Arc;
@@ -12,7 +13,9 @@ use quorate_consensus::ids::{PartitionId, TopicId};
 pub(super) use self::access::{release_acls, release_deleted_acls};
 use super::{
     draft::store,
-    mirror_draft::{edit_mirror, edit_partition, exclude, halt, inherit_fence, record_leftover, topic_mut},
+    mirror_draft::{
+        depart, edit_mirror, edit_partition, exclude, halt, inherit_fence, record_leftover, topic_mut,
+    },
     outcome::{CommandOutput, Rejection},
     topics,
 };
@@ -70,13 +73,16 @@ pub(super) fn alter(draft: &mut Image, command: AlterMirror) -> Result<CommandOu
             });
             Ok(())
         }
+        (MirrorChange::UpdateTopics(change), _) => options::update(draft, &name, change),
         (MirrorChange::CopyAccess(change), Some(known)) => access::copy(draft, &known, change),
     }?;
     Ok(CommandOutput::Done)
 }
 
 fn put(draft: &mut Image, name: &str, source_cluster: String, change: Put) -> Outcome {
-    let Put { spec, producer_id_gaps } = change;
+    let Put { mut spec, producer_id_gaps } = change;
+    // An earlier release drops the field.
+    spec.accepts_open_copies &= version::has_mirror_version(draft);
     spec.check().map_err(MirrorError::InvalidSpec)?;
     if spec.name != name || source_cluster.len() > CLUSTER_ID_BYTES_MAX {
         return Err(Rejection::Malformed(
@@ -87,6 +93,7 @@ fn put(draft: &mut Image, name: &str, source_cluster: String, change: Put) -> Ou
         return Err(MirrorError::NoWaves.into());
     }
     if draft.mirrors.mirrors.contains_key(name) {
+        options::record(draft, name, draft.mirrors.topics_of(name).map(|(id, _)| id).collect());
         edit_mirror(draft, name, |mirror| mirror.spec = spec);
         return Ok(());
     }
@@ -110,10 +117,10 @@ fn remove(draft: &mut Image, name: &str, change: &Remove) -> Outcome {
         true => draft.mirrors.topics_of(name).map(|(id, _)| id).collect(),
         false => change.topics.iter().map(|id| TopicId((*id).into())).collect(),
     };
-    let mut names = Vec::new();
+    let (mut names, mut promoted) = (Vec::new(), Vec::new());
     for id in ids {
         let Ok((topic, mirrored)) = member(draft, name, Some(id.0.into())) else { continue };
-        names.push(topic.name.clone());
+        if mirrored.state().is_writable() { &mut promoted } else { &mut names }.push(topic.name.clone());
         record_leftover(draft, id);
         if !mirrored.state().is_copy() {
             release(draft, &topic, &mirrored)?;
@@ -127,7 +134,8 @@ fn remove(draft: &mut Image, name: &str, change: &Remove) -> Outcome {
         Arc::make_mut(&mut draft.mirrors).mirrors.remove(name);
         return Ok(());
     }
-    exclude(draft, name, &names)
+    exclude(draft, name, &names)?;
+    depart(draft, name, &promoted)
 }
 
 /// Makes a topic an ordinary one. The parts that its replicas need remain.

@@ -1,6 +1,6 @@
 //! Lists the ACLs and quotas of a source, and copies them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::{
     bodies::{
@@ -20,6 +20,7 @@ use crate::{
         configs::keys,
         mirror::{Notice, NoticeKind, command::MirrorChange},
         security::{EntityName, NAME_BYTES_MAX, QuotaEntity, Quotas},
+        version,
     },
     security::quota::wire,
 };
@@ -43,6 +44,29 @@ impl Refresh<'_> {
             }
         }
         has_acls
+    }
+
+    /// Returns those of the new topics `names` whose copies would lack the protection of their originals, and reports them.
+    pub(super) async fn find_exposed<'n>(&mut self, names: Vec<&'n str>) -> BTreeSet<&'n str> {
+        let (authorizer, spec) = (self.task.server.node.security.authorizer(), &self.mirror.spec);
+        let allows_everyone = authorizer.is_none_or(|authorizer| authorizer.allows_everyone());
+        let is_decided = spec.accepts_open_copies || (spec.copies_access && authorizer.is_some());
+        if names.is_empty() || is_decided || !allows_everyone || !version::has_mirror_version(&self.image) {
+            return BTreeSet::new();
+        }
+        let (listed, cause) = match self.task.source.acls().await {
+            Ok(resources) => (Some(creations(&resources)), "ACLs protect it in the source".to_owned()),
+            Err(SourceError::Code(ErrorCode::SECURITY_DISABLED)) => return BTreeSet::new(),
+            Err(error) => (None, format!("its ACLs in the source cannot be read ({error})")),
+        };
+        let exposed = mirror::exposed_topics(&self.image, allows_everyone, listed.as_deref(), names);
+        let text = format!(
+            "{cause}, and everyone could read its copy: create its ACLs here, or run 'quorate mirror create {}' with --access or \
+             --accept access",
+            self.task.name
+        );
+        self.notices.extend(exposed.iter().map(|name| Notice::new(NoticeKind::Conflict, name, &text)));
+        exposed.into_iter().collect()
     }
 
     async fn copy_acls(&mut self) -> bool {

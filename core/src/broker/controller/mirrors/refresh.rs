@@ -93,6 +93,12 @@ impl Refresh<'_> {
         // A new topic is created only with its ACLs, which were listed after it.
         let has_acls = self.copy_access().await;
         let mut topics = self.compared(&metadata, has_acls);
+        let exposed = self
+            .find_exposed(
+                topics.iter().filter(|topic| topic.copy.is_none()).map(|topic| topic.name.as_str()).collect(),
+            )
+            .await;
+        topics.retain(|topic| !exposed.contains(topic.name.as_str()));
         if !is_complete {
             self.keep_turn(&mut topics, &mut memory.configs_after);
         }
@@ -181,7 +187,10 @@ impl Refresh<'_> {
 
     fn is_free(&mut self, name: &str) -> bool {
         let Some(text) = mirror::conflict(&self.image, &self.task.name, name) else { return true };
-        self.not_copied(name, false, text);
+        let mut notice = Notice::new(NoticeKind::Conflict, name, text);
+        let own = self.image.topic(name).and_then(|topic| self.image.mirrors.topics.get(&topic.id));
+        notice.was_promoted = own.is_some_and(|own| own.promoted_ms > 0);
+        self.notices.push(notice);
         false
     }
 

@@ -46,9 +46,13 @@ impl Refresh<'_> {
         let (mut written, mut unknown) = (BTreeSet::new(), BTreeSet::new());
         for key @ (name, index) in &partitions {
             let Some(mirrored) = watched(&image, mirror, name) else { continue };
+            let found = metadata.topics.get(name).and_then(|topic| topic.id);
+            let is_recreated =
+                mirrored.source_id.zip(found).is_some_and(|(recorded, found)| recorded != found.0.into());
             let promotion = mirrored.partitions.get(index).and_then(|partition| partition.promotion);
             let is_written = match ends.get(key).and_then(|end| end.as_ref().ok()).map(|end| end.offset.0) {
                 None => None,
+                Some(end) if is_recreated => Some(end > 0),
                 Some(end) if end <= promotion.map_or(0, |at| at.end) || returned_ends.contains_key(key) => {
                     Some(false)
                 }

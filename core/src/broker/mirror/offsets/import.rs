@@ -35,7 +35,7 @@ use crate::{
         Image,
         configs::keys,
         internal_topics::CONSUMER_OFFSETS,
-        mirror::{MirrorState, MirroredTopic, report::GroupsReport},
+        mirror::{MirrorSpec, MirrorState, MirroredTopic, report::GroupsReport},
     },
     runtime::Moment,
 };
@@ -135,13 +135,12 @@ impl Importer {
 
     async fn list(&mut self, import: &mut Import) -> Result<Listed, String> {
         let (image, node) = (import.image.clone(), self.replication.node.id());
-        let has_topics =
-            image.mirrors.topics_of(&self.mirror).any(|(_, topic)| topic.state().takes_imports());
-        let spec = image.mirrors.mirrors.get(&self.mirror).map(|mirror| &mirror.spec);
-        let Some(spec) = spec.filter(|spec| has_topics && !spec.group_patterns().all(Vec::is_empty)) else {
+        let spec = &mut MirrorSpec::new(&self.mirror);
+        spec.groups = image.imported_groups(&self.mirror);
+        if spec.groups.is_empty() {
             self.known.clear();
             return Ok(Listed::default());
-        };
+        }
         let metadata = source_groups::describe(&self.source).await?;
         let mut listing = Listing::read(&self.source, &metadata, spec).await;
         if import.is_requested && source_groups::describe(&self.source).await? != metadata {
@@ -339,7 +338,7 @@ impl Import {
         if mirrored.state().is_writable() {
             self.in_use.insert(group.clone());
         }
-        image.imports(image.topics.get(&id)?, group).then_some((id, &**mirrored))
+        image.imports(id, group).then_some((id, &**mirrored))
     }
 
     /// Returns whether `node` is the coordinator of a group, and otherwise records that the group is left out.

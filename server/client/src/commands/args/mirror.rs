@@ -9,7 +9,7 @@ use super::cluster::ClusterArgs;
 
 use crate::{
     commands::mirror::way_back::ReturnArgs,
-    mirror::Subject,
+    mirror::DifferenceKind,
     offsets::parse_datetime,
     terminal::units::{parse_duration, parse_size},
 };
@@ -54,15 +54,15 @@ pub enum MirrorCommand {
         abort: bool,
     },
     /// Make the copies ordinary topics without the source. Records that were not copied are missing.
-    #[command(mut_arg("accept", |flag| flag.hide(true)))]
+    #[command(mut_arg("accept", |flag| flag.hide(true)), mut_arg("allow_everyone", |flag| flag.hide(true)))]
     Failover(TopicsArgs),
     /// Let halted partitions, or topics of this cluster, follow the source. Records that it lacks are set aside.
-    #[command(mut_arg("accept", |flag| flag.hide(true)))]
+    #[command(mut_arg("accept", |flag| flag.hide(true)), mut_arg("allow_everyone", |flag| flag.hide(true)))]
     Resync(TopicsArgs),
     /// Bring the records and offsets since the promotion back to the source, and hand over to it.
     Return(ReturnArgs),
     /// Delete a mirror, or remove some topics from it. Promoted topics stay, and cannot return any more.
-    #[command(mut_arg("accept", |flag| flag.hide(true)))]
+    #[command(mut_arg("accept", |flag| flag.hide(true)), mut_arg("allow_everyone", |flag| flag.hide(true)))]
     Delete {
         #[command(flatten)]
         args: TopicsArgs,
@@ -99,8 +99,11 @@ pub struct MirrorArgs {
     #[arg(long, value_name = "FILE", display_order = 100)]
     pub(crate) source_config: Option<PathBuf>,
     /// Continue although the clusters differ in a way that loses data, safety or protection. --yes does not imply it
-    #[arg(long, value_name = "SUBJECT,...", value_delimiter = ',', display_order = 101)]
-    pub(crate) accept: Vec<Subject>,
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',', display_order = 101)]
+    pub(crate) accept: Vec<DifferenceKind>,
+    /// The source's allow.everyone.if.no.acl.found, if it hides that. With true, a fence gives topics without ACLs ALLOW All
+    #[arg(long, value_name = "BOOL", display_order = 102)]
+    pub(crate) allow_everyone: Option<bool>,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
 }
@@ -134,15 +137,6 @@ pub struct SelectionArgs {
     /// Begin new copies at a time such as 2026-01-31T12:00:00Z, at `latest`, or at `earliest` [default: earliest]
     #[arg(long, value_name = "TIME", value_parser = start)]
     pub(crate) from: Option<Start>,
-}
-
-#[derive(Args, Debug)]
-pub struct SpecArgs {
-    #[command(flatten)]
-    pub(crate) selection: SelectionArgs,
-    /// The bytes a second that each broker copies, such as 50MB; 0 for no limit [default: 0]
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
-    pub(crate) throttle: Option<u64>,
     /// The replicas of each new copy [default: as in the source, and at least default.replication.factor]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=32767))]
     pub(crate) replication_factor: Option<i32>,
@@ -152,13 +146,19 @@ pub struct SpecArgs {
 }
 
 #[derive(Args, Debug)]
+pub struct SpecArgs {
+    #[command(flatten)]
+    pub(crate) selection: SelectionArgs,
+    /// The bytes a second that each broker copies, such as 50MB; 0 for no limit [default: 0]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub(crate) throttle: Option<u64>,
+}
+
+#[derive(Args, Debug)]
 pub struct PromotionArgs {
-    /// The time for which the source stays fenced while its applications have not stopped
+    /// The limit of the wait for the source's consumers, and of the time for which it is fenced without a promotion
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "120s")]
     pub(crate) wait_timeout: Duration,
-    /// The source's allow.everyone.if.no.acl.found, if it hides that. With true, topics without ACLs get ALLOW All
-    #[arg(long, value_name = "BOOL")]
-    pub(crate) allow_everyone: Option<bool>,
 }
 
 #[derive(Args, Debug)]

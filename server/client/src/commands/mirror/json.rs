@@ -1,5 +1,6 @@
 //! `quorate mirror status --json`. Scripts depend on the names of the fields, and of the states, reasons and kinds.
 
+use quorate_metadata::mirror::TopicOptions;
 use quorate_metadata::mirror::{HaltReason, NoticeKind};
 use serde_json::{Value, json};
 
@@ -22,15 +23,10 @@ pub(super) fn mirror(mirror: &MirrorStatus) -> Value {
         let topic = Some(&notice.topic).filter(|topic| !topic.is_empty());
         json!({ "kind": notice_kind(notice.kind()), "topic": topic, "text": notice.text })
     });
-    let waves = spec.waves.iter().map(|wave| {
-        json!({
-            "topics": wave.topics,
-            "groups": wave.groups.as_ref().map(|groups| &groups.patterns),
-            "from_ms": wave.from_ms,
-            "replication_factor": wave.replication_factor,
-            "tiered": wave.is_tiered,
-        })
-    });
+    let waves = spec
+        .waves
+        .iter()
+        .map(|wave| crate::terminal::json::merged(json!({ "topics": wave.topics }), options(&wave.options)));
     json!({
         "name": spec.name,
         "source_cluster": mirror.source_cluster,
@@ -58,10 +54,16 @@ pub(super) fn mirror(mirror: &MirrorStatus) -> Value {
     })
 }
 
+fn options(options: &TopicOptions) -> Value {
+    let TopicOptions { groups, from_ms, replication_factor, is_tiered, .. } = options;
+    json!({ "groups": groups, "from_ms": from_ms, "replication_factor": replication_factor, "tiered": is_tiered })
+}
+
 fn topic(topic: &TopicStatus) -> Value {
     json!({
         "name": topic.name,
         "state": topic.state.name().replace(' ', "_"),
+        "options": options(&topic.options),
         "source_fenced": topic.has_fence_acls(),
         "lag": topic.is_lag_known().then(|| topic.lag()),
         "partitions": Vec::from_iter(topic.partitions.iter().map(|one| partition(one, topic.state.is_copy()))),

@@ -77,6 +77,7 @@ fn session<'a>(
     let mut session = Session::new(cluster, &args.source, terminal);
     session.flags = args.cluster.flags();
     session.accepted.extend(&args.accept);
+    session.allows_everyone = args.allow_everyone;
     if let Some(path) = &args.source_config {
         session.source_access.config = ClientConfig::read(path)?;
         session.flags += &format!(" --source-config {}", quoted(path.display()));
@@ -94,24 +95,20 @@ fn selected(args: &SelectionArgs, now_ms: i64) -> Changes {
         groups: args.groups.as_ref().map(list),
         copies_access: args.access,
         from_ms: args.from.map(|start| if let Start::At(time) = start { time } else { now_ms }),
-        ..Changes::default()
+        replication_factor: args.replication_factor,
+        is_tiered: args.tiered,
+        throttle: None,
     }
 }
 
 fn changes(args: &SpecArgs, now_ms: i64) -> Changes {
-    Changes {
-        throttle: args.throttle,
-        replication_factor: args.replication_factor,
-        is_tiered: args.tiered,
-        ..selected(&args.selection, now_ms)
-    }
+    Changes { throttle: args.throttle, ..selected(&args.selection, now_ms) }
 }
 
 fn options(args: &PromotionArgs, topics: &[String]) -> promote::Options {
     promote::Options {
         topics: topics.to_vec(),
         wait_timeout: args.wait_timeout,
-        allows_everyone: args.allow_everyone,
-        verifies_all: false,
+        ..promote::Options::default()
     }
 }

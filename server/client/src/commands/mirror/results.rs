@@ -60,11 +60,11 @@ pub(super) fn record(result: StepResult<'_>) {
                 json!({ "topic": topic, "partition": partition, "offset": offset, "text": text }),
             );
         }
-        StepResult::Unmoved { subject, topic, text, is_error } => {
+        StepResult::Unmoved { kind, topic, text, is_error } => {
             let severity = if is_error { "error" } else { "warning" };
             json::push(
                 "not_moved",
-                json!({ "severity": severity, "subject": subject.name(), "topic": json::non_empty(topic), "text": text }),
+                json!({ "severity": severity, "kind": kind.name(), "topic": json::non_empty(topic), "text": text }),
             );
         }
         StepResult::Verified { topics, offsets, bytes, is_complete } => {

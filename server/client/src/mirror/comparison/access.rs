@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_metadata::security::{
-    Acl, Operation, PermissionType, ResourceType, WILDCARD, WILDCARD_PRINCIPAL,
+    Acl, CLUSTER_NAME, Operation, PermissionType, ResourceType, WILDCARD, WILDCARD_PRINCIPAL,
 };
 
 use super::{
     description::{Access, Description},
     rules::Found,
 };
-use crate::mirror::{subject::Subject, wording::some_of};
+use crate::mirror::{difference_kind::DifferenceKind, wording::some_of};
 
 /// Grants everything to everyone.
 const EVERYTHING: Rule<'static> =
@@ -26,6 +26,7 @@ struct Side<'a> {
     acls: BTreeMap<(ResourceType, bool, &'a str), Vec<&'a Acl>>,
     is_open_without_acls: bool,
     has_authorizer: bool,
+    hides_default: bool,
 }
 
 /// An ACL without its resource.
@@ -58,33 +59,43 @@ impl<'a> Sides<'a> {
         }
     }
 
-    pub(super) fn compare_topic(&self, found: &mut Found<'_>, name: &str) {
+    pub(super) fn compare_topic(&self, found: &mut Found<'_>, name: &str, is_preview: bool) {
         let Some(destination) = &self.destination else { return };
         let after = destination.rules(ResourceType::Topic, name);
         match &self.origin {
             Some(origin) => {
                 self.report(found, "", &Change::between(&origin.rules(ResourceType::Topic, name), &after))
             }
-            None if after.allowed.iter().any(|rule| rule.exposes()) => {
+            None if is_preview && after.allowed.iter().any(|rule| rule.exposes()) => {
                 let text = "users may read it here, and the ACLs of the source are unknown: add --source-config with a login that \
                             has Describe on its cluster, or --access";
-                found.add(Subject::Access, true, text.to_owned());
+                found.add(DifferenceKind::Access, true, text.to_owned());
             }
             None => {}
         }
     }
 
-    /// Compares the cluster, the groups and the transactional ids that ACLs of the origin name.
+    /// Compares the cluster, the groups and transactional ids that ACLs of the origin name, and those that none names.
     pub(super) fn compare_others(&self, found: &mut Found<'_>) {
         let Some((origin, destination)) = self.origin.as_ref().zip(self.destination.as_ref()) else {
             let text = "ACLs are not compared, which needs Describe on both clusters";
-            return found.add(Subject::Access, false, text.to_owned());
+            return found.add(DifferenceKind::Access, false, text.to_owned());
         };
         let mut changes = BTreeMap::<ResourceType, Change<'_>>::new();
-        for (kind, _, name) in origin.acls.keys().filter(|(kind, ..)| *kind != ResourceType::Topic) {
+        let always = [
+            (ResourceType::Cluster, CLUSTER_NAME),
+            (ResourceType::Group, ""),
+            (ResourceType::TransactionalId, ""),
+        ];
+        let named = origin
+            .acls
+            .keys()
+            .map(|(kind, _, name)| (*kind, *name))
+            .filter(|(kind, _)| *kind != ResourceType::Topic);
+        for (kind, name) in named.chain(always) {
             let Change { gained, lost } =
-                Change::between(&origin.rules(*kind, name), &destination.rules(*kind, name));
-            let change = changes.entry(*kind).or_default();
+                Change::between(&origin.rules(kind, name), &destination.rules(kind, name));
+            let change = changes.entry(kind).or_default();
             change.gained.extend(gained);
             change.lost.extend(lost);
         }
@@ -97,22 +108,28 @@ impl<'a> Sides<'a> {
         let [origin, destination] = found.places;
         let list = |rules: &BTreeSet<Rule<'_>>| some_of(rules.iter().map(Rule::describe));
         if !gained.is_empty() {
+            let hides_default =
+                [&self.origin, &self.destination].into_iter().flatten().any(|side| side.hides_default);
             let remedy = match self.destination.as_ref().is_some_and(|side| side.has_authorizer) {
-                true => "create the same ACLs, or let the mirror copy the source's with --access",
-                false => "set authorizer.class.name on the brokers that have none",
+                _ if hides_default && gained.contains(&EVERYTHING) => {
+                    "Kafka hides its allow.everyone.if.no.acl.found: give its value with --allow-everyone"
+                        .to_owned()
+                }
+                true => "create the same ACLs, or let the mirror copy the source's with --access".to_owned(),
+                false => format!("set authorizer.class.name {destination}"),
             };
             let text = format!(
                 "these permissions{resources} are granted {destination}, and not {origin}: {}; {remedy}",
                 list(gained)
             );
-            found.add(Subject::Access, gained.iter().any(|rule| rule.exposes()), text);
+            found.add(DifferenceKind::Access, gained.iter().any(|rule| rule.exposes()), text);
         }
         if !lost.is_empty() {
             let text = format!(
                 "these permissions{resources} are granted {origin}, and not {destination}: {}",
                 list(lost)
             );
-            found.add(Subject::Access, false, text);
+            found.add(DifferenceKind::Access, false, text);
         }
     }
 }
@@ -125,7 +142,12 @@ impl<'a> Side<'a> {
             acls.entry(pattern).or_default().push(acl);
         }
         let is_open_without_acls = access.allows_everyone.unwrap_or(is_open_if_hidden);
-        Self { acls, is_open_without_acls, has_authorizer: access.has_authorizer }
+        Self {
+            acls,
+            is_open_without_acls,
+            has_authorizer: access.has_authorizer,
+            hides_default: access.allows_everyone.is_none(),
+        }
     }
 
     fn rules<'n>(&'n self, kind: ResourceType, name: &'n str) -> Rules<'n> {

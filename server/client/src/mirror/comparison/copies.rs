@@ -19,15 +19,13 @@ use crate::{
 /// A config or an ACL of the source may have changed since the controller has copied it.
 const ATTEMPTS_MAX: usize = 3;
 
-/// Facts that the command has, and the clusters do not show.
+/// The parts of this cluster that the comparison leaves out.
 #[derive(Clone, Copy, Default)]
 pub(in crate::mirror) struct Omissions<'a> {
     /// ACLs of this cluster that the command deletes.
     pub(in crate::mirror) acls: &'a [Acl],
     /// Groups that keep their offsets here.
     pub(in crate::mirror) groups: &'a [String],
-    /// The operator's value of `allow.everyone.if.no.acl.found`, for a source that hides it.
-    pub(in crate::mirror) allows_everyone: Option<bool>,
 }
 
 /// Returns the differences of the copies `names`, unless one stops the command.
@@ -49,9 +47,6 @@ pub(in crate::mirror) async fn require(
             .access
             .iter_mut()
             .for_each(|ours| ours.acls.retain(|acl| !omissions.acls.contains(acl)));
-        if let Some(theirs) = &mut comparison.theirs.access {
-            theirs.allows_everyone = theirs.allows_everyone.or(omissions.allows_everyone);
-        }
         let differences = comparison.differences();
         if !differences.iter().any(|difference| is_error(session, difference))
             || attempts.next().is_none()

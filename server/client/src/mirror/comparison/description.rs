@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use quorate_metadata::security::Acl;
+use quorate_metadata::{configs::keys, security::Acl};
 
 use crate::{
     acls,
@@ -14,14 +14,17 @@ use crate::{
         reader::{self, Bound},
         topic_configs::{self, Configs},
     },
+    offsets::list_offsets,
 };
 
-/// The broker configs that running applications depend on. A lower value of the first one loses offsets.
-pub(super) const SETTINGS: [&str; 4] = [
-    "offsets.retention.minutes",
-    "transaction.max.timeout.ms",
-    "group.max.session.timeout.ms",
-    "auto.create.topics.enable",
+/// The broker configs that running applications depend on.
+pub(super) const SETTINGS: [&str; 6] = [
+    keys::OFFSETS_RETENTION_MINUTES.key.name,
+    keys::TRANSACTION_MAX_TIMEOUT_MS.key.name,
+    keys::GROUP_MIN_SESSION_TIMEOUT_MS.key.name,
+    keys::GROUP_MAX_SESSION_TIMEOUT_MS.key.name,
+    keys::OFFSET_METADATA_MAX_BYTES.key.name,
+    keys::AUTO_CREATE_TOPICS_ENABLE.key.name,
 ];
 
 #[derive(Clone, Debug, Default)]
@@ -40,6 +43,8 @@ pub(super) struct Topic {
     pub(super) replicas: usize,
     /// From the log start offset to the high watermark of each partition, if they were read.
     pub(super) ranges: BTreeMap<i32, Range<i64>>,
+    /// The offsets below which its own retention deletes the records of partitions, as far as they were read.
+    pub(super) expired: BTreeMap<i32, i64>,
     /// Empty if the login may not read them.
     pub(super) configs: Configs,
 }
@@ -69,9 +74,37 @@ impl Topic {
     pub(super) fn value(&self, key: &str) -> Option<&str> {
         self.configs.get(key).map(|config| config.value.as_str())
     }
+
+    /// Fills [`Topic::expired`]. With a limit of bytes, any record may be about to be deleted.
+    pub(super) async fn read_expired(
+        &mut self,
+        cluster: &mut ClusterClient,
+        name: &String,
+    ) -> Result<(), String> {
+        let deletes =
+            self.value(keys::topic::CLEANUP_POLICY.name).is_some_and(|policy| policy.contains("delete"));
+        let limit = |key| self.value(key)?.parse::<i64>().ok().filter(|limit| deletes && *limit >= 0);
+        let time = match (limit(keys::topic::RETENTION_BYTES.name), limit(keys::topic::RETENTION_MS.name)) {
+            (Some(_), _) => i64::MAX,
+            (None, Some(retention_ms)) => cluster.runtime.clock.wall_ms().saturating_sub(retention_ms).max(0),
+            (None, None) => return Ok(()),
+        };
+        let partitions = self.ranges.keys().map(|index| (name.clone(), *index)).collect();
+        let listed = cluster.retry(async |cluster| {
+            let described = cluster.existing_topics([name]).await?;
+            list_offsets(cluster, &described, &partitions, time).await
+        });
+        let listed = Box::pin(listed).await?;
+        self.expired = listed
+            .into_iter()
+            .map(|((_, index), offset)| (index, if offset < 0 { i64::MAX } else { offset }))
+            .collect();
+        Ok(())
+    }
 }
 
 impl Description {
+    /// Reads those of the topics `names` that exist, and what else the login may read.
     pub(super) async fn read(
         cluster: &mut ClusterClient,
         names: &[String],
@@ -87,13 +120,12 @@ impl Description {
     ) -> Result<Self, AttemptError> {
         let described = cluster.existing_topics(names).await?;
         let existing = Vec::from_iter(described.iter().map(|topic| topic.name.clone()));
-        let mut configs =
-            unless_denied(topic_configs::describe_once(cluster, &existing).await)?.unwrap_or_default();
+        let mut configs = topic_configs::describe_permitted(cluster, &existing).await?;
         let mut topics = BTreeMap::from_iter(described.iter().map(|topic| {
             let replicas =
                 topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
             let configs = configs.remove(&topic.name).unwrap_or_default();
-            (topic.name.clone(), Topic { replicas, ranges: BTreeMap::new(), configs })
+            (topic.name.clone(), Topic { replicas, configs, ..Topic::default() })
         }));
         if parts.has_ranges {
             let starts = reader::offsets(cluster, &described, Bound::LogStart).await?;

@@ -1,6 +1,6 @@
 //! The comparison of both clusters, which decides whether a command may change them and whether it has succeeded.
 //!
-//! A difference that loses data, safety or protection is an error, unless the session accepts its [`Subject`].
+//! A difference that loses data, safety or protection is an error, unless the session accepts its [`DifferenceKind`].
 
 mod access;
 pub(super) mod copies;
@@ -9,23 +9,30 @@ mod rules;
 #[cfg(test)]
 mod rules_test;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use quorate_metadata::mirror::Fence;
+use quorate_metadata::{
+    configs::keys::topic::CLEANUP_POLICY,
+    mirror::{CopiedConfigs, MirrorSpec, is_local_config},
+};
 
 pub(super) use self::rules::Difference;
 use self::{
-    description::{Access, Description, Parts},
+    description::{Access, Description, Parts, Topic},
     rules::{Move, Wanted},
 };
 use super::{
+    difference_kind::DifferenceKind,
     fence,
     operator::StepResult,
+    selection,
     session::Session,
     source,
     status::{MirrorStatus, TopicStatus},
-    subject::Subject,
-    topic_configs::{Config, Overrides},
+    topic_configs::{Config, Overrides, is_equal},
     wording::{ROWS_MAX, counted, grouped},
 };
 use crate::cluster::ClusterClient;
@@ -51,6 +58,15 @@ pub(super) struct Comparison {
     planned: Move,
 }
 
+/// Overrides for the source's topics, by their names.
+#[derive(Debug, Default)]
+pub(super) struct ChangedConfigs {
+    /// The values without which the source would delete or refuse returned records.
+    pub(super) early: BTreeMap<String, Overrides>,
+    /// The others, which an aborted return must not leave behind.
+    pub(super) late: BTreeMap<String, Overrides>,
+}
+
 impl Comparison {
     /// Reads the topics `names`. `source` is `None` if the operator cannot reach it.
     pub(super) async fn read(
@@ -60,31 +76,55 @@ impl Comparison {
         stage: Stage,
     ) -> Result<Self, String> {
         let is_return = matches!(stage, Stage::Returning | Stage::Returned);
+        let everything = Arc::new(MirrorSpec::new("").own_options());
         let wanted = |name: &String| {
-            let (options, was_resynced) =
-                (status.spec.options(name), status.topic(name).is_some_and(|topic| topic.was_resynced));
-            let may_start_later = is_return || was_resynced || options.from_ms > 0;
-            let has_own_factor = !is_return && options.replication_factor > 0;
-            (name.clone(), Wanted { may_start_later, has_own_factor, groups: options.groups.to_vec() })
+            let options = match status.topic(name) {
+                _ if is_return => everything.clone(),
+                Some(topic) => topic.options.clone(),
+                None => Arc::new(status.spec.options(name).into_owned()),
+            };
+            (
+                name.clone(),
+                Wanted {
+                    options,
+                    keeps_replicas: is_return && status.topic(name).is_some_and(TopicStatus::was_promoted),
+                },
+            )
         };
         let (topics, is_complete) =
             (names.iter().map(wanted).collect(), matches!(stage, Stage::Promoting | Stage::Returned));
-        let selects = |group: &str| status.spec.selects_group(group);
-        let groups = (is_complete || is_return).then_some(&selects as &dyn Fn(&str) -> bool);
-        let parts = Parts { has_ranges: stage != Stage::Planned, groups };
+        let is_selected = selection::groups_of(names.iter().filter_map(|name| status.topic(name)));
+        let (has_ranges, has_groups) = (stage != Stage::Planned, is_complete || is_return);
         // A copy follows the source's log start offset, so the source is read last.
-        let ours = Description::read(session.cluster, names, parts).await?;
-        let mut theirs = match source {
-            Some(source) => Description::read(source, names, parts).await.map_err(source::failed)?,
-            None => Description::default(),
+        let selects: &dyn Fn(&str) -> bool = &|group| is_return || is_selected(group);
+        let mut ours = Description::read(
+            session.cluster,
+            names,
+            Parts { has_ranges, groups: has_groups.then_some(selects) },
+        )
+        .await?;
+        ours.groups.retain(|_, group| group.offsets.keys().any(|(topic, _)| ours.topics.contains_key(topic)));
+        let selects: &dyn Fn(&str) -> bool =
+            &|group| if is_return { ours.groups.contains_key(group) } else { is_selected(group) };
+        let mut theirs = Description::default();
+        if let Some(source) = source {
+            let parts = Parts { has_ranges, groups: has_groups.then_some(selects) };
+            theirs = Description::read(source, names, parts).await.map_err(source::failed)?;
+            status.topics.iter().for_each(|topic| restore_configs(&mut theirs, &ours, topic));
+            match is_return {
+                true => Box::pin(read_expired(session.cluster, &mut ours, &theirs)).await?,
+                false => Box::pin(read_expired(source, &mut theirs, &ours)).await.map_err(source::failed)?,
+            }
+        }
+        theirs.access.iter_mut().for_each(|access| remove_fences(access, status, session.allows_everyone));
+        let planned = Move {
+            topics,
+            is_return,
+            is_complete,
+            is_preview: stage == Stage::Planned,
+            kept_groups: BTreeSet::new(),
         };
-        status.topics.iter().for_each(|topic| restore_configs(&mut theirs, topic));
-        theirs.access.iter_mut().for_each(|access| remove_fences(access, status));
-        Ok(Self {
-            ours,
-            theirs,
-            planned: Move { topics, is_return, is_complete, kept_groups: BTreeSet::new() },
-        })
+        Ok(Self { ours, theirs, planned })
     }
 
     /// Leaves out the groups that keep their offsets in the destination.
@@ -92,36 +132,39 @@ impl Comparison {
         self.planned.kept_groups.extend(groups);
     }
 
-    /// Returns the configs that have changed only here since the promotion, by topic. From then on the source counts as having them,
-    /// and as having the topics that it lacks, on as many of its `brokers` as possible.
-    pub(super) fn plan_return(
-        &mut self,
-        status: &MirrorStatus,
-        brokers: usize,
-    ) -> BTreeMap<String, Overrides> {
-        let mut changed = BTreeMap::<String, Overrides>::new();
+    /// Returns the configs that have changed only here since the promotion. From then on the source counts as having them, and as
+    /// having the topics that it lacks, on as many of its `brokers` as possible.
+    pub(super) fn plan_return(&mut self, status: &MirrorStatus, brokers: usize) -> ChangedConfigs {
+        let mut changed = ChangedConfigs::default();
         for (name, ours) in &self.ours.topics {
-            let created = || description::Topic {
-                replicas: ours.replicas.min(brokers),
-                ranges: BTreeMap::new(),
-                ..ours.clone()
-            };
+            let created =
+                || Topic { replicas: ours.replicas.min(brokers), ranges: BTreeMap::new(), ..ours.clone() };
             let theirs = self.theirs.topics.entry(name.clone()).or_insert_with(created);
-            let copied = status.topic(name).and_then(|topic| topic.copied_configs.as_ref());
-            let mut changes = Overrides::new();
-            for (key, [here, there]) in rules::unequal_configs(ours, theirs) {
-                if let Some(wanted) = self.planned.topics.get_mut(name) {
-                    wanted.may_start_later &= !rules::deletes_earlier(key, ours, theirs);
+            let (copied, mut changes) =
+                (status.topic(name).and_then(|topic| topic.copied_configs.as_ref()), Vec::new());
+            // An empty value would delete the override.
+            for (key, [here, there]) in
+                rules::unequal_configs(ours, theirs).filter(|(_, [here, _])| !here.is_empty())
+            {
+                let is_override =
+                    |topic: &Topic| topic.configs.get(key).is_some_and(|config| config.is_override);
+                let is_unchanged = match copied {
+                    Some(copied) => copied.value(key).is_some_and(|copied| is_equal(key, copied, there)),
+                    None => is_override(ours) && !is_override(theirs),
+                };
+                let keeps_more = match key == CLEANUP_POLICY.name {
+                    true => {
+                        !here.contains("compact") || there.contains("compact") && !here.contains("delete")
+                    }
+                    false => rules::deletes_earlier(key, ours, theirs),
+                };
+                if is_unchanged {
+                    let of_topics = if keeps_more { &mut changed.early } else { &mut changed.late };
+                    of_topics.entry(name.clone()).or_default().insert(key.to_owned(), here.to_owned());
+                    changes.push((key.to_owned(), Config { value: here.to_owned(), is_override: true }));
                 }
-                let is_unchanged = copied
-                    .and_then(|copied| copied.value(key))
-                    .is_some_and(|copied| rules::is_equal(key, copied, there));
-                changes.extend(is_unchanged.then(|| (key.to_owned(), here.to_owned())));
             }
-            theirs.configs.extend(
-                changes.clone().into_iter().map(|(key, value)| (key, Config { value, is_override: true })),
-            );
-            changed.extend((!changes.is_empty()).then(|| (name.clone(), changes)));
+            theirs.configs.extend(changes);
         }
         changed
     }
@@ -136,7 +179,7 @@ impl Comparison {
 
 /// Returns whether a difference stops the command.
 fn is_error(session: &Session<'_>, difference: &Difference) -> bool {
-    difference.is_loss && !session.accepted.contains(&difference.subject)
+    difference.is_loss && !session.accepted.contains(&difference.kind)
 }
 
 /// Fails if a difference stops the command. Warns of the others once in a session.
@@ -152,11 +195,11 @@ pub(super) fn require(session: &mut Session<'_>, differences: &[Difference]) -> 
     record(session, differences);
     let lines = lines(&errors);
     lines.iter().for_each(|line| session.operator.show(&format!("error: {line}")));
-    let subjects = BTreeSet::from_iter(errors.iter().map(|difference| difference.subject));
+    let kinds = BTreeSet::from_iter(errors.iter().map(|difference| difference.kind));
     Err(format!(
         "the clusters have {} that would lose data, safety or protection: correct the above, or add --accept {}",
         counted(errors.len(), "difference"),
-        Vec::from_iter(subjects.into_iter().map(Subject::name)).join(",")
+        Vec::from_iter(kinds.into_iter().map(DifferenceKind::name)).join(",")
     ))
 }
 
@@ -170,9 +213,9 @@ pub(super) fn show_unmoved(session: &mut Session<'_>, differences: &[Difference]
 
 /// Passes the result of a command's last comparison to the operator.
 pub(super) fn record(session: &mut Session<'_>, differences: &[Difference]) {
-    for difference @ Difference { subject, topic, text, .. } in differences {
+    for difference @ Difference { kind, topic, text, .. } in differences {
         let is_error = is_error(session, difference);
-        session.operator.record(StepResult::Unmoved { subject: *subject, topic, text, is_error });
+        session.operator.record(StepResult::Unmoved { kind: *kind, topic, text, is_error });
     }
 }
 
@@ -185,31 +228,57 @@ fn lines(differences: &[&Difference]) -> Vec<String> {
     lines
 }
 
-/// Replaces the values that a return has set for its duration. A default that it has hidden is taken as unchanged.
-fn restore_configs(theirs: &mut Description, topic: &TopicStatus) {
-    let Some((record, described)) = topic.return_record.as_ref().zip(theirs.topics.get_mut(&topic.name))
-    else {
-        return;
+/// Reads the retention of the topics that start earlier in `origin`.
+async fn read_expired(
+    cluster: &mut ClusterClient,
+    origin: &mut Description,
+    destination: &Description,
+) -> Result<(), String> {
+    for (name, topic) in &mut origin.topics {
+        let start = |index| Some(destination.topics.get(name)?.ranges.get(index)?.start);
+        if topic.ranges.iter().any(|(index, range)| start(index) > Some(range.start)) {
+            topic.read_expired(cluster, name).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the values that a return has set for its duration. A default that it has hidden counts as unchanged, and so do the
+/// configs that only the login of the nodes may read.
+fn restore_configs(theirs: &mut Description, ours: &Description, topic: &TopicStatus) {
+    let Some(described) = theirs.topics.get_mut(&topic.name) else { return };
+    let none = CopiedConfigs::default();
+    let copied = |key: &str| {
+        Some(Config {
+            value: topic.copied_configs.as_ref().unwrap_or(&none).value(key)?.to_owned(),
+            is_override: false,
+        })
     };
-    for (key, saved) in &record.saved_configs {
-        let copied = || topic.copied_configs.as_ref()?.value(key);
-        match Some(saved.as_str()).filter(|saved| !saved.is_empty()).or_else(copied) {
-            Some(value) => described
-                .configs
-                .insert(key.clone(), Config { value: value.to_owned(), is_override: !saved.is_empty() }),
+    if described.configs.is_empty() && topic.copied_configs.is_some() {
+        let keys = ours
+            .topics
+            .get(&topic.name)
+            .into_iter()
+            .flat_map(|own| own.configs.keys())
+            .filter(|key| !is_local_config(key));
+        described.configs.extend(keys.filter_map(|key| Some((key.clone(), copied(key)?))));
+    }
+    for (key, saved) in topic.return_record.iter().flat_map(|record| &record.saved_configs) {
+        let own = (!saved.is_empty()).then(|| Config { value: saved.clone(), is_override: true });
+        match own.or_else(|| copied(key)) {
+            Some(config) => described.configs.insert(key.clone(), config),
             None => described.configs.remove(key),
         };
     }
 }
 
-/// The fence of a topic without other ACLs also shows the default that Kafka hides.
-fn remove_fences(access: &mut Access, status: &MirrorStatus) {
+/// A fence with ALLOW All also shows the default that Kafka hides. `given` is the operator's value of it.
+fn remove_fences(access: &mut Access, status: &MirrorStatus, given: Option<bool>) {
     let fences = status.topics.iter().filter_map(|topic| Some((&topic.name, topic.fence?)));
     let fences =
         Vec::from_iter(fences.chain(status.leftovers.iter().map(|(name, leftover)| (name, leftover.fence))));
     let own = BTreeSet::from_iter(fences.iter().flat_map(|(name, fence)| fence::acls(name, *fence)));
     access.acls.retain(|acl| !own.contains(acl));
-    if access.allows_everyone.is_none() && fences.iter().any(|(_, fence)| *fence != Fence::default()) {
-        access.allows_everyone = Some(fences.iter().any(|(_, fence)| fence.allows_all));
-    }
+    let shown = fences.iter().any(|(_, fence)| fence.allows_all).then_some(true);
+    access.allows_everyone = access.allows_everyone.or(given).or(shown);
 }

@@ -1,17 +1,24 @@
 //! Lists the differences between the cluster that applications leave, the origin, and their destination. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use quorate_metadata::{
-    configs::{items, keys::topic, topic_key},
-    mirror::{is_local_config, matches_any},
+    configs::{
+        items,
+        keys::{GROUP_MIN_SESSION_TIMEOUT_MS, OFFSETS_RETENTION_MINUTES, topic},
+    },
+    mirror::{TopicOptions, is_local_config},
 };
 
 use super::{
     access,
     description::{Description, SETTINGS, Topic},
 };
-use crate::mirror::{subject::Subject, wording::some_of};
+use crate::mirror::{difference_kind::DifferenceKind, topic_configs::is_equal, wording::some_of};
 
 /// The keys with which a lower value deletes records or tombstones earlier. A negative value is no limit.
 const RETENTIONS: [(&str, &str); 4] = [
@@ -23,7 +30,7 @@ const RETENTIONS: [(&str, &str); 4] = [
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::mirror) struct Difference {
-    pub(in crate::mirror) subject: Subject,
+    pub(in crate::mirror) kind: DifferenceKind,
     /// Empty if it concerns no topic.
     pub(in crate::mirror) topic: String,
     pub(in crate::mirror) text: String,
@@ -39,18 +46,17 @@ pub(super) struct Move {
     pub(super) is_return: bool,
     /// The applications have stopped, and all records and offsets should have arrived.
     pub(super) is_complete: bool,
-    /// They keep the offsets that they have in the destination, for a reason that the command has reported.
+    /// The copies do not exist yet.
+    pub(super) is_preview: bool,
+    /// The groups that keep the offsets which they have in the destination, for a reason that the command has reported.
     pub(super) kept_groups: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Wanted {
-    /// The destination may start at a later offset: by `--from`, or by the same retention.
-    pub(super) may_start_later: bool,
-    /// `--replication-factor` was given.
-    pub(super) has_own_factor: bool,
-    /// Patterns.
-    pub(super) groups: Vec<String>,
+    pub(super) options: Arc<TopicOptions>,
+    /// The destination had the topic before, and keeps the replicas that it has had.
+    pub(super) keeps_replicas: bool,
 }
 
 /// Collects the differences of one topic.
@@ -62,19 +68,20 @@ pub(super) struct Found<'a> {
 }
 
 impl Difference {
-    pub(in crate::mirror) fn new(subject: Subject, topic: &str, is_loss: bool, text: String) -> Self {
-        Self { subject, topic: topic.to_owned(), text, is_loss }
+    pub(in crate::mirror) fn new(kind: DifferenceKind, topic: &str, is_loss: bool, text: String) -> Self {
+        Self { kind, topic: topic.to_owned(), text, is_loss }
     }
 }
 
 impl Found<'_> {
-    pub(super) fn add(&mut self, subject: Subject, is_loss: bool, text: String) {
-        self.all.push(Difference::new(subject, self.topic, is_loss, text));
+    pub(super) fn add(&mut self, kind: DifferenceKind, is_loss: bool, text: String) {
+        self.all.push(Difference::new(kind, self.topic, is_loss, text));
     }
 
-    fn unequal(&mut self, subject: Subject, is_loss: bool, name: &str, [before, after]: [&str; 2]) {
+    fn unequal(&mut self, kind: DifferenceKind, is_loss: bool, name: &str, [before, after]: [&str; 2]) {
         let [origin, destination] = self.places;
-        self.add(subject, is_loss, format!("{name} is {before} {origin}, and {after} {destination}"));
+        let [before, after] = [before, after].map(|value| if value.is_empty() { "empty" } else { value });
+        self.add(kind, is_loss, format!("{name} is {before} {origin}, and {after} {destination}"));
     }
 }
 
@@ -91,19 +98,18 @@ pub(super) fn compare(origin: &Description, destination: &Description, planned: 
                 compare_replication(found, (before, after), wanted);
             }
             None if planned.is_complete => {
-                found.add(Subject::Topics, true, "only one of the clusters has it".to_owned())
+                found.add(DifferenceKind::Topics, true, "only one of the clusters has it".to_owned())
             }
             None => {}
         }
-        if planned.is_complete && !wanted.groups.iter().any(|pattern| pattern == "*") {
-            let selected = if wanted.groups.is_empty() { "none".to_owned() } else { some_of(&wanted.groups) };
-            found.add(
-                Subject::Offsets,
-                false,
-                format!("only the groups of --groups have their offsets: {selected}"),
+        if planned.is_complete && !wanted.options.selects_group("*") {
+            let text = format!(
+                "only the groups of --groups have their offsets: [{}]",
+                some_of(&wanted.options.groups)
             );
+            found.add(DifferenceKind::Offsets, false, text);
         }
-        permissions.compare_topic(found, name);
+        permissions.compare_topic(found, name, planned.is_preview);
     }
     compare_offsets(&mut all, (origin, destination), planned, places);
     let found = &mut Found { all: &mut all, topic: "", places };
@@ -118,10 +124,11 @@ fn compare_records(
     wanted: &Wanted,
     is_complete: bool,
 ) {
-    let (mut heads, mut tails) = (Vec::<String>::new(), Vec::<&i32>::new());
+    let (mut heads, mut tails, mut is_loss) = (Vec::<String>::new(), Vec::<&i32>::new(), false);
     for (index, range) in &before.ranges {
         let other = after.ranges.get(index);
         let start = other.map_or(range.start, |other| other.start.min(range.end));
+        is_loss |= start > range.start && before.expired.get(index).is_none_or(|expired| start > *expired);
         heads.extend(
             (start > range.start).then(|| format!("{index} (offsets {} to {})", range.start, start - 1)),
         );
@@ -130,11 +137,11 @@ fn compare_records(
     let [origin, destination] = found.places;
     if !heads.is_empty() {
         let text = format!("the first records of these partitions are only {origin}: {}", some_of(heads));
-        found.add(Subject::Records, !wanted.may_start_later, text);
+        found.add(DifferenceKind::Records, is_loss && wanted.options.from_ms == 0, text);
     }
     if !tails.is_empty() {
         found.add(
-            Subject::Records,
+            DifferenceKind::Records,
             true,
             format!("these partitions have another end {destination}: {}", some_of(tails)),
         );
@@ -144,10 +151,10 @@ fn compare_records(
 fn compare_configs(found: &mut Found<'_>, before: &Topic, after: &Topic) {
     if before.configs.is_empty() || after.configs.is_empty() {
         let text = "its configs are not compared, which needs DescribeConfigs on the topic in both clusters";
-        return found.add(Subject::Configs, false, text.to_owned());
+        return found.add(DifferenceKind::Configs, false, text.to_owned());
     }
     for (key, values) in unequal_configs(before, after) {
-        found.unequal(Subject::Configs, deletes_earlier(key, before, after), key, values);
+        found.unequal(DifferenceKind::Configs, deletes_earlier(key, before, after), key, values);
     }
 }
 
@@ -160,11 +167,6 @@ pub(super) fn unequal_configs<'a>(
     let both =
         moving.filter_map(|(key, config)| Some((key.as_str(), [config.value.as_str(), other.value(key)?])));
     both.filter(|(key, [one, other])| !is_equal(key, one, other))
-}
-
-pub(super) fn is_equal(key: &str, one: &str, other: &str) -> bool {
-    let canonical = |value| topic_key(key).and_then(|key| key.read(value)).ok();
-    one == other || canonical(one).is_some_and(|one| Some(one) == canonical(other))
 }
 
 /// Returns whether the value of `key` in `after` removes records that stay in `before`.
@@ -184,23 +186,32 @@ fn compare_replication(found: &mut Found<'_>, (before, after): (&Topic, &Topic),
     let min_isr = |topic: &Topic| {
         Some(topic.value(topic::MIN_INSYNC_REPLICAS.name)?.parse::<usize>().ok()?.min(topic.replicas))
     };
+    // Only the number that `--replication-factor` names is accepted, and the minimum that follows from it.
+    let requested = usize::try_from(wanted.options.replication_factor)
+        .ok()
+        .filter(|factor| *factor > 0)
+        .unwrap_or(usize::MAX);
     let counts = [
-        ("the replication factor", Some((before.replicas, after.replicas)), true),
-        (
-            topic::MIN_INSYNC_REPLICAS.name,
-            min_isr(before).zip(min_isr(after)),
-            min_isr(before) > Some(after.replicas),
-        ),
+        ("the replication factor", Some((before.replicas, after.replicas))),
+        (topic::MIN_INSYNC_REPLICAS.name, min_isr(before).zip(min_isr(after))),
     ];
-    for (name, counts, follows_from_factor) in counts {
+    for (name, counts) in counts {
         if let Some((before, after)) = counts.filter(|(before, after)| after < before) {
-            let is_loss = !(wanted.has_own_factor && follows_from_factor);
-            found.unequal(Subject::Replication, is_loss, name, [&before.to_string(), &after.to_string()]);
+            found.unequal(
+                DifferenceKind::Replication,
+                !wanted.keeps_replicas && after < requested,
+                name,
+                [&before.to_string(), &after.to_string()],
+            );
         }
     }
-    let key = topic::UNCLEAN_LEADER_ELECTION_ENABLE.name;
-    if (before.value(key), after.value(key)) == (Some("false"), Some("true")) {
-        found.unequal(Subject::Replication, true, key, ["false", "true"]);
+    let (unclean, flush) = (topic::UNCLEAN_LEADER_ELECTION_ENABLE.name, topic::FLUSH_MESSAGES.name);
+    let own_flush =
+        before.configs.get(flush).filter(|config| config.is_override).map(|config| config.value.as_str());
+    for (key, value, safe) in [(unclean, before.value(unclean), "false"), (flush, own_flush, "1")] {
+        if let Some(other) = after.value(key).filter(|other| value == Some(safe) && *other != safe) {
+            found.unequal(DifferenceKind::Replication, !wanted.keeps_replicas, key, [safe, other]);
+        }
     }
 }
 
@@ -215,7 +226,8 @@ fn compare_offsets(
     for (name, group) in origin.groups.iter().filter(|(name, _)| !planned.kept_groups.contains(*name)) {
         let other = destination.groups.get(name);
         for (partition @ (topic, index), offset) in &group.offsets {
-            let is_wanted = planned.topics.get(topic).is_some_and(|wanted| matches_any(&wanted.groups, name));
+            let is_wanted =
+                planned.topics.get(topic).is_some_and(|wanted| wanted.options.selects_group(name));
             let range = destination.topics.get(topic).and_then(|topic| topic.ranges.get(index));
             let Some(end) = range.map(|range| range.end).filter(|_| is_wanted) else { continue };
             let (before, after) = (
@@ -236,18 +248,25 @@ fn compare_offsets(
                 some_of(groups)
             ),
         };
-        Difference::new(Subject::Offsets, topic, true, text)
+        Difference::new(DifferenceKind::Offsets, topic, true, text)
     }));
 }
 
 fn compare_settings(found: &mut Found<'_>, origin: &Description, destination: &Description) {
-    for (position, key) in SETTINGS.into_iter().enumerate() {
+    for key in SETTINGS {
         let Some((before, after)) = origin.settings.get(key).zip(destination.settings.get(key)) else {
             continue;
         };
         let numbers = before.parse::<i64>().ok().zip(after.parse::<i64>().ok());
-        if numbers.map_or(before != after, |(before, after)| after < before) {
-            found.unequal(Subject::Settings, position == 0, key, [before, after]);
+        let stricter =
+            if key == GROUP_MIN_SESSION_TIMEOUT_MS.name { Ordering::Greater } else { Ordering::Less };
+        if numbers.map_or(before != after, |(before, after)| after.cmp(&before) == stricter) {
+            found.unequal(
+                DifferenceKind::Settings,
+                key == OFFSETS_RETENTION_MINUTES.name,
+                key,
+                [before, after],
+            );
         }
     }
 }

@@ -1,9 +1,9 @@
 use quorate_metadata::{
-    mirror::{CopiedConfigs, MirrorState},
+    mirror::{MirrorState, TopicOptions},
     security::{Acl, Operation, PatternType, PermissionType, ResourceType},
 };
 
-use super::{description::Topic, *};
+use super::*;
 use crate::{
     groups::Position,
     mirror::testing::{mirror, topic},
@@ -36,42 +36,43 @@ fn cluster() -> Description {
 }
 
 fn equal_clusters() -> Comparison {
-    let wanted = Wanted { groups: vec!["*".to_owned()], ..Wanted::default() };
+    let wanted = Wanted { options: MirrorSpec::new("").own_options().into(), keeps_replicas: false };
     let planned = Move { topics: [("a".to_owned(), wanted)].into(), is_complete: true, ..Move::default() };
     Comparison { ours: cluster(), theirs: cluster(), planned }
 }
 
-/// The subjects of the differences, with `!` for a loss.
+/// The kinds of the differences, with `!` for a loss.
 fn found(comparison: &Comparison) -> String {
     let differences = comparison.differences().into_iter();
-    Vec::from_iter(differences.map(|one| one.subject.name() + if one.is_loss { "!" } else { "" })).join(" ")
+    Vec::from_iter(differences.map(|one| one.kind.name() + if one.is_loss { "!" } else { "" })).join(" ")
 }
 
 fn copy(comparison: &mut Comparison) -> &mut Topic {
     comparison.ours.topics.get_mut("a").unwrap()
 }
 
-fn wanted(comparison: &mut Comparison) -> &mut Wanted {
-    comparison.planned.topics.get_mut("a").unwrap()
+fn options(comparison: &mut Comparison) -> &mut TopicOptions {
+    Arc::make_mut(&mut comparison.planned.topics.get_mut("a").unwrap().options)
 }
 
 #[test]
 fn only_a_difference_that_loses_something_is_a_loss() {
-    let cases: [(fn(&mut Comparison), &str); 15] = [
+    type Change = fn(&mut Comparison);
+    let cases: [(Change, &str); 15] = [
         (|_| {}, ""),
         (|one| one.ours.topics.clear(), "topics!"),
         (|one| copy(one).ranges = [(0, 3..10)].into(), "records!"),
-        (|one| (copy(one).ranges, wanted(one).may_start_later) = ([(0, 3..10)].into(), true), "records"),
+        (|one| (copy(one).ranges, options(one).from_ms) = ([(0, 3..10)].into(), 1), "records"),
         (|one| copy(one).ranges = [(0, 0..9)].into(), "records!"),
         (|one| one.ours.groups.clear(), "offsets!"),
-        (|one| (one.ours.groups, wanted(one).groups) = Default::default(), "offsets"),
+        (|one| (one.ours.groups, options(one).groups) = Default::default(), "offsets"),
         (|one| set(&mut one.ours, "retention.ms", "999"), "configs!"),
         (|one| set(&mut one.ours, "retention.ms", "-1"), "configs"),
         (|one| set(&mut one.theirs, "retention.ms", "-1"), "configs!"),
         (|one| set(&mut one.ours, "delete.retention.ms", "1"), "configs"),
         (|one| set(&mut one.ours, "cleanup.policy", "compact,delete"), "configs!"),
         (|one| copy(one).replicas = 1, "replication! replication!"),
-        (|one| (copy(one).replicas, wanted(one).has_own_factor) = (1, true), "replication replication"),
+        (|one| (copy(one).replicas, options(one).replication_factor) = (1, 1), "replication replication"),
         (|one| one.ours.settings.values_mut().for_each(|value| *value = "60".to_owned()), "settings!"),
     ];
     for (number, (change, expected)) in cases.into_iter().enumerate() {
@@ -82,11 +83,23 @@ fn only_a_difference_that_loses_something_is_a_loss() {
 }
 
 #[test]
-fn a_replication_factor_on_the_command_line_does_not_accept_a_lower_minimum() {
+fn a_replication_factor_on_the_command_line_accepts_no_lower_one() {
     let mut comparison = equal_clusters();
-    wanted(&mut comparison).has_own_factor = true;
+    options(&mut comparison).replication_factor = 3;
     set(&mut comparison.ours, "min.insync.replicas", "1");
     assert_eq!(found(&comparison), "replication!");
+    copy(&mut comparison).replicas = 2;
+    assert_eq!(found(&comparison), "replication! replication!");
+}
+
+#[test]
+fn only_the_records_that_the_origin_is_about_to_delete_may_be_missing() {
+    for (expired, expected) in [(2, "records!"), (3, "records")] {
+        let mut comparison = equal_clusters();
+        copy(&mut comparison).ranges = [(0, 3..10)].into();
+        comparison.theirs.topics.get_mut("a").unwrap().expired = [(0, expired)].into();
+        assert_eq!(found(&comparison), expected);
+    }
 }
 
 /// Each word is an ACL for Read: `+user` allows and `-user` denies it on `a`, `>user` on all topics, and `guser` on a group.
@@ -106,21 +119,23 @@ fn secured(allows_everyone: Option<bool>, acls: &str) -> Option<Access> {
 fn a_permission_that_only_the_destination_grants_is_a_loss() {
     let (open, closed) = (Some(true), Some(false));
     for (theirs, ours, expected) in [
-        (secured(open, "+ops"), secured(open, ""), "access!"),
-        (secured(open, "+ops"), Some(Access::OPEN), "access!"),
-        (secured(open, "+ops"), secured(closed, ">ops"), ""),
-        (secured(open, "+ops"), secured(closed, ""), "access"),
-        (secured(open, ""), Some(Access::OPEN), ""),
-        (secured(None, ""), Some(Access::OPEN), "access!"),
-        (secured(closed, ">* -eve"), secured(closed, ">*"), "access!"),
-        (secured(closed, "+ops -eve"), secured(closed, "+ops"), ""),
-        (secured(open, "gops"), secured(open, ""), "access!"),
-        (None, Some(Access::OPEN), "access! access"),
-        (None, secured(closed, ""), "access"),
+        (secured(open, "+ops"), secured(open, ""), true),
+        (secured(open, "+ops"), Some(Access::OPEN), true),
+        (secured(open, "+ops"), secured(closed, ">ops"), false),
+        (secured(open, "+ops"), secured(closed, ""), false),
+        (secured(open, ""), Some(Access::OPEN), false),
+        (secured(None, ""), Some(Access::OPEN), true),
+        (secured(closed, ">* -eve"), secured(closed, ">*"), true),
+        (secured(closed, "+ops -eve"), secured(closed, "+ops"), false),
+        (secured(open, "gops"), secured(open, ""), true),
+        (secured(closed, "+ops"), secured(open, "+ops"), true),
+        (None, Some(Access::OPEN), true),
+        (None, secured(closed, ""), false),
     ] {
         let mut comparison = equal_clusters();
         (comparison.theirs.access, comparison.ours.access) = (theirs.clone(), ours.clone());
-        assert_eq!(found(&comparison), expected, "{theirs:?} {ours:?}");
+        comparison.planned.is_preview = true;
+        assert_eq!(found(&comparison).contains('!'), expected, "{theirs:?} {ours:?}");
     }
 }
 
@@ -131,6 +146,7 @@ fn a_return_carries_the_configs_that_have_changed_only_here() {
     copied.overrides.insert("retention.ms".into(), "1000".into());
     for (here, there, has_record, carried, expected) in [
         ("-1", "1000", true, Some("-1"), ""),
+        ("5", "1000", true, None, ""),
         ("-1", "1000", false, None, "configs!"),
         ("1000", "2000", true, None, "configs"),
         ("1000", "500", true, None, "configs!"),
@@ -141,7 +157,7 @@ fn a_return_carries_the_configs_that_have_changed_only_here() {
             (true, has_record.then(|| copied.clone()));
         set(&mut comparison.ours, "retention.ms", here);
         set(&mut comparison.theirs, "retention.ms", there);
-        let changes = comparison.plan_return(&status, 3);
+        let changes = comparison.plan_return(&status, 3).early;
         assert_eq!(
             (changes.get("a").map(|changes| changes["retention.ms"].as_str()), found(&comparison).as_str()),
             (carried, expected)

@@ -10,16 +10,16 @@ use quorate_metadata::mirror::MirrorState;
 
 use super::{
     Options, confirm,
+    offsets::import,
     proof::{Observation, check_conflicts, observe},
     summary::Summary,
 };
 use crate::{
     cluster::ClusterClient,
-    groups::{self, Position},
     mirror::{
         catch_up,
         comparison::{
-            Stage,
+            Difference, Stage,
             copies::{self, Omissions},
         },
         create,
@@ -73,9 +73,9 @@ impl<'a> CutOver<'a> {
         self.summary.iter().for_each(|summary| summary.show(session, self.plan.is_enforced()));
     }
 
-    /// `before` is the status from before the promotion.
-    pub(super) fn show_unmoved(&self, session: &mut Session<'_>, before: &MirrorStatus) {
-        self.summary.iter().for_each(|summary| summary.show_unmoved(session, before));
+    /// See [`Summary::unmoved`].
+    pub(super) fn unmoved(&self, before: &MirrorStatus) -> Vec<Difference> {
+        self.summary.as_ref().map(|summary| summary.unmoved(before)).unwrap_or_default()
     }
 
     pub(super) async fn run(
@@ -100,7 +100,7 @@ impl<'a> CutOver<'a> {
             } else if topics.iter().any(|topic| topic.fence.is_none()) {
                 topics.retain(|topic| topic.fence.is_none());
                 session.operator.show("The source has new topics.");
-                self.plan = confirm(session, source, &topics, self.options).await?;
+                self.plan = confirm(session, source, &topics).await?;
                 session.check_interrupt()?;
                 fence::create(session, source, &self.plan).await?;
                 self.is_fenced = false;
@@ -139,7 +139,7 @@ impl<'a> CutOver<'a> {
             self.is_fenced = true;
         }
         let begun = session.now();
-        let observed = observe(source, &status.spec, topics).await?;
+        let observed = observe(source, topics).await?;
         let mut awaited = observed.users(topics);
         awaited.extend(self.standstill.update(&observed.ends, begun, session.now()));
         if awaited.is_empty() || !observed.uncopied(status, &self.options.topics).is_empty() {
@@ -190,7 +190,7 @@ impl<'a> CutOver<'a> {
     ) -> Result<Awaited, String> {
         session.set_state(MirrorState::Stopped, &summary.topics).await?;
         let (status, stopped) = stop::settle(session, &summary.topics, wait).await?;
-        let last = observe(source, &status.spec, &stopped).await?;
+        let last = observe(source, &stopped).await?;
         if let Some(awaited) = self.incomplete(&last, &status, &stopped) {
             return Ok(Some(awaited));
         }
@@ -201,9 +201,8 @@ impl<'a> CutOver<'a> {
         if self.plan.is_enforced() && !fence::unfenced_brokers(source, &stopped).await?.is_empty() {
             return Err("the ACL DENY Write has been deleted in the source meanwhile".to_owned());
         }
-        let (acls, allows_everyone) = (&self.old_fences.acls, self.options.allows_everyone);
         let (names, omissions) =
-            (selection::names(&stopped), Omissions { acls, groups: &summary.moved, allows_everyone });
+            (selection::names(&stopped), Omissions { acls: &self.old_fences.acls, groups: &summary.moved });
         summary.differences =
             Box::pin(copies::require(session, source, &names, Stage::Promoting, omissions)).await?;
         session.check_interrupt()?;
@@ -213,36 +212,6 @@ impl<'a> CutOver<'a> {
         let is_promoted = stop::promote(session, &stopped).await?;
         Ok((!is_promoted).then(|| "new leaders or partitions".to_owned()))
     }
-}
-
-/// Imports the offsets, and compares them. Returns the groups of this cluster, and those of them that keep other offsets
-/// because they have moved; or the awaited condition.
-async fn import(
-    session: &mut Session<'_>,
-    observed: &Observation,
-) -> Result<Result<(BTreeMap<String, Position>, Vec<String>), String>, String> {
-    let status = session.import_offsets().await?;
-    let absent = status.absent_brokers.first().map(|(node, reason)| format!("broker {node}: {reason}"));
-    let moving = status.misses_groups.then(|| "a coordinator has moved".to_owned());
-    if let Some(problem) = status.groups.error.clone().or(absent).or(moving) {
-        return Ok(Err(format!("the import of the groups' offsets: {problem}")));
-    }
-    let is_observed = |group: &str| observed.groups.contains_key(group);
-    let ours =
-        Box::pin(session.cluster.retry(async |cluster| groups::positions(cluster, &is_observed).await))
-            .await?;
-    observed.check_types(&ours)?;
-    let (moved, missing): (Vec<_>, Vec<_>) =
-        observed.unimported(&ours).into_iter().cloned().partition(|name| {
-            status.groups.moved.contains(name) || ours.get(name).is_some_and(|group| group.has_members)
-        });
-    if missing.is_empty() {
-        return Ok(Ok((ours, moved)));
-    }
-    Ok(Err(format!(
-        "the offsets of these groups, which the login of the nodes must be able to describe: {}",
-        some_of(missing)
-    )))
 }
 
 impl Standstill {

@@ -7,18 +7,20 @@
 //! An error before the last step undoes all others. A run that finds the steps of an earlier one repeats the whole proof.
 
 mod cut_over;
+mod offsets;
+mod promoted;
 mod proof;
 mod summary;
 
 use std::time::Duration;
 
-use quorate_metadata::mirror::{MirrorState, NoticeKind};
+use quorate_metadata::mirror::MirrorState;
 
 use self::cut_over::CutOver;
 use super::{
     catch_up,
     comparison::{
-        self, Difference, Stage,
+        self, Stage,
         copies::{self, Omissions},
     },
     create,
@@ -28,7 +30,6 @@ use super::{
     session::Session,
     source,
     status::{MirrorStatus, TopicStatus},
-    subject::Subject,
     wording::{extent, topics_named},
 };
 use crate::cluster::ClusterClient;
@@ -57,6 +58,7 @@ impl Default for Options {
 
 /// Promotes the selected topics, or completes their promotion.
 pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), String> {
+    session.allows_everyone = options.allows_everyone.or(session.allows_everyone);
     let status = session.status().await?;
     let selected = selection::select(&status, &options.topics)?;
     if !selected.iter().any(|topic| topic.state.is_copy()) {
@@ -82,6 +84,8 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
     let mut source = session.open_source(&status).await.map_err(|problem| {
         format!("{problem}; if it is lost, run {}", session.command("failover", &again))
     })?;
+    let earlier = Box::pin(promoted::differences(session, &mut source, &status, &selected)).await?;
+    comparison::require(session, &earlier)?;
     let prepared = Box::pin(prepare(session, &mut source, options)).await;
     let mut cut_over = prepared.map_err(|problem| problem + &hint)?;
     match Box::pin(cut_over.run(session, &mut source)).await {
@@ -108,7 +112,7 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
     }
     cut_over.show(session);
     finish(session, &options.topics).await?;
-    cut_over.show_unmoved(session, &status);
+    comparison::show_unmoved(session, &[earlier, cut_over.unmoved(&status)].concat());
     Ok(())
 }
 
@@ -187,13 +191,10 @@ async fn repeat(
             topic.name
         ));
     }
-    let written = status.notices.iter().filter(|notice| {
-        notice.kind() == NoticeKind::SourceWritten && selection::matches(patterns, &notice.topic)
-    });
-    let differences = Vec::from_iter(
-        written.map(|notice| Difference::new(Subject::Records, &notice.topic, true, notice.text.clone())),
-    );
+    let mut source = session.open_source(status).await?;
+    let mut differences = Box::pin(promoted::differences(session, &mut source, status, topics)).await?;
     comparison::require(session, &differences)?;
+    differences.extend(promoted::others(&source::list_topics(&mut source).await?, status, &[]));
     session.operator.show(&format!("already promoted: {}", extent(topics)));
     summary::show_promoted(session, topics);
     finish(session, patterns).await?;
@@ -226,20 +227,15 @@ async fn prepare<'a>(
         topics = selection::in_states(&status, &options.topics, MirrorState::is_copy);
     }
     let old_fences = Box::pin(OldFences::find(session, source, &topics)).await?;
-    let omissions =
-        Omissions { acls: &old_fences.acls, groups: &[], allows_everyone: options.allows_everyone };
+    let omissions = Omissions { acls: &old_fences.acls, groups: &[] };
     Box::pin(copies::require(session, source, &selection::names(&topics), Stage::Copying, omissions)).await?;
     old_fences.describe().iter().for_each(|line| session.operator.show(line));
-    let plan = confirm(session, source, &topics, options).await?;
-    // The fence would fail the sends of producers, although a consumer prevents the promotion.
-    let wait = session.wait(Some(options.wait_timeout));
-    while !topics.iter().any(TopicStatus::is_being_promoted)
-        && let Some(awaited) = Box::pin(proof::members(source, &status.spec, &topics)).await?
-    {
-        session
-            .pause(wait, &awaited)
-            .await
-            .map_err(|problem| problem + ". Nothing was promoted: the source is not fenced")?;
+    let plan = confirm(session, source, &topics).await?;
+    // The fence would fail the sends of producers, although a group prevents the promotion.
+    if !topics.iter().any(TopicStatus::is_being_promoted) {
+        let wait = session.wait(Some(options.wait_timeout));
+        let awaited = Box::pin(offsets::await_groups(session, source, &topics, wait)).await;
+        awaited.map_err(|problem| problem + ". Nothing was promoted: the source is not fenced")?;
     }
     session.operator.catch_interrupts();
     Ok(CutOver::new(options, plan, old_fences))
@@ -250,9 +246,8 @@ async fn confirm(
     session: &mut Session<'_>,
     source: &mut ClusterClient,
     topics: &[TopicStatus],
-    options: &Options,
 ) -> Result<fence::Plan, String> {
-    let plan = fence::plan(source, topics, options.allows_everyone).await?;
+    let plan = fence::plan(source, topics, session.allows_everyone).await?;
     show_changes(session, &plan.describe());
     if !plan.is_enforced() {
         session

@@ -1,8 +1,11 @@
 //! The state of the source, and the conditions under which the copies lack nothing of it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use quorate_metadata::mirror::{MirrorSpec, MirrorState};
+use quorate_metadata::mirror::MirrorState;
 use quorate_protocol::apis::ApiKey;
 
 use crate::{
@@ -12,7 +15,7 @@ use crate::{
         create,
         reader::{self, Bound},
         selection,
-        session::Session,
+        session::{Session, Wait},
         source::{self, Listing},
         status::{MirrorStatus, TopicStatus},
         wording::{some_of, topics_named},
@@ -20,6 +23,9 @@ use crate::{
     offsets::TopicPartition,
     transactions::{self, OPEN_STATES},
 };
+
+/// A consumer that commits less often does not keep the offsets from standing still behind the fence.
+const COMMIT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The source at one time, as far as it concerns the topics of a promotion.
 #[derive(Clone, Default)]
@@ -36,12 +42,11 @@ pub(super) struct Observation {
 /// Reads the ends last, so that they include the markers of the transactions that were found complete.
 pub(super) async fn observe(
     source: &mut ClusterClient,
-    spec: &MirrorSpec,
     topics: &[TopicStatus],
 ) -> Result<Observation, String> {
     let names = BTreeSet::from_iter(topics.iter().map(|topic| topic.name.as_str()));
     let observed = source.retry(async |source| {
-        let groups = Box::pin(consumers(source, spec, &names)).await?;
+        let groups = Box::pin(consumers(source, topics)).await?;
         let transactions = Box::pin(open_transactions(source, &names)).await?;
         let listing = Listing::from_iter(source.metadata(&topics_request(None)).await?);
         let described = Vec::from_iter(topics.iter().map(|topic| describe(&listing, topic)));
@@ -52,27 +57,44 @@ pub(super) async fn observe(
     Box::pin(observed).await.map_err(source::failed)
 }
 
-/// Names the groups whose members consume `topics` in the source, after "waiting for".
-pub(super) async fn members(
+/// Waits until no group consumes `topics` in the source. One that assigns its partitions itself shows only by its commits.
+pub(super) async fn await_consumers(
+    session: &mut Session<'_>,
     source: &mut ClusterClient,
-    spec: &MirrorSpec,
     topics: &[TopicStatus],
-) -> Result<Option<String>, String> {
-    let names = BTreeSet::from_iter(topics.iter().map(|topic| topic.name.as_str()));
-    let groups = Box::pin(source.retry(async |source| Box::pin(consumers(source, spec, &names)).await)).await;
-    Ok(Observation { groups: groups.map_err(source::failed)?, ..Observation::default() }.members(topics))
+    wait: Wait,
+) -> Result<(), String> {
+    let mut earlier = None::<Observation>;
+    loop {
+        let groups = Box::pin(source.retry(async |source| Box::pin(consumers(source, topics)).await)).await;
+        let now = Observation { groups: groups.map_err(source::failed)?, ..Observation::default() };
+        let has_committed = |(name, group): &(&String, &Position)| {
+            earlier.as_ref().is_some_and(|earlier| {
+                earlier.groups.get(*name).is_none_or(|before| before.offsets != group.offsets)
+            })
+        };
+        let committing = some_of(now.groups.iter().filter(has_committed).map(|(name, _)| name));
+        let committing = (!committing.is_empty())
+            .then(|| format!("the commits of these groups to stop on the source: {committing}"));
+        match now.members(topics).or(committing) {
+            Some(awaited) => session.pause(wait, &awaited).await?,
+            None if earlier.is_some() || now.groups.is_empty() => return Ok(()),
+            None => {}
+        }
+        earlier = Some(now);
+        session.cluster.runtime.clock.sleep(COMMIT_INTERVAL).await;
+    }
 }
 
-/// Returns the groups that move with the topics `names`, with their offsets in those.
+/// Returns the groups that move with `topics`, with their offsets in those.
 async fn consumers(
     source: &mut ClusterClient,
-    spec: &MirrorSpec,
-    names: &BTreeSet<&str>,
+    topics: &[TopicStatus],
 ) -> Result<BTreeMap<String, Position>, AttemptError> {
-    let mut groups = Box::pin(groups::positions(source, &|group| spec.selects_group(group))).await?;
+    let options = BTreeMap::from_iter(topics.iter().map(|topic| (&topic.name, &topic.options)));
+    let mut groups = Box::pin(groups::positions(source, &selection::groups_of(topics))).await?;
     groups.retain(|name, group| {
-        let moves =
-            |topic: &String| names.contains(topic.as_str()) && spec.options(topic).selects_group(name);
+        let moves = |topic: &String| options.get(topic).is_some_and(|options| options.selects_group(name));
         group.offsets.retain(|(topic, _), _| moves(topic));
         !group.offsets.is_empty() || group.assigned.iter().any(moves)
     });

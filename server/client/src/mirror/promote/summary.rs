@@ -1,20 +1,17 @@
 //! The report of a promotion: the ends and the offsets of both clusters.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use quorate_metadata::mirror::MirrorSpec;
-
-use super::proof::Observation;
+use super::{promoted, proof::Observation};
 use crate::{
     cluster::{endpoint, topics_request},
     groups::Position,
     mirror::{
-        comparison::{self, Difference},
+        comparison::Difference,
         offset_tables::{offset_of, show_ends, show_offsets},
         operator::StepResult,
         session::Session,
         status::{MirrorStatus, PartitionStatus, TopicStatus},
-        subject::Subject,
         wording::{counted, extent, short_table, skipped, some_of},
     },
 };
@@ -31,21 +28,9 @@ pub(super) struct Summary {
 }
 
 impl Summary {
-    /// `before` is the status from before the promotion.
-    pub(super) fn show_unmoved(&self, session: &mut Session<'_>, before: &MirrorStatus) {
-        let promoted = BTreeSet::from_iter(
-            self.topics
-                .iter()
-                .chain(before.topics.iter().filter(|topic| topic.state.is_writable()))
-                .map(|topic| &topic.name),
-        );
-        let all = MirrorSpec::new("");
-        let others =
-            self.source.listing.keys().filter(|name| all.selects_topic(name) && !promoted.contains(name));
-        let others = others.map(|name| {
-            Difference::new(Subject::Topics, name, false, "the applications stay on the source".to_owned())
-        });
-        comparison::show_unmoved(session, &Vec::from_iter(self.differences.iter().cloned().chain(others)));
+    /// Returns what has not moved. `before` is the status from before the promotion.
+    pub(super) fn unmoved(&self, before: &MirrorStatus) -> Vec<Difference> {
+        [self.differences.clone(), promoted::others(&self.source.listing, before, &self.topics)].concat()
     }
 
     pub(super) fn show(&self, session: &mut Session<'_>, is_fenced: bool) {

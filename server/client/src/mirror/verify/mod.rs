@@ -58,9 +58,9 @@ pub(super) async fn recent(
     let mut source = session.open_source(status).await?;
     let is_old = source.retry(async |source| {
         let node = source.brokers().await?.pop().unwrap_or_default();
-        Ok(source.broker(node).await?.offered_version(ApiKey::OFFSET_FETCH) < Some(8))
+        Ok(source.broker(node).await?.offered_version(ApiKey::FETCH) < Some(13))
     });
-    // Kafka 2.8 ages tombstones by the times of files, so a missed one causes no halt.
+    // Kafka before 3.1 ages tombstones by the times of files, so a missed one causes no halt.
     let mut whole = match Box::pin(is_old).await.map_err(source::failed)? {
         true => compacted(session.cluster, copies.iter().map(|topic| &topic.name)).await?,
         false => BTreeSet::new(),
@@ -70,12 +70,15 @@ pub(super) async fn recent(
     whole.extend(halted.map(|topic| topic.name.clone()));
     let others = Vec::from_iter(copies.iter().filter(|topic| !whole.contains(&topic.name)).cloned());
     if !others.is_empty() {
-        let (offsets, bytes) = Box::pin(tails(session, &mut source, &others)).await?;
-        session.operator.record(StepResult::Verified { topics: &others, offsets, bytes, is_complete: false });
-        let extent = extent(&others);
-        session.operator.show(&format!(
-            "verified {extent}: the checksums of all batches during the copy, and the last batches now"
-        ));
+        session.operator.record(StepResult::Verified {
+            topics: &others,
+            offsets: 0,
+            bytes: 0,
+            is_complete: false,
+        });
+        session
+            .operator
+            .show(&format!("verified {} during the copy, by the checksum of each batch", extent(&others)));
     }
     if whole.is_empty() { Ok(()) } else { Box::pin(records(session, &Vec::from_iter(whole))).await }
 }
@@ -193,12 +196,12 @@ async fn provable(
     }
 }
 
-/// Compares the last batch of each partition. Returns the number of their offsets and bytes.
+/// Compares the last batch of each partition.
 pub(super) async fn tails(
     session: &mut Session<'_>,
     source: &mut ClusterClient,
     topics: &[TopicStatus],
-) -> Result<(i64, u64), String> {
+) -> Result<(), String> {
     let mut ranges = Vec::new();
     for topic in topics {
         let led = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref());
@@ -209,19 +212,16 @@ pub(super) async fn tails(
         }));
     }
     let mut sides = Sides::open(session, source, &selection::names(topics)).await?;
-    let Comparison { mismatches, offsets, bytes } = Box::pin(sides.compare(session, ranges)).await?;
+    let mismatches = Box::pin(sides.compare(session, ranges)).await?.mismatches;
     let compacted = compacted(session.cluster, mismatches.iter().map(|one| &one.partition.0)).await?;
     let mut real =
         mismatches.iter().filter(|found| !(found.is_same_append && compacted.contains(&found.partition.0)));
-    real.next().map_or(
-        Ok((offsets, bytes)),
-        |Mismatch { partition: (topic, index), offset, text, .. }| {
-            Err(format!(
-                "{topic}-{index} differs at offset {offset}: {text}; run {}",
-                session.command("verify", "")
-            ))
-        },
-    )
+    real.next().map_or(Ok(()), |Mismatch { partition: (topic, index), offset, text, .. }| {
+        Err(format!(
+            "{topic}-{index} differs at offset {offset}: {text}; run {}",
+            session.command("verify", "")
+        ))
+    })
 }
 
 /// Describes the topics of the source that have another id or partition count.

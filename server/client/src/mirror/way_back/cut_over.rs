@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_metadata::mirror::{MirrorSpec, MirrorState};
+use quorate_metadata::mirror::MirrorState;
 
 use super::{
     claim::Claim,
@@ -19,7 +19,9 @@ use crate::{
         Session, Wait,
         offset_tables::{offset_of, show_ends, show_offsets},
         reader::{Bound, Reader},
-        source, stop,
+        source,
+        status::MirrorStatus,
+        stop,
         wording::{some_of, topics_named},
     },
     offsets::Isolation,
@@ -36,7 +38,7 @@ pub(super) async fn run(
     session: &mut Session<'_>,
     copier: &mut Copier,
     claim: &mut Claim,
-    spec: &MirrorSpec,
+    status: &MirrorStatus,
     wait_timeout: Duration,
 ) -> Result<Vec<String>, String> {
     for _ in 0..COPIES_MAX {
@@ -57,7 +59,7 @@ pub(super) async fn run(
     let ends = Box::pin(copy_rest(session, copier, claim, wait)).await?;
     claim.compare(&session.status().await?)?;
     show_ends(session, ends.iter().map(|(partition, end)| (partition.clone(), *end, *end)));
-    Box::pin(commit_offsets(session, copier, spec, &commits, &ends)).await
+    Box::pin(commit_offsets(session, copier, status, &commits, &ends)).await
 }
 
 /// Names something in this cluster that may still change a log or an offset.
@@ -107,7 +109,7 @@ async fn bound(cluster: &mut ClusterClient, topics: &[String], bound: Bound) -> 
 async fn commit_offsets(
     session: &mut Session<'_>,
     copier: &mut Copier,
-    spec: &MirrorSpec,
+    status: &MirrorStatus,
     commits: &BTreeMap<String, Returned>,
     ends: &Offsets,
 ) -> Result<Vec<String>, String> {
@@ -117,7 +119,7 @@ async fn commit_offsets(
         session.check_interrupt()?;
         let examined = copier
             .source
-            .retry(async |source| groups::examine(source, (spec, &listed), &names, (group, ours)).await);
+            .retry(async |source| groups::examine(source, (status, &listed), &names, (group, ours)).await);
         match Box::pin(examined).await.map_err(source::failed)? {
             Verdict::Commit => Box::pin(commit_group(session, copier, (group, ours), ends)).await?,
             Verdict::Leave(warning) | Verdict::Lose(warning) => {

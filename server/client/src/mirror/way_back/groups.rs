@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use quorate_metadata::mirror::MirrorSpec;
 use quorate_protocol::{
     apis::ApiKey,
     bodies::{StrBytes, list_groups_response::ListedGroup, text},
@@ -19,6 +18,7 @@ use super::{
 use crate::{
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
     groups::{self, coordinator, describe_group},
+    mirror::status::MirrorStatus,
     offsets::{Isolation, TopicPartition},
 };
 
@@ -80,11 +80,14 @@ pub(super) async fn consuming(
 /// Looks at a group in the source, whose groups are `listed`.
 pub(super) async fn examine(
     source: &mut ClusterClient,
-    (spec, listed): (&MirrorSpec, &groups::GroupList),
+    (status, listed): (&MirrorStatus, &groups::GroupList),
     topics: &[String],
     (group, ours): (&str, &Returned),
 ) -> Result<Verdict, AttemptError> {
-    let was_mirrored = ours.commits.keys().all(|(topic, _)| spec.options(topic).selects_group(group));
+    let was_mirrored = ours
+        .commits
+        .keys()
+        .all(|(topic, _)| status.topic(topic).is_none_or(|topic| topic.options.selects_group(group)));
     if listed.groups.get(group).is_some_and(|theirs| is_share_group(theirs) != ours.is_share_group) {
         let conflict = format!("group '{group}' is a share group in only one of the clusters");
         return Ok(match was_mirrored {

@@ -80,7 +80,9 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
     let status = session.status().await?;
     let selection = Box::pin(Selection::new(session, &status, &options.topics)).await?;
     if selection.names().is_empty() {
-        return Box::pin(repeat_completed(session, &status, &selection.completed)).await;
+        Box::pin(repeat_completed(session, &status, &selection.completed)).await?;
+        comparison::show_unmoved(session, &selection.staying(&status));
+        return Ok(());
     }
     let mut copier =
         Copier::new(session.open_source(&status).await?, selection.names(), selection.promotion_ends());
@@ -141,7 +143,7 @@ pub async fn abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(),
     if !completed.is_empty() {
         session.operator.warn(&format!(
             "the return of {} is complete. Both clusters will accept writes, and this one lacks what the source has received \
-             since; 'quorate migrate' moves it here",
+             since; without --abort, 'quorate migrate' moves it here",
             topics_named(completed)
         ));
         session.operator.confirm()?;
@@ -188,8 +190,8 @@ async fn transfer(
     // The source may have changed during the confirmation.
     copier.prove(session).await?;
     if !options.follow {
-        let left =
-            Box::pin(cut_over::run(session, copier, claim, &status.spec, options.wait_timeout)).await?;
+        let left = Box::pin(cut_over::run(session, copier, claim, status, options.wait_timeout)).await?;
+        Box::pin(preparation::carry_configs(session, &mut copier.source, claim, &plan.carried.late)).await?;
         // The status has the configs that are about to be restored, which the source's brokers would show only later.
         let status = session.status().await?;
         let read =

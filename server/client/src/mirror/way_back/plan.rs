@@ -16,19 +16,19 @@ use super::{
     group_configs,
     groups::{self, Verdict},
     permissions,
-    selection::{Selection, is_from_source},
+    selection::Selection,
     side::{Offsets, Side},
 };
 use crate::{
     cluster::{AttemptError, ClusterClient},
     mirror::{
         Session,
-        comparison::{self, Comparison, Difference, Stage},
+        comparison::{self, ChangedConfigs, Comparison, Difference, Stage},
+        difference_kind::DifferenceKind,
         fence,
         promote::show_changes,
         source,
         status::MirrorStatus,
-        subject::Subject,
         topic_configs::{self, Configs, Overrides, assignments},
         wording::{counted, some_of, topics_named},
     },
@@ -43,8 +43,8 @@ pub(super) struct Plan {
     pub(super) created: Vec<String>,
     /// The changes of the source, a line each.
     pub(super) changes: Vec<String>,
-    /// The configs that have changed here since the promotion, by topic.
-    pub(super) carried: BTreeMap<String, Overrides>,
+    /// The configs that have changed here since the promotion.
+    pub(super) carried: ChangedConfigs,
     /// The differences that only this cluster's history or the source's release show.
     pub(super) differences: Vec<Difference>,
     /// The groups that keep their offsets in the source.
@@ -100,10 +100,11 @@ impl Plan {
             let fenced = [selection.topics.as_slice(), &selection.completed].concat();
             plan.changes.extend(fence::describe_removal(&fenced));
         }
+        plan.differences.extend(selection.staying(status));
         compared.omit_groups(plan.left_groups.clone());
         let mut differences = [compared.differences(), plan.differences.clone()].concat();
         // No offset is committed before the cut-over.
-        differences.retain(|difference| !options.follow || difference.subject != Subject::Offsets);
+        differences.retain(|difference| !options.follow || difference.kind != DifferenceKind::Offsets);
         comparison::require(session, &differences).map(|()| plan)
     }
 
@@ -119,7 +120,7 @@ impl Plan {
     }
 
     fn find_topics(&mut self, source: &Side<'_>, selection: &Selection) -> Result<(), String> {
-        for topic in selection.topics.iter().filter(|topic| is_from_source(topic)) {
+        for topic in selection.topics.iter().filter(|topic| topic.was_promoted()) {
             let is_same = |found: Id| topic.source_id.is_none_or(|id| id == found);
             if !source.topic(&topic.name).is_some_and(|found| is_same(found.id.0.into())) {
                 let name = &topic.name;
@@ -159,7 +160,8 @@ impl Plan {
                 (Operation::Write, !is_lifted),
                 (
                     Operation::AlterConfigs,
-                    self.carried.contains_key(&name)
+                    self.carried.early.contains_key(&name)
+                        || self.carried.late.contains_key(&name)
                         || configs.get(&name).is_some_and(|configs| !configs::needed(configs).is_empty()),
                 ),
                 (Operation::Alter, !operations.include(Operation::Alter) && growing(copier, &name)),
@@ -186,7 +188,12 @@ impl Plan {
         if !growing.is_empty() {
             self.changes.push(format!("raise the partitions of {growing}"));
         }
-        let carried = self.carried.iter().map(|(topic, changes)| (topic, changes.clone()));
+        let carried = self
+            .carried
+            .early
+            .iter()
+            .chain(&self.carried.late)
+            .map(|(topic, changes)| (topic, changes.clone()));
         self.changes.extend(describe_overrides(carried, ", as in this cluster"));
         self.changes.extend(describe_configs(configs));
         if !self.lifted.is_empty() {
@@ -246,14 +253,15 @@ impl Plan {
                 .is_some_and(|policy| items(policy).contains(&"compact"));
             is_compacted
                 && topic.copied_configs.is_none()
-                && is_from_source(topic)
+                && topic.was_promoted()
                 && behind.contains(&topic.name)
                 && now_ms - topic.promoted_ms > retention_ms
         });
         let text = "an earlier release has promoted it more than delete.retention.ms ago, and kept no tombstones: unless --follow has \
                     returned one in time, the source keeps the old value of its key";
         self.differences.extend(
-            outdated.map(|topic| Difference::new(Subject::Records, &topic.name, true, text.to_owned())),
+            outdated
+                .map(|topic| Difference::new(DifferenceKind::Records, &topic.name, true, text.to_owned())),
         );
         Ok(())
     }
@@ -270,8 +278,7 @@ impl Plan {
             Box::pin(groups::commits(session.cluster, names, Isolation::ReadUncommitted)).await?
         {
             let examined = copier.source.retry(async |source| {
-                let verdict =
-                    groups::examine(source, (&status.spec, &listed), names, (&group, &ours)).await?;
+                let verdict = groups::examine(source, (status, &listed), names, (&group, &ours)).await?;
                 if verdict == Verdict::Commit {
                     permissions::check_group(source, &group).await?;
                 }
@@ -284,12 +291,12 @@ impl Plan {
                     }
                     committed.push(group);
                 }
-                Verdict::Leave(warning) => {
-                    session.operator.warn(&warning);
+                Verdict::Leave(text) => {
+                    self.differences.push(Difference::new(DifferenceKind::Offsets, "", false, text));
                     self.left_groups.push(group);
                 }
                 Verdict::Lose(text) => {
-                    self.differences.push(Difference::new(Subject::Offsets, "", true, text))
+                    self.differences.push(Difference::new(DifferenceKind::Offsets, "", true, text))
                 }
                 Verdict::Blocked(problem) => return Err(problem),
             }

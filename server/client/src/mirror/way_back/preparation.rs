@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use quorate_metadata::{
     configs::keys,
-    mirror::ReturnRecord,
+    mirror::{
+        ReturnRecord,
+        action::{MirrorAction, UpdateTopics},
+    },
     security::{Acl, Operation, WILDCARD_PRINCIPAL},
 };
 
@@ -14,7 +17,6 @@ use super::{
     copy::Copier,
     permissions,
     plan::{self, Plan},
-    selection::is_from_source,
 };
 use crate::{
     acls,
@@ -51,7 +53,7 @@ pub(super) async fn prepare(
 ) -> Result<(), String> {
     Box::pin(create_topics(session, copier, claim, plan)).await?;
     let source = &mut copier.source;
-    Box::pin(carry_configs(session, source, claim, &plan.carried)).await?;
+    Box::pin(carry_configs(session, source, claim, &plan.carried.early)).await?;
     let described = topic_configs::describe(source, &copier.names).await.map_err(source::failed)?;
     let save = |topic: &str, record: &mut ReturnRecord| {
         described
@@ -75,8 +77,8 @@ pub(super) async fn prepare(
     Ok(())
 }
 
-/// Sets the configs that have changed here. One that an interrupted run has overridden gets its value when it is restored.
-async fn carry_configs(
+/// Sets the configs that have changed here. One that the command has overridden for the duration keeps that value.
+pub(super) async fn carry_configs(
     session: &mut Session<'_>,
     source: &mut ClusterClient,
     claim: &mut Claim,
@@ -97,7 +99,15 @@ async fn carry_configs(
     claim.update(session, replace).await?;
     let changes = Vec::from_iter(carried.iter().map(|(topic, changes)| (topic.as_str(), changes)));
     topic_configs::alter(source, &changes).await?;
-    topic_configs::await_applied(source, &changes).await
+    topic_configs::await_applied(source, &changes).await?;
+    // Both clusters have these values now, so later changes are merged against them.
+    let updates = claim.topics.iter_mut().filter_map(|topic| {
+        let (copied, changes) = (topic.copied_configs.as_mut()?, carried.get(&topic.name)?);
+        copied.overrides.extend(changes.clone());
+        Some((topic.id, copied.clone()))
+    });
+    let updates = UpdateTopics::copied_configs(updates);
+    if updates.topics.is_empty() { Ok(()) } else { session.alter(MirrorAction::UpdateTopics(updates)).await }
 }
 
 /// Restores the overrides that this run or an interrupted one has saved.
@@ -185,7 +195,7 @@ async fn create_topics(
     let ends = copier.ends();
     let is_empty =
         |name: &String| ends.range((name.clone(), 0)..=(name.clone(), i32::MAX)).all(|(_, end)| *end == 0);
-    let new = claim.topics.iter().filter(|topic| !is_from_source(topic) && is_empty(&topic.name));
+    let new = claim.topics.iter().filter(|topic| !topic.was_promoted() && is_empty(&topic.name));
     let (new, source) = (Vec::from_iter(new.map(|topic| topic.name.clone())), &mut copier.source);
     let ours = topic_configs::describe(session.cluster, &new).await?;
     for (topic, theirs) in topic_configs::describe(source, &new).await.map_err(source::failed)? {

@@ -12,6 +12,8 @@ use crate::{
     cluster::TopicDescription,
     mirror::{
         Session,
+        comparison::Difference,
+        difference_kind::DifferenceKind,
         status::{self, MirrorStatus, TopicStatus},
         wording::topics_named,
     },
@@ -25,10 +27,12 @@ pub(super) struct Selection {
     pub(super) joining: Vec<TopicDescription>,
     /// At most the removal of their fences remains.
     pub(super) completed: Vec<TopicStatus>,
+    /// The names of the other ordinary topics.
+    ordinary: Vec<String>,
 }
 
 impl Selection {
-    /// Without patterns, selects the topics of the mirror. Warns of those that stay here.
+    /// Without patterns, selects the topics of the mirror. Warns of copies.
     pub(super) async fn new(
         session: &mut Session<'_>,
         status: &MirrorStatus,
@@ -48,7 +52,12 @@ impl Selection {
             status.topics.iter().filter(|topic| patterns.is_empty() || matches_any(patterns, &topic.name));
         let (copies, promoted): (Vec<_>, Vec<_>) = selected.cloned().partition(|topic| topic.state.is_copy());
         let (completed, topics) = promoted.into_iter().partition(is_completed);
-        let selection = Self { topics, joining, completed };
+        let selection = Self {
+            topics,
+            joining,
+            completed,
+            ordinary: staying.into_iter().map(|topic| topic.name).collect(),
+        };
 
         let mut found = selection.names();
         found.extend(selection.completed.iter().map(|topic| topic.name.clone()));
@@ -69,13 +78,30 @@ impl Selection {
             let copies = topics_named(copies.iter().map(|topic| &topic.name));
             session.operator.warn(&format!("not promoted, so there is nothing to return: {copies}"));
         }
-        if !staying.is_empty() {
-            let staying = topics_named(staying.iter().map(|topic| &topic.name));
-            session
-                .operator
-                .warn(&format!("not from the source, and returned only if --topics has a match: {staying}"));
-        }
         Ok(selection)
+    }
+
+    /// Returns the topics whose applications cannot use the source afterwards.
+    pub(super) fn staying(&self, status: &MirrorStatus) -> Vec<Difference> {
+        let returning = self.names();
+        let promoted =
+            status.topics.iter().filter(|topic| topic.state.is_writable()).map(|topic| &topic.name);
+        let fenced =
+            status.leftovers.iter().filter(|(_, leftover)| leftover.fence.denies_write).map(|(name, _)| name);
+        let groups: [(Vec<_>, _); 3] = [
+            (promoted.collect(), "the applications stay here"),
+            (self.ordinary.iter().collect(), "not in the mirror, and returned only if --topics has a match"),
+            (
+                fenced.collect(),
+                "the source keeps a fence, which 'quorate mirror promote --abort --topics' removes",
+            ),
+        ];
+        let all =
+            groups.into_iter().flat_map(|(names, text)| names.into_iter().map(move |name| (name, text)));
+        let others = all.filter(|(name, _)| returning.binary_search(name).is_err());
+        others
+            .map(|(name, text)| Difference::new(DifferenceKind::Topics, name, false, text.to_owned()))
+            .collect()
     }
 
     /// The sorted names of the topics that are copied.
@@ -100,9 +126,4 @@ impl Selection {
 pub(super) fn is_completed(topic: &TopicStatus) -> bool {
     topic.state == MirrorState::Returned
         && topic.return_record.as_ref().is_some_and(|record| record.is_complete)
-}
-
-/// False for a topic that was created in this cluster.
-pub(super) fn is_from_source(topic: &TopicStatus) -> bool {
-    topic.partitions.iter().any(|partition| partition.mirrored.promotion.is_some())
 }

@@ -4,7 +4,7 @@ use clap::ValueEnum;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 #[non_exhaustive]
-pub enum Subject {
+pub enum DifferenceKind {
     /// Topics stay behind
     Topics,
     /// Records stay behind, or deleted keys return
@@ -21,7 +21,7 @@ pub enum Subject {
     Settings,
 }
 
-impl Subject {
+impl DifferenceKind {
     /// Returns its value in `--accept`.
     #[must_use]
     pub fn name(self) -> String {

@@ -1,0 +1,106 @@
+//! The topics that a command names, and that an earlier one has promoted.
+
+use std::collections::BTreeSet;
+
+use quorate_metadata::mirror::{MirrorSpec, MirrorState, NoticeKind};
+
+use crate::{
+    cluster::ClusterClient,
+    mirror::{
+        comparison::Difference,
+        difference_kind::DifferenceKind,
+        reader::{self, Bound},
+        session::Session,
+        source::{self, Listing},
+        status::{MirrorStatus, TopicStatus},
+        wording::some_of,
+    },
+};
+
+/// Returns what the source has of the promoted ones among `topics`, and this cluster lacks.
+pub(super) async fn differences(
+    session: &Session<'_>,
+    source: &mut ClusterClient,
+    status: &MirrorStatus,
+    topics: &[TopicStatus],
+) -> Result<Vec<Difference>, String> {
+    let topics =
+        Vec::from_iter(topics.iter().filter(|topic| topic.state.is_writable() && topic.was_promoted()));
+    if topics.is_empty() {
+        return Ok(Vec::new());
+    }
+    let read = source.retry(async |source| {
+        let described = source.existing_topics(topics.iter().map(|topic| &topic.name)).await?;
+        Ok((reader::offsets(source, &described, Bound::LogEnd).await?, described))
+    });
+    let (ends, described) = Box::pin(read).await.map_err(source::failed)?;
+    let mut differences = Vec::new();
+    for (topic, found) in described.iter().filter_map(|found| Some((status.topic(&found.name)?, found))) {
+        let is_written = found.partitions.iter().any(|partition| {
+            let own = topic
+                .partitions
+                .get(partition.index.unsigned_abs() as usize)
+                .filter(|_| topic.follows(found.id));
+            let promoted_end =
+                own.and_then(|own| own.mirrored.promotion).map_or(0, |promotion| promotion.end);
+            ends.get(&(topic.name.clone(), partition.index)).is_some_and(|end| *end > promoted_end)
+        });
+        // Only the controller tells the records of a return from others.
+        let is_noticed = || {
+            status
+                .notices
+                .iter()
+                .any(|notice| notice.kind() == NoticeKind::SourceWritten && notice.topic == topic.name)
+        };
+        let resync = session.command("resync", "--topics TOPIC");
+        let text = match topic.state {
+            MirrorState::Returning if topic.fence.is_none() => {
+                format!(
+                    "both clusters may accept writes since a return was aborted: {resync} follows the source again"
+                )
+            }
+            MirrorState::Returning if !is_noticed() => continue,
+            _ if !is_written => continue,
+            _ => format!(
+                "the source has records after the promotion: stop its producers; {resync} takes those instead of the ones here"
+            ),
+        };
+        differences.push(Difference::new(DifferenceKind::Records, &topic.name, true, text));
+    }
+    for topic in topics {
+        let mut note = |kind, text| differences.push(Difference::new(kind, &topic.name, false, text));
+        if topic.options.from_ms > 0 {
+            note(DifferenceKind::Records, "the records before --from are only in the source".to_owned());
+        }
+        if !topic.options.selects_group("*") {
+            note(
+                DifferenceKind::Offsets,
+                format!(
+                    "only the groups of --groups have their offsets: [{}]",
+                    some_of(&topic.options.groups)
+                ),
+            );
+        }
+    }
+    Ok(differences)
+}
+
+/// Returns the topics of the source that are neither promoted in `status`, nor among `promoted`.
+pub(super) fn others(listing: &Listing, status: &MirrorStatus, promoted: &[TopicStatus]) -> Vec<Difference> {
+    let earlier = status.topics.iter().filter(|topic| topic.state.is_writable());
+    let moved = BTreeSet::from_iter(
+        promoted.iter().chain(earlier).map(|topic| &topic.name).chain(&status.spec.departed_topics),
+    );
+    let all = MirrorSpec::new("");
+    let others = listing.keys().filter(|name| all.selects_topic(name) && !moved.contains(name));
+    others
+        .map(|name| {
+            Difference::new(
+                DifferenceKind::Topics,
+                name,
+                false,
+                "the applications stay on the source".to_owned(),
+            )
+        })
+        .collect()
+}
