@@ -5,11 +5,11 @@ use std::{sync::Arc, time::Duration};
 use quorate_consensus::runtime::{Rng, Runtime, TaskScope, simulated::SimulatedDisk};
 use quorate_core::client::{
     ClusterClient,
-    mirror::{self, Session, create, failover, promote, resync, way_back},
+    mirror::{self, DifferenceKind, Session, create, failover, promote, resync, way_back},
 };
 use quorate_metadata::mirror::{MirrorSpec, action::MirrorAction};
 
-use super::{Site, Sites};
+use super::{Migration, Site, Sites};
 use crate::{invariants::mirrors::halts, node::Shared};
 
 pub(super) const OPERATOR_MACHINE: &str = "operator";
@@ -40,7 +40,11 @@ struct Terminal {
 }
 
 impl mirror::Operator for Terminal {
-    fn show(&mut self, _: &str) {}
+    fn show(&mut self, line: &str) {
+        if line.starts_with("error") {
+            self.sites.note(line.to_owned());
+        }
+    }
 
     fn warn(&mut self, line: &str) {
         self.sites.note(format!("warning: {line}"));
@@ -50,6 +54,7 @@ impl mirror::Operator for Terminal {
         if fraction.is_none() && text.starts_with("waiting") && self.progress != text {
             text.clone_into(&mut self.progress);
             self.sites.note(text.to_owned());
+            self.sites.lock().observed.stops_consumers |= text.contains("groups to stop on the source");
         }
     }
 
@@ -60,6 +65,7 @@ impl mirror::Operator for Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
+        self.sites.lock().observed.stops_consumers = false;
         self.tasks.kill();
     }
 }
@@ -73,6 +79,11 @@ pub(super) async fn run(shared: &Shared, site: Site, procedure: Procedure) -> Re
     let runtime = Runtime { clock, rng, disk, network: site.network(OPERATOR_MACHINE), tasks };
     let mut cluster = ClusterClient::new(&site.side.bootstrap_servers().join(","), RETRY_TIMEOUT, runtime);
     let session = &mut Session::new(&mut cluster, site.side.other().name(), &mut terminal);
+    // The administrators of both clusters keep changing `min.insync.replicas`, ACLs, the retention and the log start offsets.
+    session.accepted.insert(DifferenceKind::Replication);
+    if matches!(site.sites.migration, Migration::Failback | Migration::Return) {
+        session.accepted.extend([DifferenceKind::Access, DifferenceKind::Configs, DifferenceKind::Records]);
+    }
     match procedure {
         Procedure::Create => {
             let mut changes = create::Changes::default();

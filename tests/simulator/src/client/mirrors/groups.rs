@@ -50,7 +50,7 @@ impl Committer {
             let offset = leader.progress().high_watermark.0 - lag;
             let epochs = leader.with_log(|log, _| log.epochs().entries().to_vec());
             let last = epochs.iter().rfind(|entry| entry.start.0 < offset);
-            let epoch = last.filter(|_| !offsets::is_fenced(&state, side))?.epoch;
+            let epoch = last.filter(|_| !offsets::are_consumers_stopped(&state, side))?.epoch;
             (state.observed.offsets.begin(side, offset), offset, epoch.0)
         };
         let metadata = Some(text(number.to_string()));

@@ -84,7 +84,7 @@ impl Clients {
         }
     }
 
-    /// The members are super users, and leave their group while the cluster is fenced.
+    /// The members are super users, and leave their group while a promotion or a return needs that.
     fn start_share_group(&mut self) {
         let (group, history) = (ShareGroup::moving(), self.history.clone());
         let site = Site { user: User::Administrator, ..self.site.clone() };
@@ -98,8 +98,8 @@ impl Clients {
         }
         shared.tasks.spawn(async move {
             loop {
-                let is_fenced = offsets::is_fenced(&site.sites.lock(), site.side);
-                history.lock().shares.paused = is_fenced.then_some(group.name);
+                let is_stopped = offsets::are_consumers_stopped(&site.sites.lock(), site.side);
+                history.lock().shares.paused = is_stopped.then_some(group.name);
                 site.sites.clock.sleep(Duration::from_millis(100)).await;
             }
         });

@@ -40,7 +40,7 @@ pub(super) fn check_caught_up(state: &mut State, pair: &Pair) -> Result<(), Viol
 /// Compares all partitions of the mirror in `side` after a promotion or a return, before producers continue. Returns false if
 /// a leader is not ready for that.
 pub(crate) fn check_moved(state: &State, side: Side) -> Result<bool, Violation> {
-    let (own, other) = (state.clusters.of(side), state.clusters.of(side.other()));
+    let own = state.clusters.of(side);
     let pairs = pairs(state, side)?;
     for pair in pairs.iter().filter(|pair| !pair.is_lossy && !pair.is_other_lossy) {
         match pair.other.as_ref().filter(|other| is_settled(other)) {
@@ -53,10 +53,10 @@ pub(crate) fn check_moved(state: &State, side: Side) -> Result<bool, Violation> 
         }
     }
     // A dormant partition has no leader to compare.
-    let mut written = state.observed.history.high_watermarks.iter().filter(|(_, end)| end.0 > 0);
-    Ok(written.all(|(id, _)| {
-        let is_moved =
-            own.image.mirrors.topics.contains_key(&id.topic) && other.image.partition(*id).is_none();
+    let mut written =
+        state.observed.history.high_watermarks.iter().filter(|((of, _), end)| *of == side && end.0 > 0);
+    Ok(written.all(|((_, id), _)| {
+        let is_moved = own.image.mirrors.topics.contains_key(&id.topic);
         !is_moved || own.lossy.contains(id) || pairs.iter().any(|pair| pair.id == *id)
     }))
 }

@@ -32,18 +32,18 @@ use crate::{
 /// The name of a topic and an index, which are the same in both clusters.
 pub(super) type Place = (Arc<str>, i32);
 
-/// State of the check.
+/// State of the check. A copy can have the id of its source.
 #[derive(Default)]
 pub(super) struct Observed {
     pub(super) chains: BTreeMap<Place, Chains>,
     cursors: BTreeMap<(NodeId, PartitionId), Cursor>,
     /// Topics that follow their source, also deleted ones.
-    following: BTreeSet<TopicId>,
+    following: BTreeSet<(Side, TopicId)>,
     /// The last leader epoch in which a partition has not followed a source.
-    own_epochs: BTreeMap<PartitionId, LeaderEpoch>,
-    pub(super) high_watermarks: BTreeMap<PartitionId, Offset>,
+    own_epochs: BTreeMap<(Side, PartitionId), LeaderEpoch>,
+    pub(super) high_watermarks: BTreeMap<(Side, PartitionId), Offset>,
     /// Copies whose log has started again beyond their high watermark.
-    pub(super) skipped: BTreeSet<PartitionId>,
+    pub(super) skipped: BTreeSet<(Side, PartitionId)>,
 }
 
 /// All batches that the clusters have written to a partition.
@@ -89,7 +89,7 @@ pub(super) fn follow(State { clusters, observed, .. }: &mut State) -> Result<(),
     let (observed, mut subjects) = (&mut observed.history, Vec::new());
     for side in Side::BOTH {
         let image = &*clusters.of(side).image;
-        observed.follow_image(image);
+        observed.follow_image(side, image);
         for (&node, broker) in &clusters.of(side).brokers {
             let own = broker.image_arc();
             for replica in broker.partitions.all().into_iter().filter(|one| !is_internal(&one.topic)) {
@@ -98,20 +98,22 @@ pub(super) fn follow(State { clusters, observed, .. }: &mut State) -> Result<(),
             }
         }
     }
-    subjects.sort_by_key(|subject| observed.following.contains(&subject.replica.partition.topic));
+    subjects
+        .sort_by_key(|subject| observed.following.contains(&(subject.side, subject.replica.partition.topic)));
     subjects.iter().try_for_each(|subject| observed.follow_replica(subject))
 }
 
 impl Observed {
-    fn follow_image(&mut self, image: &Image) {
+    fn follow_image(&mut self, side: Side, image: &Image) {
         for topic in image.topics.values() {
             if matches!(image.mirrors.state(topic.id), Some(MirrorState::Mirroring | MirrorState::Stopped)) {
-                self.following.insert(topic.id);
+                self.following.insert((side, topic.id));
                 continue;
             }
-            self.following.remove(&topic.id);
+            self.following.remove(&(side, topic.id));
             for (index, partition) in (0..).zip(topic.partitions.iter()) {
-                self.own_epochs.insert(PartitionId { topic: topic.id, index }, partition.leader_epoch);
+                self.own_epochs
+                    .insert((side, PartitionId { topic: topic.id, index }), partition.leader_epoch);
             }
         }
     }
@@ -130,16 +132,16 @@ impl Observed {
         if !is_same || is_truncated || now.log_start >= cursor.end {
             *cursor = Cursor { replica: identity, progress: now, end: now.log_start, last: None };
         }
-        let is_following = self.following.contains(&id.topic);
+        let is_following = self.following.contains(&(subject.side, id.topic));
         let has_led = is_same && last.leads && now.leads && last.leader_epoch == now.leader_epoch;
         ensure!(
             53,
             !(is_following && has_led && is_truncated) || now.log_start >= last.log_end,
             "{name} has dropped copied records without a resync: {last:?}, {now:?}"
         );
-        let high_watermark = self.high_watermarks.entry(id).or_default();
+        let high_watermark = self.high_watermarks.entry((subject.side, id)).or_default();
         if is_following && now.log_start > *high_watermark {
-            self.skipped.insert(id);
+            self.skipped.insert((subject.side, id));
         }
         *high_watermark = now.high_watermark.max(*high_watermark);
 
@@ -153,7 +155,8 @@ impl Observed {
             if let Some(found) = found {
                 chains.check_order(&name, cursor.last, found, is_compacted)?;
             } else {
-                let is_own = !is_following || Some(&header.leader_epoch) <= self.own_epochs.get(&id);
+                let is_own =
+                    !is_following || Some(&header.leader_epoch) <= self.own_epochs.get(&(subject.side, id));
                 // A marker changes what `read_committed` returns.
                 ensure!(
                     55,

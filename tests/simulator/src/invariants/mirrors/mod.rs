@@ -37,6 +37,8 @@ pub(crate) struct Observed {
     pub(crate) producers: producers::Observed,
     /// The target of a planned promotion, from its beginning until the source is written again.
     pub(crate) planned: Option<Side>,
+    /// A promotion waits for the consumers of its source.
+    pub(crate) stops_consumers: bool,
     /// The reasons for which the run has given a cause.
     pub(crate) caused_halts: BTreeSet<HaltReason>,
     pub(crate) events: BTreeSet<String>,
@@ -94,7 +96,8 @@ pub(super) fn exchange(cluster: &mut SimulatedCluster) {
     let Some(site) = &cluster.shared.site else { return };
     let mut state = site.sites.observe();
     state.clusters.of_mut(site.side).lossy.clone_from(cluster.expected.lossy());
-    cluster.expected.permit_skips(state.observed.history.skipped.iter().copied());
+    let skipped = state.observed.history.skipped.iter().filter(|(side, _)| *side == site.side);
+    cluster.expected.permit_skips(skipped.map(|(_, id)| *id));
 }
 
 /// The leader of a partition of a mirror, and that of the same partition in the other cluster.

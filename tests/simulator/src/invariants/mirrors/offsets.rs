@@ -76,8 +76,12 @@ impl Observed {
     }
 }
 
-/// Returns whether a promotion or a return has fenced the producers of a cluster. Its consumers are stopped then.
-pub(crate) fn is_fenced(state: &State, side: Side) -> bool {
+pub(crate) fn are_consumers_stopped(state: &State, side: Side) -> bool {
+    state.observed.stops_consumers || is_fenced(state, side)
+}
+
+/// Returns whether a promotion or a return has fenced the producers of a cluster.
+fn is_fenced(state: &State, side: Side) -> bool {
     let image = &state.clusters.of(side).image;
     let fence = (ORDERS.name, WILDCARD_PRINCIPAL, Operation::Write, PermissionType::Deny);
     let mirrored = image.topic(ORDERS.name).and_then(|topic| image.mirrors.state(topic.id));
@@ -123,7 +127,7 @@ pub(crate) fn check(
         .image
         .partition(id)
         .map_or(Ok(()), |partition| epochs::check_commit(&name, fetched.leader_epoch, partition))?;
-    let end = state.observed.history.high_watermarks.get(&id).copied().unwrap_or_default();
+    let end = state.observed.history.high_watermarks.get(&(side, id)).copied().unwrap_or_default();
     ensure!(58, offset <= end.0, "{name} is {offset}, beyond the high watermark {end}");
     if Side::BOTH.into_iter().any(is_lossy) {
         return Ok(());

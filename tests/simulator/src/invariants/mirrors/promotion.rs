@@ -16,7 +16,8 @@ pub(super) fn check_committed(state: &State) -> Result<(), Violation> {
         for (&topic, mirrored) in &state.clusters.of(side).image.mirrors.topics {
             for (&index, partition) in &mirrored.partitions {
                 let (id, end) = (PartitionId { topic, index }, partition.promotion.map_or(0, |at| at.end));
-                let committed = state.observed.history.high_watermarks.get(&id).copied().unwrap_or_default();
+                let committed =
+                    state.observed.history.high_watermarks.get(&(side, id)).copied().unwrap_or_default();
                 ensure!(
                     56,
                     end <= committed.0,
