@@ -54,8 +54,9 @@ test: ## also real clusters on every backend, conformance, real clients and the 
 	$(MAKE) -j2 deps test-programs
 	$(NEXTEST) --profile main
 
-# Each of these repeats a test of the other tiers with a further backend or further clients.
-LONG = test(/^(matrix::each_client|clients::clients_and_tools_work_on_etcd|group_histories::.*_on_etcd)/) \
+# These repeat a test of the other tiers with a further backend or further clients, or test the simulator itself.
+LONG = binary(planted) \
+	| test(/^(matrix::each_client|clients::clients_and_tools_work_on_etcd|group_histories::.*_on_etcd)/) \
 	| test(/^histories::no_.*_on_(etcd|openraft|the_raftrs_plugin)/) \
 	| test(/^copied_disks::.*_on_(openraft|the_raftrs_plugin)/) \
 	| test(/^transactions::copy_job::.*_on_(a_plugin|etcd|openraft)/) \
@@ -75,7 +76,7 @@ test-all: test ## `make test` and `make test-rest`
 	$(MAKE) test-rest
 
 .PHONY: test-long tiered
-test-long: deps ## repeats long tests on the further backends, and runs every feature with every installed client
+test-long: deps ## repeats long tests on the further backends, runs every feature with every installed client, and finds the planted bugs
 	$(NEXTEST) --filterset '$(LONG)'
 
 tiered: test-programs ## tiered storage on an S3 server, and compared with Apache Kafka; needs micromamba
