@@ -36,6 +36,7 @@ fn an_unclean_election_halts_the_partition() {
     source.produce("events", "a");
     kafka.kill(3);
     source.produce("events", "only-in-the-copy");
+    target.quorate("mirror create source --replication-factor 1");
     catch_up(&target);
     // Node 2 is needed as a voter, and returns without its replica.
     kafka.kill(1);
@@ -150,8 +151,9 @@ fn a_producer_that_passes_the_fence_prevents_the_promotion() {
     let (cluster, target) = start_target(1, &source);
     source.quorate("topic create events --partitions 1");
     source.produce("events", "first");
+    target.quorate("mirror create source --accept access");
     catch_up(&target);
-    let mut promote = target.command("mirror promote source --yes --wait-timeout 8s");
+    let mut promote = target.command("mirror promote source --yes --accept access --wait-timeout 8s");
     let mut promote = Process::start(&mut promote, cluster.directory().join("promote"));
     while promote.has_succeeded().is_none() {
         source.produce("events", "more");
@@ -163,7 +165,7 @@ fn a_producer_that_passes_the_fence_prevents_the_promotion() {
         promote.stderr()
     );
     assert!(!source.quorate("acl list").contains("events"), "the fence remains");
-    target.quorate("mirror promote source --yes");
+    target.quorate("mirror promote source --yes --accept access");
     assert_eq!(target.values("events"), source.values("events"));
 }
 
@@ -174,6 +176,7 @@ fn the_copy_continues_after_a_recovery_of_the_source() {
     let (_cluster, target) = start_target(1, &source);
     source.quorate("topic create events --partitions 1");
     source.produce("events", "a");
+    target.quorate("mirror create source --replication-factor 1");
     catch_up(&target);
     primary.node(1).terminate();
     for id in [2, 3] {

@@ -70,19 +70,20 @@ fn assert_same_bytes(source: &Path, cluster: &mut Cluster) {
     }
 }
 
-fn round_trip(mut brokers: Brokers) {
+/// `accept` has the flag for the differences between both clusters.
+fn round_trip(mut brokers: Brokers, accept: &str) {
     let source = Side::open(brokers.bootstrap());
     let (mut cluster, target) = start_target(3, &source);
     let mut applications = Applications::prepare(&source);
     applications.start(&source);
-    target.quorate("mirror check source");
-    target.quorate("mirror create source");
+    target.quorate(&format!("mirror check source{accept}"));
+    target.quorate(&format!("mirror create source{accept}"));
     kill_a_leader_on_each_side(&mut brokers, &mut cluster, &mut applications);
-    target.quorate("mirror verify source");
+    target.quorate(&format!("mirror verify source{accept}"));
     target.assert_refused("produce orders --value early", "promote");
     applications.stop();
 
-    interrupt_until_done(&target, "migrate source --yes");
+    interrupt_until_done(&target, &format!("migrate source --yes{accept}"));
     target.assert_same_records(&source);
     let data = match &mut brokers {
         Brokers::Kafka(kafka) => kafka.data(2.min(kafka.pids().len()).try_into().unwrap()),
@@ -101,7 +102,7 @@ fn round_trip(mut brokers: Brokers) {
     applications.start(&source);
     applications.stop();
 
-    target.quorate("migrate source --yes");
+    target.quorate(&format!("migrate source --yes{accept}"));
     target.assert_same_records(&source);
     applications.start(&target);
     applications.stop();
@@ -111,20 +112,20 @@ fn round_trip(mut brokers: Brokers) {
 
 #[test]
 fn applications_move_from_kafka_2_8_and_back() {
-    round_trip(Brokers::Kafka(start_kafka(Release::V2_8, 1, AUTHORIZER)));
+    round_trip(Brokers::Kafka(start_kafka(Release::V2_8, 1, AUTHORIZER)), "");
 }
 
 #[test]
 fn applications_move_from_kafka_3_9_without_an_authorizer_and_back() {
-    round_trip(Brokers::Kafka(start_kafka(Release::V3_9, 1, "")));
+    round_trip(Brokers::Kafka(start_kafka(Release::V3_9, 1, "")), "");
 }
 
 #[test]
 fn applications_move_from_kafka_4_4_and_back() {
-    round_trip(Brokers::Kafka(start_kafka(Release::V4_4, 3, SUPER_USER)));
+    round_trip(Brokers::Kafka(start_kafka(Release::V4_4, 3, SUPER_USER)), " --accept access");
 }
 
 #[test]
 fn applications_move_from_quorate_and_back() {
-    round_trip(Brokers::Quorate(start(prepare_target(3, ""))));
+    round_trip(Brokers::Quorate(start(prepare_target(3, ""))), "");
 }
