@@ -36,7 +36,7 @@ def document(source: Path) -> Crates:
         "RUSTDOC": str(WRAPPER),
         "RUSTDOCFLAGS": " ".join(FLAGS),
     }
-    command = [CARGO, "doc", "--locked", "--workspace", "--no-deps", "--lib", "--target-dir", str(output)]
+    command = [CARGO, "doc", "--locked", "--workspace", "--no-deps", "--target-dir", str(output)]
     subprocess.run(command, cwd=source, env=environment, check=True)
     return Crates(output / "doc" / f"{crate}.json" for crate in crates)
 
