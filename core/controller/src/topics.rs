@@ -216,11 +216,11 @@ impl TopicPlanner<'_> {
         Ok((PlannedTopic { id, partitions: assignments.len(), replication_factor, configs }, command))
     }
 
-    /// Returns the effective value of a broker config.
     pub(super) fn default_replication_factor(&self) -> usize {
         self.settings().replication_factor
     }
 
+    /// Returns the effective value of a broker config.
     fn settings(&self) -> TopicSettings {
         let values = Values::of_broker(self.image, self.node, self.file).trimmed();
         TopicSettings {

@@ -10,7 +10,7 @@ use crate::{
     config::ClientConfig,
 };
 
-/// Where the operator's access is optional, an unreachable source must not delay the result.
+/// For commands that do not need the operator's access: an unreachable source must not delay their result.
 pub(super) const BRIEF_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// All topics of the source that the operator may describe.

@@ -61,7 +61,7 @@ pub(super) struct Comparison {
 /// Overrides for the source's topics, by their names.
 #[derive(Debug, Default)]
 pub(super) struct ChangedConfigs {
-    /// The values without which the source would delete or refuse returned records.
+    /// The values without which the source would delete returned records.
     pub(super) early: BTreeMap<String, Overrides>,
     /// The others, which an aborted return must not leave behind.
     pub(super) late: BTreeMap<String, Overrides>,
