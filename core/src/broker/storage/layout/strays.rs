@@ -25,6 +25,8 @@ const TOPIC_NAME_BYTES_MAX: u64 = 256;
 
 /// The file with the log start offset, which the checkpoints lose when a directory becomes a stray.
 const LOG_START: &str = "log-start-offset";
+/// A file of its own, because earlier releases parse all of [`LOG_START`] as a number.
+const LOG_START_CHECKSUM: &str = "log-start-offset.crc";
 
 /// The paths of the strays by partition, so that the placement of a replica needs no access to the disk.
 #[derive(Default)]
@@ -102,16 +104,16 @@ pub(crate) fn read_topic_name(disk: &dyn Disk, stray: &Path, start: &str) -> Opt
 /// Stores the log start offset in `dir`, so that an adoption returns no record that DeleteRecords has removed.
 pub(crate) fn keep_log_start(disk: &dyn Disk, dir: &Path, start: Offset) -> io::Result<()> {
     let offset = start.0.to_string();
-    replace_file(disk, &dir.join(LOG_START), format!("{offset} {}", checksum(&offset)).as_bytes())
+    replace_file(disk, &dir.join(LOG_START_CHECKSUM), checksum(&offset).as_bytes())?;
+    replace_file(disk, &dir.join(LOG_START), offset.as_bytes())
 }
 
 /// Reads the offset that [`keep_log_start`] has stored, unless it is damaged. Earlier releases wrote no checksum.
 pub(crate) fn read_log_start(disk: &dyn Disk, dir: &Path) -> Option<Offset> {
     let bytes = read_file(disk, &dir.join(LOG_START), 32).ok()?;
     let text = str::from_utf8(&bytes).ok()?;
-    let offset =
-        text.split_once(' ').map_or(Some(text), |(offset, sum)| (sum == checksum(offset)).then_some(offset));
-    offset?.parse().ok().map(Offset)
+    let stored = read_file(disk, &dir.join(LOG_START_CHECKSUM), 32).ok();
+    text.parse().ok().filter(|_| stored.is_none_or(|sum| sum == checksum(text).as_bytes())).map(Offset)
 }
 
 #[cfg(test)]
@@ -122,13 +124,13 @@ mod tests {
     #[test]
     fn a_log_start_with_a_wrong_digit_is_not_used() {
         let (disk, dir) = (SimulatedDisk::new(Clock::system(), Rng::seeded(1)), Path::new("/"));
+        let path = dir.join(LOG_START);
+        replace_file(&disk, &path, b"100").unwrap();
+        assert_eq!(read_log_start(&disk, dir), Some(Offset(100)), "the file of an earlier release");
         keep_log_start(&disk, dir, Offset(150)).unwrap();
-        let stored = String::from_utf8(read_file(&disk, &dir.join(LOG_START), 32).unwrap()).unwrap();
-        for (content, start) in
-            [(&*stored, Some(150)), (&stored.replacen('1', "9", 1), None), ("150", Some(150))]
-        {
-            replace_file(&disk, &dir.join(LOG_START), content.as_bytes()).unwrap();
-            assert_eq!(read_log_start(&disk, dir), start.map(Offset), "{content}");
-        }
+        assert_eq!(read_file(&disk, &path, 32).unwrap(), b"150", "an earlier release reads it");
+        assert_eq!(read_log_start(&disk, dir), Some(Offset(150)));
+        replace_file(&disk, &path, b"950").unwrap();
+        assert_eq!(read_log_start(&disk, dir), None);
     }
 }
