@@ -78,9 +78,19 @@ final class ShareMember {
         }));
     }
 
+    /** Renewals get their own commit: client 4.4 stalls if the last broker that responds to a commit with renewals has got none. */
     private void acknowledge(ConsumerRecords<String, String> records) {
         Map<ConsumerRecord<String, String>, AcknowledgeType> types = new LinkedHashMap<>();
-        records.forEach(record -> types.put(record, type(record)));
+        Map<ConsumerRecord<String, String>, AcknowledgeType> renewals = new LinkedHashMap<>();
+        for (var record : records) {
+            AcknowledgeType type = type(record);
+            (type == AcknowledgeType.RENEW ? renewals : types).put(record, type);
+        }
+        commit(types);
+        commit(renewals);
+    }
+
+    private void commit(Map<ConsumerRecord<String, String>, AcknowledgeType> types) {
         types.forEach(consumer::acknowledge);
         Set<Integer> confirmed = new HashSet<>();
         consumer.commitSync().forEach((partition, error) ->
