@@ -57,8 +57,8 @@ pub(super) async fn check(clusters: &Clusters<'_>, findings: &mut Findings) {
         starts.extend(offsets(clusters, &partitions, query, findings).await);
     }
     let mut reads = Vec::new();
-    for partition in &partitions {
-        // At the end, a fetch only checks the permission.
+    // At the end, a fetch only checks the permission, which all partitions of a topic share.
+    for partition in partitions.iter().filter(|(name, index)| *index == 0 || !clusters.has_copy(name)) {
         let start = starts.get(partition).filter(|start| start.0 >= 0 && !clusters.has_copy(&partition.0));
         reads.extend(start.or(ends.get(partition)).map(|offset| (partition, *offset)));
     }
