@@ -51,6 +51,11 @@ impl SourceMetadata {
         self.topics.get(topic)?.partitions.get(usize::try_from(index).ok()?)
     }
 
+    /// Ignores the controller, for which Kafka with KRaft names a random broker in each response.
+    pub(crate) fn has_leaders_of(&self, other: &Self) -> bool {
+        self.brokers == other.brokers && self.topics == other.topics
+    }
+
     /// Returns a request that creates no topic.
     pub(super) fn request(names: Option<&[String]>) -> MetadataRequest {
         let topic = |name: &String| MetadataRequestTopic::default().with_name(Some(topic_name(name)));

@@ -143,7 +143,7 @@ impl Importer {
         }
         let metadata = source_groups::describe(&self.source).await?;
         let mut listing = Listing::read(&self.source, &metadata, spec).await;
-        if import.is_requested && source_groups::describe(&self.source).await? != metadata {
+        if import.is_requested && !source_groups::describe(&self.source).await?.has_leaders_of(&metadata) {
             listing
                 .error
                 .get_or_insert_with(|| "coordinators of the source have moved during the import".to_owned());
