@@ -12,13 +12,16 @@ use quorate_metadata::{
 };
 use quorate_protocol::bodies::create_acls_request::AclCreation;
 
-use super::topics::open_patterns;
+use super::{
+    revocation::{Dependents, Revocation},
+    topics::open_patterns,
+};
 use crate::acls::acl;
 
 /// The ACLs or quota entities of one entry. Each has at most 3 KiB.
 const ITEMS_PER_ENTRY: usize = 250;
 /// No login results in this principal.
-const NO_PRINCIPAL: &str = "Unsupported:acl";
+pub(super) const NO_PRINCIPAL: &str = "Unsupported:acl";
 
 /// Returns whether a mirror copies ACLs and quotas now. That ends when it has no copy and adds none.
 #[must_use]
@@ -29,12 +32,24 @@ pub fn copies_access(image: &Image, mirror: &Mirror) -> bool {
             || open_patterns(image, &mirror.spec).next().is_some())
 }
 
-/// Returns the changes that follow from `listed`, all ACLs of the source. `image` is from before the listing. A change may be
-/// applied only after the earlier ones, so that no ALLOW is ever without its DENY.
+/// As [`plan_acls_for`], in a cluster that denies by default and without the topics of the source.
 #[must_use]
 pub fn plan_acls(image: &Image, mirror: &Mirror, listed: &[AclCreation]) -> (Vec<MirrorChange>, Vec<Notice>) {
+    plan_acls_for((image, false), mirror, listed, &BTreeSet::new())
+}
+
+/// Returns the changes that follow from `listed`, all ACLs of the source. `image` is from before the listing. A change may be
+/// applied only after the earlier ones, so that no ALLOW is ever without its DENY. `originals` has the topics of the source
+/// that a copy follows, or is about to.
+#[must_use]
+pub fn plan_acls_for(
+    (image, allows_everyone): (&Image, bool),
+    mirror: &Mirror,
+    listed: &[AclCreation],
+    originals: &BTreeSet<&str>,
+) -> (Vec<MirrorChange>, Vec<Notice>) {
     let scope = Scope::of(image, mirror);
-    let (mut wanted, mut of_promoted, mut notices) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    let (mut wanted, mut others, mut notices) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for entry in listed {
         let (copied, error) = match acl(entry) {
             Ok(acl) => (Some(acl), None),
@@ -42,7 +57,7 @@ pub fn plan_acls(image: &Image, mirror: &Mirror, listed: &[AclCreation]) -> (Vec
         };
         let Some(copied) = copied.filter(|acl| !scope.is_fence(acl)) else { continue };
         if !scope.includes(&copied) {
-            of_promoted.extend(scope.concerns_promoted(&copied).then_some(copied));
+            others.insert(copied);
             continue;
         }
         let text = error.map(|error| format!("an ACL of the source is replaced by '{copied}': {error}"));
@@ -53,15 +68,24 @@ pub fn plan_acls(image: &Image, mirror: &Mirror, listed: &[AclCreation]) -> (Vec
     let mut created: Vec<&Acl> = wanted.iter().filter(is_missing).collect();
     // An ACL with a prefix reaches promoted topics too, whose own ACLs no longer follow the source.
     let limits_created = |deny: &&Acl| created.iter().any(|allow| overrides(deny, allow));
-    created.extend(Vec::from_iter(of_promoted.iter().filter(is_missing).filter(limits_created)));
+    let of_promoted = others.iter().filter(|acl| matching(&scope.promoted, acl).next().is_some());
+    created.extend(Vec::from_iter(of_promoted.filter(is_missing).filter(limits_created)));
     created.sort_by_key(|acl| acl.permission != PermissionType::Deny);
-    let mut deleted: Vec<&Acl> =
-        mirror.acls.iter().filter(|acl| !wanted.contains(*acl) && scope.includes(acl)).collect();
-    let is_outdated = |acl: &&Acl| !scope.includes(acl) && !of_promoted.contains(*acl);
-    let outdated: Vec<&Acl> = mirror.acls.iter().filter(is_outdated).collect();
-    deleted.retain(|deny| !outdated.iter().any(|allow| overrides(deny, allow)));
-    deleted.retain(|acl| !scope.is_in_use(acl));
-    deleted.sort_by_key(|acl| acl.permission == PermissionType::Deny);
+    let revoked = mirror.acls.iter().filter(|acl| !wanted.contains(*acl) && !others.contains(*acl));
+    let dependents = Dependents::of(image, mirror, &scope.copies | originals);
+    let Revocation { mut deleted, narrowed, kept } = dependents.revoke(revoked, &|acl| scope.includes(acl));
+    created.extend(narrowed.iter().filter(is_missing));
+    let closing =
+        if allows_everyone { dependents.closing(&created, &deleted, originals) } else { BTreeSet::new() };
+    deleted.retain(|acl| !closing.contains(*acl));
+    created.extend(closing.iter().filter(is_missing));
+    notices.extend(kept.into_iter().chain(&narrowed).map(|acl| {
+        let text = format!(
+            "the source no longer has the ACL '{acl}', which stays for the applications that have moved: remove it here, or add \
+             it again to keep it"
+        );
+        Notice::new(NoticeKind::Access, "", text)
+    }));
     let list = |acls: &[&Acl]| acls.iter().copied().collect::<AclList>();
     let change = |created, deleted| MirrorChange::access(mirror.fence_changes, created, deleted, Vec::new());
     let creations = created.chunks(ITEMS_PER_ENTRY).map(|acls| change(list(acls), AclList::default()));
@@ -84,7 +108,7 @@ pub fn withhold_cluster_acls(
             && !image.security.acls.contains(&acl)
     };
     let of_cluster = Vec::from_iter(listed.iter().filter(|entry| is_of_cluster(entry)));
-    let mut stored = of_cluster.iter().filter_map(|entry| acl(entry).ok().or_else(|| substitute(entry)));
+    let mut stored = of_cluster.iter().filter_map(|entry| storable(entry));
     let is_open = || {
         allows_everyone && !image.security.acls.iter().any(|acl| acl.resource_type == ResourceType::Cluster)
     };
@@ -104,35 +128,13 @@ pub fn withhold_cluster_acls(
     Some(Notice::new(NoticeKind::Access, "", text))
 }
 
-/// Returns those of the topics `names` that everyone could read here, and that ACLs in `listed` protect in the source. With `None`
-/// those are unknown.
-#[must_use]
-pub fn exposed_topics<'a>(
-    image: &Image,
-    allows_everyone: bool,
-    listed: Option<&[AclCreation]>,
-    mut names: Vec<&'a str>,
-) -> Vec<&'a str> {
-    let of_topics = |acl: &Acl| acl.resource_type == ResourceType::Topic;
-    let own = Vec::from_iter(image.security.acls.iter().filter(|acl| of_topics(acl)));
-    names.retain(|name| allows_everyone && !own.iter().any(|acl| acl.matches_name(name)));
-    let Some(listed) = listed.filter(|_| !names.is_empty()) else { return names };
-    let listed = Vec::from_iter(
-        listed.iter().filter_map(|entry| acl(entry).ok().or_else(|| substitute(entry))).filter(of_topics),
-    );
-    names.retain(|name| {
-        let acls = Vec::from_iter(listed.iter().filter(|acl| acl.matches_name(name)));
-        let mut reads = acls.iter().filter(|acl| [Operation::All, Operation::Read].contains(&acl.operation));
-        let is_for_all = |acl: &&&Acl| acl.principal == WILDCARD_PRINCIPAL && acl.host.as_str() == WILDCARD;
-        !acls.is_empty()
-            && (reads.clone().any(|acl| acl.permission == PermissionType::Deny)
-                || !reads.any(|acl| is_for_all(&acl)))
-    });
-    names
+/// Returns an ACL of the source, or its [`substitute`].
+pub(super) fn storable(entry: &AclCreation) -> Option<Acl> {
+    acl(entry).ok().or_else(|| substitute(entry))
 }
 
 /// Returns whether a DENY and an ALLOW have a principal and a resource in common.
-fn overrides(deny: &Acl, allow: &Acl) -> bool {
+pub(super) fn overrides(deny: &Acl, allow: &Acl) -> bool {
     let is_for_all = |acl: &Acl| acl.principal == WILDCARD_PRINCIPAL;
     (deny.permission, allow.permission) == (PermissionType::Deny, PermissionType::Allow)
         && deny.resource_type == allow.resource_type
@@ -172,6 +174,12 @@ fn substitute(entry: &AclCreation) -> Option<Acl> {
     })
 }
 
+/// Returns those of the topics `names` to which an ACL applies.
+pub(super) fn matching<'a>(names: &'a BTreeSet<&'a str>, acl: &'a Acl) -> impl Iterator<Item = &'a str> {
+    let candidates = names.range(acl.prefix().unwrap_or(&acl.name)..).copied();
+    candidates.take_while(|name| acl.resource_type == ResourceType::Topic && acl.matches_name(name))
+}
+
 /// The resources whose ACLs a mirror copies.
 struct Scope<'a> {
     image: &'a Image,
@@ -179,8 +187,6 @@ struct Scope<'a> {
     /// The names of the topics that are not promoted.
     copies: BTreeSet<&'a str>,
     promoted: BTreeSet<&'a str>,
-    /// The names of the topics that applications use here, also if they have left the mirror.
-    moved: BTreeSet<&'a str>,
     patterns: Vec<&'a str>,
 }
 
@@ -190,16 +196,9 @@ impl<'a> Scope<'a> {
         let copies = topics.filter(|(_, topic)| topic.state().is_copy() && !topic.may_be_promoted());
         let promoted =
             image.mirrors.topics_of(&mirror.spec.name).filter(|(_, topic)| !topic.state().is_copy());
-        let writable =
-            image.mirrors.topics_of(&mirror.spec.name).filter(|(_, topic)| topic.state().is_writable());
-        let departed = mirror.spec.departed_topics.iter().filter_map(|name| image.topic(name));
         Self {
             image,
             mirror,
-            moved: writable
-                .filter_map(|(id, _)| Some(&*image.topics.get(&id)?.name))
-                .chain(departed.map(|topic| &*topic.name))
-                .collect(),
             promoted: promoted.filter_map(|(id, _)| Some(&*image.topics.get(&id)?.name)).collect(),
             patterns: open_patterns(image, &mirror.spec).collect(),
             copies: copies.filter_map(|(id, _)| Some(&*image.topics.get(&id)?.name)).collect(),
@@ -219,27 +218,9 @@ impl<'a> Scope<'a> {
                     Some((start, _)) => start.starts_with(prefix) || prefix.starts_with(start),
                     None => pattern.starts_with(prefix),
                 };
-                self.copies.range(prefix..).next().is_some_and(|copy| copy.starts_with(prefix))
-                    || self.patterns.iter().any(may_match)
+                matching(&self.copies, acl).next().is_some() || self.patterns.iter().any(may_match)
             }
         }
-    }
-
-    /// Returns whether applications that have moved here may depend on an ACL, while its owners tidy up the source.
-    fn is_in_use(&self, acl: &Acl) -> bool {
-        let first = self.moved.range(acl.prefix().unwrap_or(&acl.name)..).next();
-        if acl.resource_type == ResourceType::Topic {
-            first.is_some_and(|name| acl.matches_name(name))
-        } else {
-            !self.moved.is_empty()
-        }
-    }
-
-    fn concerns_promoted(&self, acl: &Acl) -> bool {
-        self.promoted
-            .range(acl.prefix().unwrap_or(&acl.name)..)
-            .next()
-            .is_some_and(|name| acl.matches_name(name))
     }
 
     fn is_fence(&self, acl: &Acl) -> bool {

@@ -2,11 +2,14 @@
 
 mod access;
 mod configs;
+mod exposure;
+mod revocation;
 mod topics;
 
 #[cfg(test)]
 mod plans_test;
 
-pub use access::{copies_access, exposed_topics, plan_acls, plan_quotas, withhold_cluster_acls};
+pub use access::{copies_access, plan_acls, plan_acls_for, plan_quotas, withhold_cluster_acls};
 pub use configs::{copied_configs, tiering_configs, tiering_configs_if};
+pub use exposure::exposed_topics;
 pub use topics::{SourceTopic, TopicPlan, conflict, plan_copy, plan_update, replication_factor};

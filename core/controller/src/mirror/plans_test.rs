@@ -240,28 +240,66 @@ fn a_topic_is_exposed_if_only_the_source_limits_its_readers() {
         acl(PermissionType::Allow, Operation::Write, "closed"),
     ];
     listed.extend(PermissionType::VALUES.map(|kind| acl(kind, Operation::Read, "denied")));
-    let exposed = |allows_everyone, listed| {
-        exposed_topics(&mirrored().image, allows_everyone, listed, vec!["closed", "denied", "open", "plain"])
+    let (mut metadata, mut spec) = (mirrored(), MirrorSpec::new(MIRROR));
+    let exposed = |metadata: &TestMetadata, spec: &MirrorSpec, allows_everyone, is_listed: bool| {
+        let names = vec!["closed", "denied", "open", "plain"];
+        exposed_topics((&metadata.image, allows_everyone), spec, is_listed.then_some(&listed[..]), names)
+            .join(" ")
     };
-    assert_eq!(exposed(true, Some(&listed)), ["closed", "denied"]);
-    assert_eq!([exposed(true, None).len(), exposed(false, None).len()], [4, 0]);
+    assert_eq!(exposed(&metadata, &spec, Some(true), true), "closed denied");
+    assert_eq!(exposed(&metadata, &spec, Some(true), false), "closed denied open plain");
+    assert_eq!(exposed(&metadata, &spec, Some(false), false), "");
+    copy(&mut metadata, &[acl(PermissionType::Deny, Operation::Read, "*")]);
+    assert_eq!(exposed(&metadata, &spec, None, true), "closed denied", "no authorizer enforces the DENY");
+    copy(&mut metadata, &[acl(PermissionType::Allow, Operation::All, "*").with_principal(text("User:eve"))]);
+    assert_eq!(exposed(&metadata, &spec, Some(false), true), "closed denied");
+    (spec.exposed_topics, spec.source_allows_everyone) = (vec!["c*".into()], Some(false));
+    assert_eq!(exposed(&metadata, &spec, Some(false), true), "denied plain");
+}
+
+fn promote(metadata: &mut TestMetadata, name: &str) {
+    metadata.finalize_mirror_version();
+    for state in [MirrorState::Stopped, MirrorState::Promoted] {
+        metadata.set_mirror_state(name, state, 0).unwrap();
+    }
 }
 
 #[test]
-fn an_acl_that_a_promoted_topic_depends_on_outlasts_its_original() {
+fn a_revoked_grant_stays_only_as_far_as_a_moved_application_had_it_at_the_promotion() {
+    let grant = |user: &str, operation, kind: ResourceType, name: &str| {
+        acl(PermissionType::Allow, operation, name)
+            .with_resource_type(kind.code())
+            .with_principal(text(format!("User:{user}")))
+    };
+    let mut listed = vec![
+        grant("app", Operation::Read, ResourceType::Topic, "*"),
+        grant("app", Operation::Read, ResourceType::Group, "g"),
+        grant("app", Operation::Alter, ResourceType::Cluster, "kafka-cluster"),
+        grant("other", Operation::Read, ResourceType::Topic, "a2"),
+        grant("other", Operation::Read, ResourceType::Group, "h"),
+    ];
     let mut metadata = mirrored();
-    let of_group =
-        acl(PermissionType::Allow, Operation::Read, "g").with_resource_type(ResourceType::Group.code());
-    copy(
-        &mut metadata,
-        &[
-            acl(PermissionType::Allow, Operation::Read, "*"),
-            acl(PermissionType::Allow, Operation::Read, "a"),
-            of_group,
-        ],
-    );
+    metadata.create_copy("a2", &[&[1]], &[]);
+    copy(&mut metadata, &listed);
+    promote(&mut metadata, "a");
+    listed.push(grant("later", Operation::Read, ResourceType::Topic, "*"));
+    copy(&mut metadata, &listed);
     copy(&mut metadata, &[]);
-    assert_eq!(stored(&metadata), ["* User:*", "g User:*"]);
+    assert_eq!(stored(&metadata), ["a User:app", "al User:app", "ap User:app", "g User:app"]);
+    let (changes, notices) = plan_acls(&metadata.image, &metadata.image.mirrors.mirrors[MIRROR], &[]);
+    assert_eq!((changes.len(), notices.len()), (0, 4));
+}
+
+#[test]
+fn the_last_acl_of_a_copy_is_removed_only_if_its_original_is_open() {
+    let mut metadata = mirrored();
+    copy(&mut metadata, &[acl(PermissionType::Allow, Operation::Write, "a")]);
+    for (originals, expected) in [(None, "a Unsupported:acl"), (None, "a Unsupported:acl"), (Some("a"), "")] {
+        let (image, originals) = (&metadata.image, originals.into_iter().collect());
+        let (changes, _) = plan_acls_for((image, true), &image.mirrors.mirrors[MIRROR], &[], &originals);
+        changes.into_iter().for_each(|change| drop(metadata.alter_mirror(change).unwrap()));
+        assert_eq!(stored(&metadata).concat(), expected);
+    }
 }
 
 #[test]
@@ -299,9 +337,7 @@ fn fences_and_the_acls_of_other_topics_are_left_alone() {
     );
     copy(&mut metadata, &listed);
     assert_eq!(stored(&metadata), ["* User:*", "a User:*", "a- User:*", "an User:*"]);
-    for state in [MirrorState::Stopped, MirrorState::Promoted] {
-        metadata.set_mirror_state("a", state, 0).unwrap();
-    }
+    promote(&mut metadata, "a");
     copy(&mut metadata, &[]);
     assert_eq!(stored(&metadata), ["* User:*", "a User:*"], "both apply to the promoted topic");
     let is_copying =
@@ -327,9 +363,7 @@ fn a_wildcard_does_not_open_a_promoted_topic_that_the_source_denies() {
         };
         let mut metadata = mirrored();
         copy(&mut metadata, &listing(before));
-        for state in [MirrorState::Stopped, MirrorState::Promoted] {
-            metadata.set_mirror_state("a", state, 0).unwrap();
-        }
+        promote(&mut metadata, "a");
         copy(&mut metadata, &listing(after));
         assert_eq!(stored(&metadata), expected, "{before:?}, {after:?}");
     }

@@ -73,6 +73,13 @@ pub fn conflict(image: &Image, mirror: &str, name: &str) -> Option<String> {
         return Some(error.message);
     }
     let Some(topic) = image.topic(name) else {
+        let leftover = image.mirrors.mirrors.get(mirror).and_then(|mirror| mirror.leftovers.get(name));
+        if leftover.is_some_and(|leftover| !leftover.saved_configs.is_empty()) {
+            return Some(format!(
+                "it has the temporary configs of an unfinished return in the source: restore them with \
+                 'quorate mirror promote {mirror} --abort --topics {name}'"
+            ));
+        }
         let other = image.colliding_topic(name)?;
         return Some(format!(
             "its name collides with that of topic '{other}' here: delete that topic, or exclude this one with --exclude-topics"

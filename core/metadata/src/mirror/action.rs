@@ -1,8 +1,10 @@
 //! The changes that an operator requests with AlterMirror. Each has no further effect when it is repeated.
 
+use std::collections::BTreeMap;
+
 use prost::{Message, Oneof};
 
-use super::{CopiedConfigs, Fence, MirrorSpec, MirrorState, ReturnRecord, TopicOptions};
+use super::{CopiedConfigs, Fence, MirrorSpec, MirrorState, PromotedGroup, ReturnRecord, TopicOptions};
 use crate::command::{Id, NoOp};
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -65,6 +67,8 @@ pub struct TopicUpdate {
     pub topic: Option<Id>,
     #[prost(message, optional, tag = "2")]
     pub copied_configs: Option<CopiedConfigs>,
+    #[prost(btree_map = "string, message", tag = "3")]
+    pub promoted_groups: BTreeMap<String, PromotedGroup>,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -79,6 +83,9 @@ pub struct TopicNames {
 pub struct TopicIds {
     #[prost(message, repeated, tag = "1")]
     pub topics: Vec<Id>,
+    /// More users may read them here than in the source.
+    #[prost(bool, tag = "2")]
+    pub accepts_access: bool,
 }
 
 /// Changes all topics or none. An ordinary topic that becomes [`MirrorState::Returning`] joins the mirror.
@@ -187,15 +194,28 @@ impl MirrorRequest {
 impl UpdateTopics {
     #[must_use]
     pub fn options(topics: impl IntoIterator<Item = Id>, options: TopicOptions) -> Self {
-        let topics = topics.into_iter().map(|topic| TopicUpdate { topic: Some(topic), copied_configs: None });
+        let topics =
+            topics.into_iter().map(|topic| TopicUpdate { topic: Some(topic), ..TopicUpdate::default() });
         Self { topics: topics.collect(), options: Some(options) }
     }
 
     #[must_use]
     pub fn copied_configs(topics: impl IntoIterator<Item = (Id, CopiedConfigs)>) -> Self {
-        let topics = topics
-            .into_iter()
-            .map(|(topic, configs)| TopicUpdate { topic: Some(topic), copied_configs: Some(configs) });
+        let topics = topics.into_iter().map(|(topic, configs)| TopicUpdate {
+            topic: Some(topic),
+            copied_configs: Some(configs),
+            ..TopicUpdate::default()
+        });
+        Self { topics: topics.collect(), options: None }
+    }
+
+    #[must_use]
+    pub fn promoted_groups(topics: impl IntoIterator<Item = (Id, BTreeMap<String, PromotedGroup>)>) -> Self {
+        let topics = topics.into_iter().map(|(topic, promoted_groups)| TopicUpdate {
+            topic: Some(topic),
+            promoted_groups,
+            copied_configs: None,
+        });
         Self { topics: topics.collect(), options: None }
     }
 }
@@ -210,7 +230,7 @@ impl TopicNames {
 impl TopicIds {
     #[must_use]
     pub fn new(topics: Vec<Id>) -> Self {
-        Self { topics }
+        Self { topics, accepts_access: false }
     }
 }
 

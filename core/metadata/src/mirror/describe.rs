@@ -73,7 +73,7 @@ impl AlterMirror {
                 .map(|topic| format!("removed the leftovers of topic {topic:?}"))
                 .collect(),
             Some(MirrorChange::UpdateTopics(change)) => {
-                let subject = if change.options.is_some() { "options" } else { "copied configs" };
+                let subject = if change.options.is_some() { "options" } else { "copied values" };
                 change
                     .topics
                     .iter()

@@ -30,8 +30,8 @@ use prost::{Enumeration, Message};
 use quorate_consensus::ids::{PartitionId, TopicId};
 pub use spec::{MirrorSpec, check_name, matches_any};
 pub use topic::{
-    Fence, Halt, HaltReason, Leftover, MirrorState, MirroredPartition, MirroredTopic, OffsetRange, Promotion,
-    ReturnRecord, Truncation,
+    Fence, Halt, HaltReason, Leftover, MirrorState, MirroredPartition, MirroredTopic, OffsetRange,
+    PromotedGroup, Promotion, ReturnRecord, Truncation,
 };
 pub use wave::{TopicOptions, Wave};
 
@@ -75,6 +75,8 @@ pub struct Mirror {
     pub fence_changes: u64,
     /// The ACLs that the mirror has created, and may delete.
     pub acls: OrdSet<Acl>,
+    /// Those that it had at its last promotion. Applications that have moved may depend on them.
+    pub promoted_acls: OrdSet<Acl>,
     /// The quotas that the mirror has set. It may change those that still have these values.
     pub quotas: OrdMap<QuotaEntity, Quotas>,
     /// By the name of the topic.

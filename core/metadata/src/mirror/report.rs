@@ -120,6 +120,9 @@ pub struct GroupsReport {
     /// The groups of which offsets were not imported, because they have members or commits here.
     #[prost(string, repeated, tag = "4")]
     pub moved: Vec<String>,
+    /// Patterns of the topics whose import was incomplete. With an `error`, none stands for all.
+    #[prost(string, repeated, tag = "5")]
+    pub failed_topics: Vec<String>,
     /// The partitions of `__consumer_offsets` that had groups to import and another coordinator. A coordinator that moves
     /// between the imports of two brokers is in this list of both.
     #[prost(int32, repeated, tag = "15")]

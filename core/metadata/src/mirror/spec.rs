@@ -48,9 +48,13 @@ pub struct MirrorSpec {
     /// The names of the promoted topics that were deleted here, or removed from the mirror. They are not selected.
     #[prost(string, repeated, tag = "11")]
     pub departed_topics: Vec<String>,
-    /// A topic that ACLs protect in the source is copied although everyone can read the copy.
-    #[prost(bool, tag = "12")]
-    pub accepts_open_copies: bool,
+    /// Patterns of the new topics that are copied although more users can read them here than in the source.
+    #[prost(string, repeated, tag = "13")]
+    pub exposed_topics: Vec<String>,
+    /// The source's `allow.everyone.if.no.acl.found`, as a command has found it with the operator's login; false if it could not.
+    /// A mirror of an earlier release has none, which counts as true.
+    #[prost(bool, optional, tag = "14")]
+    pub source_allows_everyone: Option<bool>,
 }
 
 impl MirrorSpec {
@@ -66,7 +70,8 @@ impl MirrorSpec {
     /// The violated rule.
     pub fn check(&self) -> Result<(), String> {
         check_name(&self.name)?;
-        let mut lists = vec![&self.topics, &self.excluded_topics, &self.departed_topics];
+        let mut lists =
+            vec![&self.topics, &self.excluded_topics, &self.departed_topics, &self.exposed_topics];
         lists.extend(self.group_patterns().chain(self.waves.iter().map(|wave| &wave.topics)));
         if lists.iter().any(|list| list.len() > PATTERNS_MAX) || self.encoded_len() > SPEC_BYTES_MAX {
             return Err(format!(

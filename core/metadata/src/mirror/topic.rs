@@ -31,7 +31,7 @@ pub struct MirroredTopic {
     /// By index, without those that have the default.
     #[prost(btree_map = "int32, message", tag = "7")]
     pub partitions: BTreeMap<i32, MirroredPartition>,
-    /// Removed when the topic follows the source again.
+    /// In a copy, a complete one shows that the resync after the return is unfinished.
     #[prost(message, optional, tag = "8")]
     pub return_record: Option<ReturnRecord>,
     /// The logs may have had records at `since_ms`, because the topic existed before.
@@ -49,6 +49,21 @@ pub struct MirroredTopic {
     /// An index of [`Mirror::topic_options`](super::Mirror::topic_options). Absent as `copied_configs` is.
     #[prost(uint32, optional, tag = "18")]
     pub options: Option<u32>,
+    /// The source's groups at the promotion, by their names. A failover records none.
+    #[prost(btree_map = "string, message", tag = "19")]
+    pub promoted_groups: BTreeMap<String, PromotedGroup>,
+}
+
+/// A group of the source at the promotion of a topic. A return merges the later changes in either cluster against it.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct PromotedGroup {
+    /// The CRC-32C of its offsets in the topic: the index and the offset of each partition, in order and big-endian.
+    #[prost(fixed32, tag = "1")]
+    pub offsets_checksum: u32,
+    /// The overrides of a share group or a streams group.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub configs: BTreeMap<String, String>,
 }
 
 impl MirroredTopic {
@@ -161,6 +176,12 @@ pub struct ReturnRecord {
     /// The source has all records and offsets, and its applications may have continued.
     #[prost(bool, tag = "3")]
     pub is_complete: bool,
+    /// The ends up to which a run has compared or written the source's logs, as in [`PromotedGroup::offsets_checksum`].
+    #[prost(fixed32, optional, tag = "4")]
+    pub ends_checksum: Option<u32>,
+    /// A run has found a record of another producer in the source.
+    #[prost(bool, tag = "5")]
+    pub has_foreign_records: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]

@@ -17,7 +17,7 @@ pub(super) struct MirrorRecord {
     /// The mirror of the item; empty for a topic or an id.
     #[prost(string, tag = "1")]
     mirror: String,
-    #[prost(oneof = "Item", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "Item", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
     item: Option<Item>,
 }
 
@@ -41,6 +41,8 @@ enum Item {
     /// In order of their indexes.
     #[prost(message, tag = "9")]
     Options(TopicOptions),
+    #[prost(message, tag = "10")]
+    PromotedAcl(AclRecord),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -79,8 +81,17 @@ pub(super) fn records(metadata: &MirrorMetadata) -> MirrorRecords {
     let unnamed = |item| MirrorRecord { mirror: String::new(), item: Some(item) };
     let first = (producer_id_min != 0).then_some(Item::ProducerIdMin(producer_id_min)).map(unnamed);
     let mirrors = mirrors.into_iter().flat_map(|(name, mirror)| {
-        let Mirror { spec, source_cluster, notices, fence_changes, acls, quotas, leftovers, topic_options } =
-            Arc::unwrap_or_clone(mirror);
+        let Mirror {
+            spec,
+            source_cluster,
+            notices,
+            fence_changes,
+            acls,
+            promoted_acls,
+            quotas,
+            leftovers,
+            topic_options,
+        } = Arc::unwrap_or_clone(mirror);
         let header = Item::Header(Header { spec, source_cluster, notices, fence_changes });
         let acls = acls.into_iter().map(|acl| Item::Acl((&acl).into()));
         let quotas = quotas.into_iter().map(|(entity, quotas)| {
@@ -91,6 +102,7 @@ pub(super) fn records(metadata: &MirrorMetadata) -> MirrorRecords {
         let items = [header]
             .into_iter()
             .chain(acls)
+            .chain(promoted_acls.into_iter().map(|acl| Item::PromotedAcl((&acl).into())))
             .chain(quotas)
             .chain(leftovers)
             .chain(topic_options.into_iter().map(Item::Options));
@@ -121,6 +133,9 @@ impl MirrorRecord {
             }
             Item::Acl(record) => {
                 Arc::make_mut(metadata.mirrors.get_mut(name)?).acls.insert(record.acl()?);
+            }
+            Item::PromotedAcl(record) => {
+                Arc::make_mut(metadata.mirrors.get_mut(name)?).promoted_acls.insert(record.acl()?);
             }
             Item::Quotas(record) => {
                 let mirror = Arc::make_mut(metadata.mirrors.get_mut(name)?);

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use quorate_consensus::runtime::Moment;
 use quorate_metadata::mirror::MirrorState;
 
 use super::{
@@ -29,8 +30,17 @@ pub async fn wait(
     patterns: &[String],
     limit: Option<Duration>,
 ) -> Result<MirrorStatus, String> {
-    let wait = session.wait(limit);
-    let (mut round, mut begun) = (Round::default(), session.now());
+    wait_since(session, patterns, limit, session.now()).await
+}
+
+/// As [`wait`], for the records that the source had at the time `begun`.
+pub(super) async fn wait_since(
+    session: &mut Session<'_>,
+    patterns: &[String],
+    limit: Option<Duration>,
+    mut begun: Moment,
+) -> Result<MirrorStatus, String> {
+    let (wait, mut round) = (session.wait(limit), Round::default());
     loop {
         let elapsed = session.now().since(begun);
         let status = session.status().await?;

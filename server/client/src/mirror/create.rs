@@ -1,5 +1,7 @@
 //! Creates a mirror, and changes the topics that it selects.
 
+use std::collections::BTreeMap;
+
 use quorate_metadata::{
     command::NoOp,
     mirror::{
@@ -45,8 +47,8 @@ impl Changes {
     pub fn apply(&self, name: &str, existing: Option<&MirrorStatus>) -> Result<MirrorSpec, String> {
         let mut spec = existing.map_or_else(|| MirrorSpec::new(name), |status| status.spec.clone());
         let was_closed = is_closed(&spec);
-        let adds_topics =
-            existing.is_none() || self.topics.iter().any(|pattern| !spec.selects_topic(pattern));
+        let mut selected = self.topics.clone();
+        selected.retain(|pattern| existing.is_some() && spec.selects_topic(pattern));
         if !self.topics.is_empty() {
             if existing.is_none() || was_closed {
                 spec.topics.clear();
@@ -65,7 +67,7 @@ impl Changes {
         }
         spec.copies_access = self.copies_access.unwrap_or(spec.copies_access);
         spec.throttle = self.throttle.unwrap_or(spec.throttle);
-        self.set_options(&mut spec, adds_topics);
+        self.set_options(&mut spec, &selected);
         if let Some(status) = existing {
             exclude_promoted(&mut spec, status);
         }
@@ -83,22 +85,36 @@ impl Changes {
     }
 
     /// Sets the options for new copies. A wave exists only while it differs from the mirror, which earlier releases can store.
-    fn set_options(&self, spec: &mut MirrorSpec, adds_topics: bool) {
-        let Some(first) = self.topics.first() else {
+    /// The patterns that were `selected` before, and the waves within them, each keep the options that this command does not give.
+    fn set_options(&self, spec: &mut MirrorSpec, selected: &[String]) {
+        if self.topics.is_empty() {
             spec.set_own_options(self.replace(&spec.own_options()));
             return spec.waves.iter_mut().for_each(|wave| wave.options = self.replace(&wave.options));
-        };
-        let before =
-            if adds_topics { MirrorSpec::new("").own_options() } else { spec.options(first).into_owned() };
-        let options = self.replace(&before);
-        let is_replaced =
-            |patterns: &[String]| patterns.iter().all(|pattern| matches_any(&self.topics, pattern));
-        spec.waves.retain(|wave| !is_replaced(&wave.topics));
-        if is_replaced(&spec.topics) {
+        }
+        let within = spec.waves.iter().flat_map(|wave| &wave.topics).filter(|old| matches_any(selected, old));
+        let defaults = MirrorSpec::new("");
+        // The last wave that matches applies, so the narrower patterns follow the wider ones.
+        let waves = BTreeMap::from_iter(self.topics.iter().chain(within).map(|pattern| {
+            let before = if matches_any(selected, pattern) { &*spec } else { &defaults }.options(pattern);
+            ((pattern.replace('*', "").len(), !pattern.contains('*'), pattern.clone()), self.replace(&before))
+        }));
+        spec.waves.retain_mut(|wave| {
+            wave.topics.retain(|old| !matches_any(&self.topics, old));
+            !wave.topics.is_empty()
+        });
+        if let Some(widest) = waves.values().next()
+            && spec.topics.iter().all(|pattern| matches_any(&self.topics, pattern))
+        {
             spec.waves.clear();
-            spec.set_own_options(options);
-        } else if !spec.waves.is_empty() || options != spec.own_options() {
-            spec.waves.push(Wave::new(self.topics.clone(), options));
+            spec.set_own_options(widest.clone());
+        }
+        let own = spec.own_options();
+        for ((.., pattern), options) in waves {
+            match spec.waves.last_mut() {
+                None if options == own => {}
+                Some(last) if last.options == options => last.topics.push(pattern),
+                _ => spec.waves.push(Wave::new(vec![pattern], options)),
+            }
         }
     }
 }
@@ -152,17 +168,20 @@ pub(super) async fn preview(
     names.retain(|name| status.topic(name).is_none() && status.spec.selects_topic(name) && is_named(name));
     names.sort();
     names.dedup();
-    if names.is_empty() {
-        return Ok(Vec::new());
-    }
-    Box::pin(comparison::copies::preview(session, source.as_mut(), (&status, &names), report)).await
+    // Without a topic, the comparison only finds the source's default for later ones.
+    let differences =
+        Box::pin(comparison::copies::preview(session, source.as_mut(), (&status, &names), report)).await?;
+    Ok(if names.is_empty() { Vec::new() } else { differences })
 }
 
 /// As [`run`], without the comparison.
 pub(super) async fn put(session: &mut Session<'_>, changes: &Changes) -> Result<(), String> {
     let existing = session.find().await?;
     let mut spec = changes.apply(&session.name, existing.as_ref())?;
-    spec.accepts_open_copies |= session.accepted.contains(&DifferenceKind::Access);
+    set_exposed(&mut spec, &changes.topics, session.accepted.contains(&DifferenceKind::Access));
+    let unknown = (existing.is_none() || !changes.topics.is_empty()).then_some(false);
+    spec.source_allows_everyone =
+        session.found_allows_everyone.or(session.allows_everyone).or(spec.source_allows_everyone).or(unknown);
     let is_changed = existing.as_ref().is_none_or(|status| status.spec != spec);
     if is_changed {
         session.alter(MirrorAction::Put(spec.clone())).await?;
@@ -222,6 +241,18 @@ pub(super) async fn put(session: &mut Session<'_>, changes: &Changes) -> Result<
     Ok(())
 }
 
+/// Gives `--accept access`, or its absence, to the later topics that match the `patterns` of its command.
+fn set_exposed(spec: &mut MirrorSpec, patterns: &[String], is_accepted: bool) {
+    let patterns = if patterns.is_empty() && is_accepted { spec.topics.as_slice() } else { patterns };
+    let may_cover =
+        |wide: &str, other: &str| wide.split_once('*').is_some_and(|(prefix, _)| other.starts_with(prefix));
+    spec.exposed_topics.retain(|old| {
+        !matches_any(patterns, old)
+            && (is_accepted || !patterns.iter().any(|new| may_cover(old, new) || may_cover(new, old)))
+    });
+    spec.exposed_topics.extend(patterns.iter().filter(|_| is_accepted).cloned());
+}
+
 /// Lets the controller compare the topics, partitions and configs with the source now.
 pub(super) async fn refresh(session: &mut Session<'_>) -> Result<(), String> {
     session.alter(MirrorAction::Refresh(NoOp {})).await
@@ -265,6 +296,7 @@ fn closed(status: &MirrorStatus, patterns: &[String]) -> MirrorSpec {
     let mut spec = status.spec.clone();
     let has_rest = status.copies().next().is_some()
         || (!patterns.is_empty() && selection::conflicts(status, &[]).next().is_some());
+    spec.exposed_topics.retain(|exposed| has_rest && !selection::matches(patterns, exposed));
     if !has_rest && !is_closed(&spec) {
         spec.excluded_topics.push(ALL.to_owned());
     }
@@ -329,6 +361,10 @@ mod tests {
         for (changes, expected) in [
             (second, ["7 g", "-", "0 h"]),
             (adding("a3"), ["7 g", "0 *", "0 h"]),
+            (
+                Changes { topics: vec!["a*".into(), "b*".into(), "c".into()], ..Changes::default() },
+                ["7 g", "0 *", "0 h"],
+            ),
             (Changes { from_ms: Some(9), ..Changes::default() }, ["9 g", "9 *", "9 h"]),
             (adding("*"), ["0 *", "0 *", "0 *"]),
         ] {
@@ -342,6 +378,17 @@ mod tests {
             assert_eq!(options, expected);
         }
         assert_eq!(status.spec.waves, []);
+    }
+
+    #[test]
+    fn accepted_access_covers_the_patterns_of_its_command_until_their_promotion() {
+        let (mut status, wave) = (mirror(vec![topic("b", Mirroring)]), ["a*".to_owned()]);
+        set_exposed(&mut status.spec, &wave, true);
+        set_exposed(&mut status.spec, &[], false);
+        assert_eq!(closed(&status, &["c".to_owned()]).exposed_topics, wave);
+        assert!(closed(&status, &wave).exposed_topics.is_empty());
+        set_exposed(&mut status.spec, &["ab*".to_owned()], false);
+        assert!(status.spec.exposed_topics.is_empty());
     }
 
     #[test]

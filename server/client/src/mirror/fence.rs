@@ -11,7 +11,9 @@ use quorate_metadata::{
         Fence,
         action::{MirrorAction, SetFences},
     },
-    security::{Acl, Host, Operation, PatternType, PermissionType, ResourceType, WILDCARD_PRINCIPAL},
+    security::{
+        AccessPolicy, Acl, Host, Operation, PatternType, PermissionType, ResourceType, WILDCARD_PRINCIPAL,
+    },
 };
 use quorate_protocol::{
     bodies::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource, text},
@@ -287,10 +289,10 @@ impl Plan {
 
     fn new(topics: &[TopicStatus], acls: &[Acl], is_open: bool) -> Self {
         let mut plan = Self { has_authorizer: true, ..Self::default() };
-        let (listed, patterns) = (BTreeSet::from_iter(acls), Patterns::of(acls));
+        let (listed, policy) = (BTreeSet::from_iter(acls), AccessPolicy::new(acls, is_open));
         for topic in topics {
             let (name, before) = (&topic.name, topic.fence.unwrap_or_default());
-            let opens = is_open && !patterns.cover(name);
+            let opens = is_open && policy.matching(ResourceType::Topic, name).next().is_none();
             let denies = !listed.contains(&deny_write(name));
             let is_opened = opens || (before.allows_all && listed.contains(&allow_all(name)));
             let fence = Fence::new(denies || before.denies_write, is_opened);
@@ -310,25 +312,10 @@ fn recorded(topics: &[TopicStatus]) -> (Vec<&str>, Vec<&str>) {
     (with(|fence| fence.denies_write), with(|fence| fence.allows_all))
 }
 
-/// The patterns of the ACLs of topics, each with whether it is a prefix.
-struct Patterns<'a>(BTreeSet<(bool, &'a str)>);
-
-impl<'a> Patterns<'a> {
-    fn of(acls: &'a [Acl]) -> Self {
-        let of_topics = acls.iter().filter(|acl| acl.resource_type == ResourceType::Topic);
-        Self(of_topics.map(|acl| (acl.prefix().is_some(), acl.prefix().unwrap_or(&acl.name))).collect())
-    }
-
-    fn cover(&self, topic: &str) -> bool {
-        let prefixes = (0..=topic.len()).filter_map(|end| Some((true, topic.get(..end)?)));
-        [(false, topic)].into_iter().chain(prefixes).any(|pattern| self.0.contains(&pattern))
-    }
-}
-
 /// Returns one of `topics` that has no ACL.
 pub(super) fn uncovered<'a>(topics: &[&'a str], acls: &[Acl]) -> Option<&'a str> {
-    let patterns = Patterns::of(acls);
-    topics.iter().copied().find(|topic| !patterns.cover(topic))
+    let policy = AccessPolicy::new(acls, false);
+    topics.iter().copied().find(|topic| policy.matching(ResourceType::Topic, topic).next().is_none())
 }
 
 /// Returns whether some of `topics` are open to all for lack of ACLs; `None` if the source does not reveal that.

@@ -34,7 +34,8 @@ pub async fn run(session: &mut Session<'_>, changes: &Changes, options: &Options
         comparison::require(session, &unselected.differences)?;
         let leaves_others = patterns.is_empty() && session.accepted.contains(&DifferenceKind::Topics);
         let has_others = !(unselected.added.is_empty() || leaves_others);
-        let returned = selection::in_states(&status, patterns, |state| state == MirrorState::Returned);
+        let mut returned = selection::in_states(&status, patterns, |state| !state.is_writable());
+        returned.retain(TopicStatus::awaits_resync);
         if patterns.is_empty() && !leaves_others && create::is_closed(&status.spec) {
             changes.topics = vec![create::ALL.to_owned()];
         }
@@ -50,12 +51,13 @@ pub async fn run(session: &mut Session<'_>, changes: &Changes, options: &Options
             return Box::pin(promote::run(session, &options)).await;
         }
     }
+    let begun = session.now();
     if !is_copied {
         Box::pin(await_brokers(session, &changes)).await?;
         Box::pin(check::examine(session, &changes, true)).await?;
     }
     Box::pin(create::put(session, &changes)).await?;
-    let status = Box::pin(catch_up::wait(session, patterns, None)).await?;
+    let status = Box::pin(catch_up::wait_since(session, patterns, None, begun)).await?;
     let copies = selection::in_states(&status, patterns, MirrorState::is_copy);
     if !copies.is_empty() {
         session.operator.show("the copy has caught up");

@@ -9,12 +9,14 @@ use quorate_metadata::{
     command::Id,
     mirror::{
         HaltReason, MirrorState,
-        action::{MirrorAction, Resume, TopicIds},
+        action::{MirrorAction, Resume, SetReturns, TopicIds},
     },
 };
 
 use super::{
-    catch_up, create, fence,
+    catch_up, create,
+    difference_kind::DifferenceKind,
+    fence,
     operator::StepResult,
     selection,
     session::Session,
@@ -65,6 +67,14 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration
         rounds += 1;
     };
     session.check_halts(&topics)?;
+    let resynced = SetReturns::new(topics.iter().filter_map(|topic| {
+        let mut record = topic.return_record.clone().filter(|record| record.is_complete)?;
+        record.is_complete = false;
+        Some((topic.id, record))
+    }));
+    if !resynced.topics.is_empty() {
+        session.alter(MirrorAction::SetReturns(resynced)).await?;
+    }
     if followed + rounds == 0 {
         session.operator.show("nothing to resync: no partition is halted");
     } else {
@@ -138,7 +148,10 @@ async fn follow(
     let returning =
         Vec::from_iter(promoted.iter().filter(|topic| topic.state == MirrorState::Returning).cloned());
     session.set_state(MirrorState::Returned, &returning).await?;
-    session.alter(MirrorAction::Follow(TopicIds::new(ids))).await?;
+    if let Err(problem) = session.alter(MirrorAction::Follow(topic_ids(session, ids))).await {
+        // The controller rejects this if only the response was lost.
+        return session.set_state(MirrorState::Returning, &returning).await.and(Err(problem));
+    }
     fence::forget(session, &promoted, |topic| !topic.has_fence_acls()).await?;
     if promoted.iter().any(TopicStatus::has_fence_acls) {
         session.operator.warn(&format!(
@@ -147,6 +160,12 @@ async fn follow(
         ));
     }
     Ok(names.len())
+}
+
+fn topic_ids(session: &Session<'_>, ids: Vec<Id>) -> TopicIds {
+    let mut ids = TopicIds::new(ids);
+    ids.accepts_access = session.accepted.contains(&DifferenceKind::Access);
+    ids
 }
 
 /// Waits until each matching partition that is mirroring either continues the source's log or is halted.
@@ -270,7 +289,7 @@ impl Plan {
         }
         let name = |id: &Id| topics.iter().find(|topic| topic.id == *id).map(|topic| topic.name.as_str());
         if !self.recreated.is_empty() {
-            session.alter(MirrorAction::Recreate(TopicIds::new(self.recreated.clone()))).await?;
+            session.alter(MirrorAction::Recreate(topic_ids(session, self.recreated.clone()))).await?;
         }
         for topic in self.recreated.iter().filter_map(name) {
             session.operator.record(StepResult::Dropped { topic, from: None });

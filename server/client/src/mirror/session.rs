@@ -36,6 +36,8 @@ pub struct Session<'a> {
     pub accepted: BTreeSet<DifferenceKind>,
     /// The source's `allow.everyone.if.no.acl.found`, for a source that hides it.
     pub allows_everyone: Option<bool>,
+    /// That value, if a comparison has found it.
+    pub(super) found_allows_everyone: Option<bool>,
     /// The differences that were shown.
     pub(super) shown: BTreeSet<String>,
     /// The index of the last change. Reports of earlier images are ignored.
@@ -60,6 +62,7 @@ impl<'a> Session<'a> {
             flags: String::new(),
             accepted: BTreeSet::new(),
             allows_everyone: None,
+            found_allows_everyone: None,
             shown: BTreeSet::new(),
             index: 0,
         }

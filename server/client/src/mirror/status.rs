@@ -11,7 +11,7 @@ use quorate_metadata::{
     command::Id,
     mirror::{
         CopiedConfigs, Fence, Halt, HaltReason, Leftover, MirrorSpec, MirrorState, MirroredPartition, Notice,
-        ReturnRecord, TopicOptions,
+        PromotedGroup, ReturnRecord, TopicOptions,
         report::{GroupsReport, MirrorReport, PartitionProgress, TopicReport},
     },
 };
@@ -70,6 +70,7 @@ pub struct TopicStatus {
     pub was_resynced: bool,
     /// Absent for a topic that an earlier release has promoted, or that was created here.
     pub copied_configs: Option<CopiedConfigs>,
+    pub(super) promoted_groups: BTreeMap<String, PromotedGroup>,
     pub options: Arc<TopicOptions>,
     /// False until `quorate.mirror.version` is finalized: `options` then follow those of the mirror.
     pub has_own_options: bool,
@@ -200,6 +201,10 @@ impl MirrorStatus {
         let groups = &mut self.groups;
         groups.count = groups.count.saturating_add(report.groups.count);
         groups.age_ms = groups.age_ms.zip(report.groups.age_ms).map(|(one, other)| one.max(other));
+        let concerns_all = report.groups.error.is_some() && report.groups.failed_topics.is_empty();
+        groups
+            .failed_topics
+            .extend(report.groups.failed_topics.into_iter().chain(concerns_all.then(|| "*".to_owned())));
         groups.error = groups.error.take().or(report.groups.error);
         groups.moved.extend(report.groups.moved);
         groups.moved.sort();
@@ -247,6 +252,12 @@ impl TopicStatus {
             || (self.state == MirrorState::Returned && !record.is_some_and(|record| record.is_complete))
     }
 
+    /// Returns whether it has returned to the source, and no resync has completed since.
+    pub(super) fn awaits_resync(&self) -> bool {
+        self.state == MirrorState::Returned
+            || self.return_record.as_ref().is_some_and(|record| record.is_complete)
+    }
+
     /// Returns false for a topic that was created in this cluster.
     pub(super) fn was_promoted(&self) -> bool {
         self.partitions.iter().any(|partition| partition.mirrored.promotion.is_some())
@@ -277,6 +288,7 @@ impl TopicStatus {
             options,
             has_own_options: report.mirrored.options.is_some(),
             copied_configs: report.mirrored.copied_configs.clone(),
+            promoted_groups: report.mirrored.promoted_groups.clone(),
             partitions: (0..report.partition_count).map(partition).collect(),
         }
     }

@@ -29,6 +29,7 @@ pub(super) fn topic(name: &str, state: MirrorState) -> TopicStatus {
         return_record: None,
         was_resynced: false,
         copied_configs: None,
+        promoted_groups: [].into(),
         options: MirrorSpec::new("source").own_options().into(),
         has_own_options: true,
         partitions,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_metadata::configs::{Source, resource_type::TOPIC, topic_key};
+use quorate_metadata::configs::{Source, keys::topic::CLEANUP_POLICY, resource_type::TOPIC, topic_key};
 use quorate_protocol::{
     bodies::{
         DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
@@ -19,7 +19,7 @@ use crate::{
 /// Far below the limits of a request's elements, and of the records of one change in Kafka's controller.
 const TOPICS_PER_REQUEST: usize = 500;
 
-/// Overrides by key. An empty value stands for none.
+/// Overrides by key. An empty value stands for none, except in `cleanup.policy`, where it turns the cleanup off.
 pub(super) type Overrides = BTreeMap<String, String>;
 
 pub(super) type Configs = BTreeMap<String, Config>;
@@ -72,9 +72,12 @@ pub(super) async fn alter(cluster: &mut ClusterClient, changes: &[(&str, &Overri
     let changes = Vec::from_iter(changes.iter().filter(|(_, overrides)| !overrides.is_empty()));
     for changes in changes.chunks(TOPICS_PER_REQUEST) {
         let resources = changes.iter().map(|(topic, overrides)| {
-            let values = overrides
-                .iter()
-                .map(|(key, value)| (key.as_str(), Some(value.as_str()).filter(|value| !value.is_empty())));
+            let values = overrides.iter().map(|(key, value)| {
+                (
+                    key.as_str(),
+                    Some(value.as_str()).filter(|value| !value.is_empty() || key == CLEANUP_POLICY.name),
+                )
+            });
             config_changes(TOPIC, topic, &Vec::from_iter(values))
         });
         let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());

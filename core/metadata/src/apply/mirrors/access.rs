@@ -22,7 +22,10 @@ pub(super) fn copy(draft: &mut Image, before: &Mirror, change: CopyAccess) -> Ou
     deleted.retain(|acl| before.acls.contains(acl));
     edit_mirror(draft, name, |mirror| {
         mirror.acls.extend(created.iter().cloned());
-        deleted.iter().for_each(|acl| drop(mirror.acls.remove(acl)));
+        for acl in &deleted {
+            mirror.acls.remove(acl);
+            mirror.promoted_acls.remove(acl);
+        }
     });
     deleted.retain(|acl| !draft.mirrors.has_copied(acl));
     security::create_acls(security::of(draft)?, created.iter().collect())?;

@@ -106,13 +106,15 @@ pub(super) fn follow(draft: &mut Image, name: &str, change: &Follow, now_ms: i64
     }
     topic_mut(draft, topic.id).since_index = draft.index.0;
     options::record(draft, name, vec![topic.id]);
+    let keeps_return = version::has_mirror_version(draft);
     let mirrored = topic_mut(draft, topic.id);
     mirrored.set_state(MirrorState::Mirroring);
     // With the earlier id, the partitions halt if the source has created the topic again.
     mirrored.source_id = mirrored.source_id.or(change.original.id);
     mirrored.since_ms = now_ms;
     mirrored.had_records = true;
-    mirrored.return_record = None;
+    mirrored.return_record.take_if(|record| !(record.is_complete && keeps_return));
+    mirrored.promoted_groups.clear();
     mirrored.partitions.retain(|_, partition| {
         let MirroredPartition { truncation, truncated_epochs, .. } = std::mem::take(partition);
         *partition = MirroredPartition { truncation, truncated_epochs, ..MirroredPartition::default() };

@@ -6,7 +6,7 @@ mod halts;
 mod options;
 mod states;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_consensus::ids::{PartitionId, TopicId};
 
@@ -68,9 +68,7 @@ pub(super) fn alter(draft: &mut Image, command: AlterMirror) -> Result<CommandOu
             Ok(())
         }
         (MirrorChange::ForgetLeftovers(change), _) => {
-            edit_mirror(draft, &name, |mirror| {
-                change.topics.iter().for_each(|topic| drop(mirror.leftovers.remove(topic)))
-            });
+            forget_leftovers(draft, &name, &change.topics);
             Ok(())
         }
         (MirrorChange::UpdateTopics(change), _) => options::update(draft, &name, change),
@@ -81,8 +79,10 @@ pub(super) fn alter(draft: &mut Image, command: AlterMirror) -> Result<CommandOu
 
 fn put(draft: &mut Image, name: &str, source_cluster: String, change: Put) -> Outcome {
     let Put { mut spec, producer_id_gaps } = change;
-    // An earlier release drops the field.
-    spec.accepts_open_copies &= version::has_mirror_version(draft);
+    // An earlier release drops the fields.
+    if !version::has_mirror_version(draft) {
+        (spec.exposed_topics, spec.source_allows_everyone) = (Vec::new(), None);
+    }
     spec.check().map_err(MirrorError::InvalidSpec)?;
     if spec.name != name || source_cluster.len() > CLUSTER_ID_BYTES_MAX {
         return Err(Rejection::Malformed(
@@ -136,6 +136,15 @@ fn remove(draft: &mut Image, name: &str, change: &Remove) -> Outcome {
     }
     exclude(draft, name, &names)?;
     depart(draft, name, &promoted)
+}
+
+/// A topic that was deleted here is writable in the source again. So it counts as left out, and no longer as moved.
+fn forget_leftovers(draft: &mut Image, name: &str, topics: &[String]) {
+    let deleted = BTreeSet::from_iter(topics.iter().filter(|topic| draft.topic(topic).is_none()));
+    edit_mirror(draft, name, |Mirror { spec, leftovers, .. }| {
+        topics.iter().for_each(|topic| drop(leftovers.remove(topic)));
+        spec.excluded_topics.extend(spec.departed_topics.extract_if(.., |topic| deleted.contains(&*topic)));
+    });
 }
 
 /// Makes a topic an ordinary one. The parts that its replicas need remain.

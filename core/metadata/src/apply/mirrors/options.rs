@@ -34,6 +34,9 @@ pub(super) fn update(draft: &mut Image, name: &str, change: UpdateTopics) -> Out
         let topic = topic_mut(draft, id);
         topic.options = index.or(topic.options);
         topic.copied_configs = update.copied_configs.or(topic.copied_configs.take());
+        if !update.promoted_groups.is_empty() && !topic.state().is_copy() {
+            topic.promoted_groups = update.promoted_groups;
+        }
     }
     Ok(())
 }

@@ -16,6 +16,7 @@ use crate::{
         MirroredTopic, Promotion,
         action::{PartitionEnd, SetFences, SetReturns, SetState, TopicReturn},
     },
+    version,
 };
 
 pub(super) fn set(draft: &mut Image, name: &str, change: &SetState, now_ms: i64) -> Outcome {
@@ -31,6 +32,10 @@ pub(super) fn set(draft: &mut Image, name: &str, change: &SetState, now_ms: i64)
             (Stopped | FailingOver, Promoted) => {
                 promote(draft, &topic, &mirrored, &ends.partitions)?;
                 topic_mut(draft, topic.id).promoted_ms = now_ms;
+                if version::has_mirror_version(draft) {
+                    edit_mirror(draft, name, |mirror| mirror.promoted_acls = mirror.acls.clone());
+                    topic_mut(draft, topic.id).return_record = None;
+                }
             }
             (Mirroring, Stopped | FailingOver)
             | (Stopped, Mirroring | FailingOver)
@@ -103,7 +108,11 @@ pub(super) fn refused(topic: &Topic, mirror: &str, from: MirrorState, to: Mirror
 pub(super) fn set_returns(draft: &mut Image, name: &str, change: SetReturns) -> Outcome {
     /// The command saves a few keys.
     const RECORD_BYTES_MAX: usize = 4096;
-    for TopicReturn { topic, record } in change.topics {
+    for TopicReturn { topic, mut record } in change.topics {
+        // An earlier release drops the fields.
+        if !version::has_mirror_version(draft) {
+            (record.ends_checksum, record.has_foreign_records) = (None, false);
+        }
         let (topic, mirrored) = member(draft, name, topic)?;
         if record.encoded_len() > RECORD_BYTES_MAX {
             return Err(Rejection::Limit { max: RECORD_BYTES_MAX, unit: "bytes of saved configs" });

@@ -12,26 +12,62 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use super::refresh::Refresh;
+use super::{refresh::Refresh, task::Task};
 use crate::{
-    broker::mirror_source::SourceError,
+    broker::mirror_source::{SourceError, SourceMetadata},
     controller::mirror,
     metadata::{
         configs::keys,
-        mirror::{Notice, NoticeKind, command::MirrorChange},
+        mirror::{MirrorSpec, Notice, NoticeKind, command::MirrorChange},
         security::{EntityName, NAME_BYTES_MAX, QuotaEntity, Quotas},
         version,
     },
     security::quota::wire,
 };
 
+impl Task {
+    /// Returns those of the topics `names` that more users could read here than in the source, and the problem with a remedy. It
+    /// reads the ACLs of the source, unless they are `listed`.
+    pub(super) async fn exposed<'n>(
+        &self,
+        spec: &MirrorSpec,
+        mut names: Vec<&'n str>,
+        listed: Option<Vec<AclCreation>>,
+    ) -> (Vec<&'n str>, String) {
+        let (node, image) = (&self.server.node, self.server.node.image_arc());
+        let ours = (&*image, node.security.authorizer().map(|authorizer| authorizer.allows_everyone()));
+        if !names.is_empty() {
+            names = mirror::exposed_topics(ours, spec, None, names);
+        }
+        if names.is_empty() || !version::has_mirror_version(&image) {
+            return Default::default();
+        }
+        let listed = match listed {
+            Some(listed) => Ok(listed),
+            None => self.source.acls().await.map(|resources| creations(&resources)),
+        };
+        match listed {
+            Ok(listed) => {
+                let problem = "more users could read its copy than its original: give it the same ACLs in both clusters, repeat \
+                               'create' with --allow-everyone true if the source has that default";
+                (mirror::exposed_topics(ours, spec, Some(&listed), names), problem.to_owned())
+            }
+            Err(SourceError::Code(ErrorCode::SECURITY_DISABLED)) => Default::default(),
+            Err(error) => {
+                let remedy = "give the login of the nodes Describe on the source's cluster";
+                (names, format!("users could read its copy, and its ACLs are unknown ({error}): {remedy}"))
+            }
+        }
+    }
+}
+
 impl Refresh<'_> {
     /// Returns false if the source may have ACLs that are missing here.
-    pub(super) async fn copy_access(&mut self) -> bool {
+    pub(super) async fn copy_access(&mut self, metadata: &SourceMetadata) -> bool {
         if !mirror::copies_access(&self.image, &self.mirror) {
             return true;
         }
-        let has_acls = self.copy_acls().await;
+        let has_acls = self.copy_acls(metadata).await;
         match self.task.source.quotas().await {
             Ok(entries) => {
                 let listed = self.read_quotas(&entries);
@@ -48,28 +84,31 @@ impl Refresh<'_> {
 
     /// Returns those of the new topics `names` whose copies would lack the protection of their originals, and reports them.
     pub(super) async fn find_exposed<'n>(&mut self, names: Vec<&'n str>) -> BTreeSet<&'n str> {
-        let (authorizer, spec) = (self.task.server.node.security.authorizer(), &self.mirror.spec);
-        let allows_everyone = authorizer.is_none_or(|authorizer| authorizer.allows_everyone());
-        let is_decided = spec.accepts_open_copies || (spec.copies_access && authorizer.is_some());
-        if names.is_empty() || is_decided || !allows_everyone || !version::has_mirror_version(&self.image) {
-            return BTreeSet::new();
-        }
-        let (listed, cause) = match self.task.source.acls().await {
-            Ok(resources) => (Some(creations(&resources)), "ACLs protect it in the source".to_owned()),
-            Err(SourceError::Code(ErrorCode::SECURITY_DISABLED)) => return BTreeSet::new(),
-            Err(error) => (None, format!("its ACLs in the source cannot be read ({error})")),
-        };
-        let exposed = mirror::exposed_topics(&self.image, allows_everyone, listed.as_deref(), names);
+        let (exposed, problem) = self.task.exposed(&self.mirror.spec, names, self.copied_acls.take()).await;
         let text = format!(
-            "{cause}, and everyone could read its copy: create its ACLs here, or run 'quorate mirror create {}' with --access or \
-             --accept access",
+            "{problem}, or run 'quorate mirror create {} --topics TOPIC --accept access'",
             self.task.name
         );
         self.notices.extend(exposed.iter().map(|name| Notice::new(NoticeKind::Conflict, name, &text)));
         exposed.into_iter().collect()
     }
 
-    async fn copy_acls(&mut self) -> bool {
+    /// Returns the topics of the source that a copy follows, or is about to.
+    fn originals<'m>(&self, metadata: &'m SourceMetadata) -> BTreeSet<&'m str> {
+        let originals = metadata.topics.iter().filter(|(name, source)| match self.image.topic(name) {
+            _ if !source.error.is_none() => false,
+            Some(own) => self
+                .image
+                .mirrors
+                .topics
+                .get(&own.id)
+                .is_some_and(|copy| copy.follows(source.id.map(|id| id.0.into()))),
+            None => self.mirror.spec.selects_topic(name),
+        });
+        originals.map(|(name, _)| name.as_str()).collect()
+    }
+
+    async fn copy_acls(&mut self, metadata: &SourceMetadata) -> bool {
         let authorizer = self.task.server.node.security.authorizer();
         let Some(allows_everyone) = authorizer.map(|authorizer| authorizer.allows_everyone()) else {
             let key = keys::AUTHORIZER_CLASS_NAME.name;
@@ -81,8 +120,14 @@ impl Refresh<'_> {
         match self.task.source.acls().await.map(|resources| creations(&resources)) {
             Ok(mut listed) => {
                 self.notices.extend(mirror::withhold_cluster_acls(&self.image, allows_everyone, &mut listed));
-                let (changes, notices) = mirror::plan_acls(&self.image, &self.mirror, &listed);
+                let (changes, notices) = mirror::plan_acls_for(
+                    (&self.image, allows_everyone),
+                    &self.mirror,
+                    &listed,
+                    &self.originals(metadata),
+                );
                 self.notices.extend(notices);
+                self.copied_acls = Some(listed);
                 self.commit_in_order(changes).await
             }
             Err(SourceError::Code(ErrorCode::SECURITY_DISABLED)) => {

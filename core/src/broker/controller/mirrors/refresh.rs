@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use futures_util::future::join_all;
-use quorate_protocol::errors::ErrorCode;
+use quorate_protocol::{bodies::create_acls_request::AclCreation, errors::ErrorCode};
 
 use super::task::{Memory, Task, source_topic};
 use crate::{
@@ -32,6 +32,8 @@ pub(super) struct Refresh<'a> {
     pub(super) image: Arc<Image>,
     pub(super) mirror: Arc<Mirror>,
     pub(super) notices: Vec<Notice>,
+    /// The ACLs of the source, if this refresh has copied them.
+    pub(super) copied_acls: Option<Vec<AclCreation>>,
     /// The first reason why the mirror may still differ from the source.
     failure: Option<RequestError>,
 }
@@ -53,7 +55,8 @@ impl Task {
         let mut memory = self.turn.lock().await;
         let image = self.server.node.image_arc();
         let mirror = self.mirror(&image)?;
-        let mut refresh = Refresh { task: self, image, mirror, notices: Vec::new(), failure: None };
+        let mut refresh =
+            Refresh { task: self, image, mirror, notices: Vec::new(), copied_acls: None, failure: None };
         refresh.compare(&mut memory, is_complete).await;
         let Refresh { mirror, mut notices, failure, .. } = refresh;
         for notice in &mut notices {
@@ -91,7 +94,7 @@ impl Refresh<'_> {
         };
         memory.errors.clear();
         // A new topic is created only with its ACLs, which were listed after it.
-        let has_acls = self.copy_access().await;
+        let has_acls = self.copy_access(&metadata).await;
         let mut topics = self.compared(&metadata, has_acls);
         let exposed = self
             .find_exposed(

@@ -12,11 +12,16 @@ use crate::{
         mirror::{self, SourceTopic},
     },
     ids::TopicId,
-    metadata::{Image, Rejection, command::Id, image::Topic, mirror::command::MirrorChange},
+    metadata::{
+        Image, Rejection,
+        command::Id,
+        image::Topic,
+        mirror::{action::TopicIds, command::MirrorChange},
+    },
 };
 
 impl Task {
-    pub(super) async fn plan_follow(&self, ids: &[Id]) -> Result<Vec<MirrorChange>, RequestError> {
+    pub(super) async fn plan_follow(&self, ids: &TopicIds) -> Result<Vec<MirrorChange>, RequestError> {
         let image = self.server.node.image_arc();
         let mut changes = Vec::new();
         for (topic, source) in self.describe(&image, ids).await? {
@@ -26,14 +31,15 @@ impl Task {
         Ok(changes)
     }
 
-    pub(super) async fn plan_recreation(&self, ids: &[Id]) -> Result<Vec<MirrorChange>, RequestError> {
+    pub(super) async fn plan_recreation(&self, ids: &TopicIds) -> Result<Vec<MirrorChange>, RequestError> {
         let image = self.server.node.image_arc();
         let spec = &self.mirror(&image)?.spec;
         let is_replaced = |id: &Id| {
             !image.topics.contains_key(&TopicId((*id).into()))
                 && image.mirrors.topics_of(&self.name).any(|(_, topic)| topic.replaced.contains(id))
         };
-        let remaining: Vec<Id> = ids.iter().copied().filter(|id| !is_replaced(id)).collect();
+        let mut remaining = ids.clone();
+        remaining.topics.retain(|id| !is_replaced(id));
         let topics = self.describe(&image, &remaining).await?;
         let names: Vec<String> = topics.iter().map(|(_, source)| source.name.clone()).collect();
         let mut described =
@@ -54,14 +60,23 @@ impl Task {
     async fn describe(
         &self,
         image: &Image,
-        ids: &[Id],
+        ids: &TopicIds,
     ) -> Result<Vec<(Arc<Topic>, SourceTopic)>, RequestError> {
-        self.mirror(image)?;
-        let topics =
-            ids.iter().map(|id| image.topics.get(&TopicId((*id).into())).ok_or(Rejection::UnknownTopic));
+        let mirror = self.mirror(image)?;
+        let topics = ids
+            .topics
+            .iter()
+            .map(|id| image.topics.get(&TopicId((*id).into())).ok_or(Rejection::UnknownTopic));
         let topics: Vec<&Arc<Topic>> = topics.collect::<Result<_, _>>()?;
         let names: Vec<String> = topics.iter().map(|topic| topic.name.to_string()).collect();
         let metadata = self.source.metadata(Some(&names)).await.map_err(|error| self.unreadable(&error))?;
+        let checked = names.iter().map(String::as_str).filter(|_| !ids.accepts_access).collect();
+        let (exposed, problem) = self.exposed(&mirror.spec, checked, None).await;
+        if let Some(name) = exposed.first() {
+            let message =
+                format!("topic '{name}' cannot follow the source: {problem}, or add --accept access");
+            return Err(RequestError::new(ErrorCode::POLICY_VIOLATION, message));
+        }
         let described = topics.into_iter().map(|topic| match metadata.topics.get(&*topic.name) {
             Some(source) if source.error.is_none() => {
                 Ok((topic.clone(), source_topic(&topic.name, source, TopicConfigs::default())))

@@ -19,8 +19,7 @@ use crate::{
     ids::base64_id,
     metadata::{
         ApplyResult, Image, Rejection,
-        command::Id,
-        mirror::{Mirror, MirrorError, command::MirrorChange},
+        mirror::{Mirror, MirrorError, action::TopicIds, command::MirrorChange},
     },
 };
 
@@ -29,8 +28,8 @@ pub(in crate::broker::controller) enum Job {
     /// Reads the cluster id for a new mirror.
     Identify,
     Refresh,
-    Follow(Vec<Id>),
-    Recreate(Vec<Id>),
+    Follow(TopicIds),
+    Recreate(TopicIds),
 }
 
 /// The refreshes of a mirror run one at a time, so that an older state of the source does not replace a newer one.

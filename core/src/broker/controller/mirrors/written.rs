@@ -23,7 +23,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 type Partition = (String, i32);
 
 impl Refresh<'_> {
-    /// A return stops at the first record of another producer. So such a record is the last one of its partition.
+    /// A return stops at the first record of another producer. So the return has recorded it, or it is the last one.
     pub(super) async fn find_written(
         &mut self,
         metadata: &SourceMetadata,
@@ -53,6 +53,11 @@ impl Refresh<'_> {
             let is_written = match ends.get(key).and_then(|end| end.as_ref().ok()).map(|end| end.offset.0) {
                 None => None,
                 Some(end) if is_recreated => Some(end > 0),
+                Some(_)
+                    if mirrored.return_record.as_ref().is_some_and(|record| record.has_foreign_records) =>
+                {
+                    Some(true)
+                }
                 Some(end) if end <= promotion.map_or(0, |at| at.end) || returned_ends.contains_key(key) => {
                     Some(false)
                 }

@@ -71,6 +71,8 @@ pub(super) struct Import {
     pub(super) is_requested: bool,
     /// The first reason why it is incomplete.
     error: Option<String>,
+    /// See [`GroupsReport::failed_topics`].
+    failed_topics: BTreeSet<String>,
     /// The groups of this broker whose offsets have not arrived yet.
     pub(super) unread: BTreeSet<GroupId>,
     /// The streams groups among this broker's.
@@ -130,6 +132,7 @@ impl Importer {
         report.moved = import.moved.iter().map(ToString::to_string).collect();
         report.other_coordinators = import.other_coordinators.into_iter().collect();
         report.error = import.error;
+        report.failed_topics = import.failed_topics.into_iter().collect();
         report
     }
 
@@ -252,10 +255,12 @@ impl Importer {
             found.is_some_and(|found| expected.is_none() || expected == found.id.map(|id| id.0.into()))
         });
         let ends = self.leaders.high_watermarks(&self.replication.node, &self.mirror, &partitions).await;
-        if let Some(SourceOffset { partition, .. }) = self.call_shards(import, offsets, ends).await.first() {
+        for SourceOffset { partition, .. } in &self.call_shards(import, offsets, ends).await {
             let (topic, index) = (name(partition), partition.index);
-            import
-                .fail(format!("the offsets of {topic}-{index} wait until its leader copies from the source"));
+            import.fail_topic(
+                topic,
+                format!("the offsets of {topic}-{index} wait until its leader copies from the source"),
+            );
         }
     }
 
@@ -315,6 +320,11 @@ impl Importer {
 
 impl Import {
     pub(super) fn fail(&mut self, error: String) {
+        self.fail_topic("*", error);
+    }
+
+    fn fail_topic(&mut self, pattern: &str, error: String) {
+        self.failed_topics.insert(pattern.to_owned());
         self.error.get_or_insert(error);
     }
 
@@ -392,11 +402,10 @@ impl Import {
                     ErrorCode::UNSTABLE_OFFSET_COMMIT => "it is in an open transaction".to_owned(),
                     error => SourceError::Code(error).to_string(),
                 };
-                self.fail(format!(
-                    "the offset of group '{}' for {}-{index}: {fault}",
-                    printable(id),
-                    name.as_str()
-                ));
+                self.fail_topic(
+                    name.as_str(),
+                    format!("the offset of group '{}' for {}-{index}: {fault}", printable(id), name.as_str()),
+                );
             }
         }
     }

@@ -57,7 +57,7 @@ pub enum MirrorCommand {
     #[command(mut_arg("accept", |flag| flag.hide(true)), mut_arg("allow_everyone", |flag| flag.hide(true)))]
     Failover(TopicsArgs),
     /// Let halted partitions, or topics of this cluster, follow the source. Records that it lacks are set aside.
-    #[command(mut_arg("accept", |flag| flag.hide(true)), mut_arg("allow_everyone", |flag| flag.hide(true)))]
+    #[command(mut_arg("allow_everyone", |flag| flag.hide(true)))]
     Resync(TopicsArgs),
     /// Bring the records and offsets since the promotion back to the source, and hand over to it.
     Return(ReturnArgs),

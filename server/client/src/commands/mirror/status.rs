@@ -42,6 +42,10 @@ pub(super) async fn run(args: &MirrorStatusArgs, cluster: &mut ClusterClient) ->
         outcome = outcome.and(waited.and_then(|status| session.check_halts(&status.topics)));
         *mirror =
             if outcome.is_ok() { catch_up::offsets(&mut session).await? } else { session.status().await? };
+        // A consumer that is started now would begin at its `auto.offset.reset`.
+        if let Some(problem) = mirror.groups.error.as_ref().filter(|_| mirror.copies().next().is_some()) {
+            outcome = outcome.and(Err(format!("the offsets of groups are not imported: {problem}")));
+        }
     }
     drop(session);
     drop(terminal);

@@ -80,6 +80,10 @@ pub(in crate::mirror) async fn preview(
         ours.access.as_mut().filter(|access| status.spec.copies_access && access.has_authorizer)
     {
         match &theirs.access {
+            // The controller is about to remove those of earlier waves that the source has revoked, and then compares each topic.
+            Some(copied) if !status.topics.is_empty() && status.copies().next().is_none() => {
+                access.acls.clone_from(&copied.acls)
+            }
             Some(copied) => access.acls.extend(copied.acls.iter().cloned()),
             None => ours.access = None,
         }

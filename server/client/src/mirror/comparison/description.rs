@@ -12,6 +12,7 @@ use crate::{
     mirror::{
         fence,
         reader::{self, Bound},
+        status::TopicStatus,
         topic_configs::{self, Configs},
     },
     offsets::list_offsets,
@@ -43,7 +44,7 @@ pub(super) struct Topic {
     pub(super) replicas: usize,
     /// From the log start offset to the high watermark of each partition, if they were read.
     pub(super) ranges: BTreeMap<i32, Range<i64>>,
-    /// The offsets below which its own retention deletes the records of partitions, as far as they were read.
+    /// The offsets below which its own retention deletes the records of partitions, or `--from` omits them, as far as they were read.
     pub(super) expired: BTreeMap<i32, i64>,
     /// Empty if the login may not read them.
     pub(super) configs: Configs,
@@ -75,20 +76,26 @@ impl Topic {
         self.configs.get(key).map(|config| config.value.as_str())
     }
 
-    /// Fills [`Topic::expired`]. With a limit of bytes, any record may be about to be deleted.
+    /// Fills [`Topic::expired`]. With a limit of bytes, the other cluster may have deleted any record, unless it
+    /// has only had a `copy`.
     pub(super) async fn read_expired(
         &mut self,
         cluster: &mut ClusterClient,
         name: &String,
+        copy: Option<&TopicStatus>,
     ) -> Result<(), String> {
         let deletes =
             self.value(keys::topic::CLEANUP_POLICY.name).is_some_and(|policy| policy.contains("delete"));
         let limit = |key| self.value(key)?.parse::<i64>().ok().filter(|limit| deletes && *limit >= 0);
-        let time = match (limit(keys::topic::RETENTION_BYTES.name), limit(keys::topic::RETENTION_MS.name)) {
-            (Some(_), _) => i64::MAX,
-            (None, Some(retention_ms)) => cluster.runtime.clock.wall_ms().saturating_sub(retention_ms).max(0),
-            (None, None) => return Ok(()),
-        };
+        let now_ms = cluster.runtime.clock.wall_ms();
+        let times = [
+            limit(keys::topic::RETENTION_BYTES.name)
+                .filter(|_| copy.is_none_or(|copy| copy.was_resynced))
+                .map(|_| i64::MAX),
+            limit(keys::topic::RETENTION_MS.name).map(|retention_ms| now_ms.saturating_sub(retention_ms)),
+            copy.map(|copy| copy.options.from_ms),
+        ];
+        let Some(time @ 1..) = times.into_iter().flatten().max() else { return Ok(()) };
         let partitions = self.ranges.keys().map(|index| (name.clone(), *index)).collect();
         let listed = cluster.retry(async |cluster| {
             let described = cluster.existing_topics([name]).await?;
@@ -157,7 +164,9 @@ async fn read_access(cluster: &mut ClusterClient, names: &[String]) -> Result<Ac
     Ok(Access { acls, has_authorizer: true, allows_everyone })
 }
 
-async fn read_settings(cluster: &mut ClusterClient) -> Result<BTreeMap<String, String>, AttemptError> {
+pub(in crate::mirror) async fn read_settings(
+    cluster: &mut ClusterClient,
+) -> Result<BTreeMap<String, String>, AttemptError> {
     let node = cluster.brokers().await?.first().copied().unwrap_or_default();
     let client = cluster.broker(node).await?;
     let described = describe_configs(&client, node, SETTINGS).await;

@@ -15,11 +15,11 @@ use std::{
 };
 
 use quorate_metadata::{
-    configs::keys::topic::CLEANUP_POLICY,
+    configs::{items, keys::topic::CLEANUP_POLICY},
     mirror::{CopiedConfigs, MirrorSpec, is_local_config},
 };
 
-pub(super) use self::rules::Difference;
+pub(super) use self::{description::read_settings, rules::Difference};
 use self::{
     description::{Access, Description, Parts, Topic},
     rules::{Move, Wanted},
@@ -112,16 +112,22 @@ impl Comparison {
             theirs = Description::read(source, names, parts).await.map_err(source::failed)?;
             status.topics.iter().for_each(|topic| restore_configs(&mut theirs, &ours, topic));
             match is_return {
-                true => Box::pin(read_expired(session.cluster, &mut ours, &theirs)).await?,
-                false => Box::pin(read_expired(source, &mut theirs, &ours)).await.map_err(source::failed)?,
+                true => Box::pin(read_expired(session.cluster, &mut ours, &theirs, None)).await?,
+                false => Box::pin(read_expired(source, &mut theirs, &ours, Some(status)))
+                    .await
+                    .map_err(source::failed)?,
             }
         }
-        theirs.access.iter_mut().for_each(|access| remove_fences(access, status, session.allows_everyone));
+        if let Some(access) = &mut theirs.access {
+            remove_fences(access, status, session.allows_everyone);
+            session.found_allows_everyone = access.allows_everyone.filter(|_| access.has_authorizer);
+        }
         let planned = Move {
             topics,
             is_return,
             is_complete,
             is_preview: stage == Stage::Planned,
+            has_copied_access: status.spec.copies_access,
             kept_groups: BTreeSet::new(),
         };
         Ok(Self { ours, theirs, planned })
@@ -130,6 +136,15 @@ impl Comparison {
     /// Leaves out the groups that keep their offsets in the destination.
     pub(super) fn omit_groups(&mut self, groups: impl IntoIterator<Item = String>) {
         self.planned.kept_groups.extend(groups);
+    }
+
+    /// Leaves out the offsets that groups keep in topics of the source, each a group with a topic.
+    pub(super) fn omit_offsets(&mut self, kept: &[(String, String)]) {
+        for (group, topic) in kept {
+            if let Some(group) = self.ours.groups.get_mut(group) {
+                group.offsets.retain(|(name, _), _| name != topic);
+            }
+        }
     }
 
     /// Returns the configs that have changed only here since the promotion. From then on the source counts as having them, and as
@@ -142,27 +157,28 @@ impl Comparison {
             let theirs = self.theirs.topics.entry(name.clone()).or_insert_with(created);
             let (copied, mut changes) =
                 (status.topic(name).and_then(|topic| topic.copied_configs.as_ref()), Vec::new());
-            // An empty value would delete the override.
-            for (key, [here, there]) in
-                rules::unequal_configs(ours, theirs).filter(|(_, [here, _])| !here.is_empty())
-            {
+            for (key, [here, there]) in rules::unequal_configs(ours, theirs) {
                 let is_override =
                     |topic: &Topic| topic.configs.get(key).is_some_and(|config| config.is_override);
                 let is_unchanged = match copied {
                     Some(copied) => copied.value(key).is_some_and(|copied| is_equal(key, copied, there)),
                     None => is_override(ours) && !is_override(theirs),
                 };
-                let keeps_more = match key == CLEANUP_POLICY.name {
-                    true => {
-                        !here.contains("compact") || there.contains("compact") && !here.contains("delete")
-                    }
-                    false => rules::deletes_earlier(key, ours, theirs),
-                };
-                if is_unchanged {
-                    let of_topics = if keeps_more { &mut changed.early } else { &mut changed.late };
-                    of_topics.entry(name.clone()).or_default().insert(key.to_owned(), here.to_owned());
-                    changes.push((key.to_owned(), Config { value: here.to_owned(), is_override: true }));
+                if !is_unchanged {
+                    continue;
                 }
+                // Until the last record, only a cleanup that both clusters have may run.
+                let meanwhile = if key == CLEANUP_POLICY.name {
+                    Vec::from_iter(items(there).into_iter().filter(|one| items(here).contains(one))).join(",")
+                } else {
+                    if rules::deletes_earlier(key, ours, theirs) { here } else { there }.to_owned()
+                };
+                let steps =
+                    [(&mut changed.early, there, &*meanwhile), (&mut changed.late, &*meanwhile, here)];
+                for (of_topics, _, to) in steps.into_iter().filter(|(_, from, to)| from != to) {
+                    of_topics.entry(name.clone()).or_default().insert(key.to_owned(), to.to_owned());
+                }
+                changes.push((key.to_owned(), Config { value: here.to_owned(), is_override: true }));
             }
             theirs.configs.extend(changes);
         }
@@ -228,16 +244,17 @@ fn lines(differences: &[&Difference]) -> Vec<String> {
     lines
 }
 
-/// Reads the retention of the topics that start earlier in `origin`.
+/// Reads the retention of the topics that start earlier in `origin`. `copies` is absent in a return.
 async fn read_expired(
     cluster: &mut ClusterClient,
     origin: &mut Description,
     destination: &Description,
+    copies: Option<&MirrorStatus>,
 ) -> Result<(), String> {
     for (name, topic) in &mut origin.topics {
         let start = |index| Some(destination.topics.get(name)?.ranges.get(index)?.start);
         if topic.ranges.iter().any(|(index, range)| start(index) > Some(range.start)) {
-            topic.read_expired(cluster, name).await?;
+            topic.read_expired(cluster, name, copies.and_then(|status| status.topic(name))).await?;
         }
     }
     Ok(())

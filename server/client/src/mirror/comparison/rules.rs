@@ -46,6 +46,8 @@ pub(super) struct Move {
     pub(super) is_return: bool,
     /// The applications have stopped, and all records and offsets should have arrived.
     pub(super) is_complete: bool,
+    /// The mirror copies the ACLs of the source.
+    pub(super) has_copied_access: bool,
     /// The copies do not exist yet.
     pub(super) is_preview: bool,
     /// The groups that keep the offsets which they have in the destination, for a reason that the command has reported.
@@ -93,7 +95,7 @@ pub(super) fn compare(origin: &Description, destination: &Description, planned: 
         let both = origin.topics.get(name).zip(destination.topics.get(name));
         match both {
             Some((before, after)) => {
-                compare_records(found, (before, after), wanted, planned.is_complete);
+                compare_records(found, (before, after), planned.is_complete);
                 compare_configs(found, before, after);
                 compare_replication(found, (before, after), wanted);
             }
@@ -113,17 +115,17 @@ pub(super) fn compare(origin: &Description, destination: &Description, planned: 
     }
     compare_offsets(&mut all, (origin, destination), planned, places);
     let found = &mut Found { all: &mut all, topic: "", places };
-    permissions.compare_others(found);
+    let moving = origin
+        .groups
+        .iter()
+        .filter(|(_, group)| group.offsets.keys().any(|(topic, _)| planned.topics.contains_key(topic)));
+    let moving = Vec::from_iter(moving.map(|(name, _)| name.as_str()));
+    permissions.compare_others(found, &moving, planned.is_return && planned.has_copied_access);
     compare_settings(found, origin, destination);
     all
 }
 
-fn compare_records(
-    found: &mut Found<'_>,
-    (before, after): (&Topic, &Topic),
-    wanted: &Wanted,
-    is_complete: bool,
-) {
+fn compare_records(found: &mut Found<'_>, (before, after): (&Topic, &Topic), is_complete: bool) {
     let (mut heads, mut tails, mut is_loss) = (Vec::<String>::new(), Vec::<&i32>::new(), false);
     for (index, range) in &before.ranges {
         let other = after.ranges.get(index);
@@ -137,7 +139,7 @@ fn compare_records(
     let [origin, destination] = found.places;
     if !heads.is_empty() {
         let text = format!("the first records of these partitions are only {origin}: {}", some_of(heads));
-        found.add(DifferenceKind::Records, is_loss && wanted.options.from_ms == 0, text);
+        found.add(DifferenceKind::Records, is_loss, text);
     }
     if !tails.is_empty() {
         found.add(

@@ -62,7 +62,7 @@ fn only_a_difference_that_loses_something_is_a_loss() {
         (|_| {}, ""),
         (|one| one.ours.topics.clear(), "topics!"),
         (|one| copy(one).ranges = [(0, 3..10)].into(), "records!"),
-        (|one| (copy(one).ranges, options(one).from_ms) = ([(0, 3..10)].into(), 1), "records"),
+        (|one| (copy(one).ranges, options(one).from_ms) = ([(0, 3..10)].into(), 1), "records!"),
         (|one| copy(one).ranges = [(0, 0..9)].into(), "records!"),
         (|one| one.ours.groups.clear(), "offsets!"),
         (|one| (one.ours.groups, options(one).groups) = Default::default(), "offsets"),
@@ -166,6 +166,30 @@ fn a_return_carries_the_configs_that_have_changed_only_here() {
 }
 
 #[test]
+fn only_a_cleanup_of_both_clusters_runs_during_a_return() {
+    for (there, here, expected) in [
+        ("delete", "compact", [Some(""), Some("compact")]),
+        ("", "delete", [None, Some("delete")]),
+        ("compact,delete", "compact", [Some("compact"), None]),
+    ] {
+        let (mut comparison, mut status) =
+            (equal_clusters(), mirror(vec![topic("a", MirrorState::Promoted)]));
+        status.topics[0]
+            .copied_configs
+            .get_or_insert_default()
+            .overrides
+            .insert("cleanup.policy".into(), there.into());
+        set(&mut comparison.ours, "cleanup.policy", here);
+        set(&mut comparison.theirs, "cleanup.policy", there);
+        let ChangedConfigs { early, late } = comparison.plan_return(&status, 3);
+        assert_eq!(
+            [&early, &late].map(|step| step.get("a").map(|set| set["cleanup.policy"].as_str())),
+            expected
+        );
+    }
+}
+
+#[test]
 fn a_return_does_not_lower_an_offset_of_the_source_unnoticed() {
     for (there, expected) in [(3, ""), (4, ""), (5, "offsets!")] {
         let mut comparison = equal_clusters();
@@ -178,6 +202,17 @@ fn a_return_does_not_lower_an_offset_of_the_source_unnoticed() {
             .offsets
             .values_mut()
             .for_each(|offset| *offset = there);
+        assert_eq!(found(&comparison), expected);
+    }
+}
+
+#[test]
+fn a_grant_on_a_group_that_was_revoked_here_stops_a_return() {
+    for (has_copied_access, expected) in [(true, "access!"), (false, "")] {
+        let mut comparison = equal_clusters();
+        (comparison.planned.is_return, comparison.planned.has_copied_access) = (true, has_copied_access);
+        (comparison.ours.access, comparison.theirs.access) =
+            (secured(Some(false), ""), secured(Some(false), "geve"));
         assert_eq!(found(&comparison), expected);
     }
 }

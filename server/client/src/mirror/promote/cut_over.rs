@@ -24,7 +24,7 @@ use crate::{
         },
         create,
         fence::{self, OldFences},
-        selection,
+        promoted_groups, selection,
         session::{Session, Wait},
         status::{MirrorStatus, TopicStatus},
         stop, verify,
@@ -44,6 +44,8 @@ pub(super) struct CutOver<'a> {
     /// All brokers of the source have listed the fence.
     is_fenced: bool,
     standstill: Standstill,
+    /// The ends of the source whose last batches equal those of the copies.
+    compared_ends: BTreeMap<TopicPartition, i64>,
     /// Set before the entry that promotes the topics.
     summary: Option<Summary>,
 }
@@ -60,7 +62,15 @@ type Awaited = Option<String>;
 
 impl<'a> CutOver<'a> {
     pub(super) fn new(options: &'a Options, plan: fence::Plan, old_fences: OldFences) -> Self {
-        Self { options, plan, old_fences, is_fenced: false, standstill: Standstill::default(), summary: None }
+        Self {
+            options,
+            plan,
+            old_fences,
+            is_fenced: false,
+            standstill: Standstill::default(),
+            compared_ends: BTreeMap::new(),
+            summary: None,
+        }
     }
 
     pub(super) fn is_promoted(&self, status: &MirrorStatus) -> bool {
@@ -71,6 +81,16 @@ impl<'a> CutOver<'a> {
 
     pub(super) fn show(&self, session: &mut Session<'_>) {
         self.summary.iter().for_each(|summary| summary.show(session, self.plan.is_enforced()));
+    }
+
+    /// The promotion is complete without it.
+    pub(super) async fn record_groups(&self, session: &mut Session<'_>, source: &mut ClusterClient) {
+        let Some(Summary { topics, source: observed, .. }) = &self.summary else { return };
+        if let Err(problem) = promoted_groups::record(session, source, topics, &observed.groups).await {
+            session
+                .operator
+                .warn(&format!("a return will compare the groups, and not merge their changes: {problem}"));
+        }
     }
 
     /// See [`Summary::unmoved`].
@@ -141,7 +161,12 @@ impl<'a> CutOver<'a> {
         let begun = session.now();
         let observed = observe(source, topics).await?;
         let mut awaited = observed.users(topics);
-        awaited.extend(self.standstill.update(&observed.ends, begun, session.now()));
+        let moving = self.standstill.update(&observed.ends, begun, session.now());
+        // The comparison takes no further time while the ends have to stand still.
+        if awaited.is_empty() && observed.lagging(topics).is_empty() {
+            self.compare_tails(session, source, &observed, topics).await?;
+        }
+        awaited.extend(moving);
         if awaited.is_empty() || !observed.uncopied(status, &self.options.topics).is_empty() {
             let failed = create::refresh(session).await.err();
             awaited.extend(failed.map(|problem| format!("the controller to read the source: {problem}")));
@@ -156,7 +181,7 @@ impl<'a> CutOver<'a> {
         if let Some(awaited) = self.incomplete(&observed, &status, &current) {
             return Ok(Some(awaited));
         }
-        Box::pin(verify::tails(session, source, &current)).await?;
+        self.compare_tails(session, source, &observed, &current).await?;
         let (imported, moved) = match Box::pin(import(session, &observed)).await? {
             Ok(groups) => groups,
             Err(awaited) => return Ok(Some(awaited)),
@@ -165,6 +190,20 @@ impl<'a> CutOver<'a> {
         let summary =
             Summary { topics: current, source: observed, groups: imported, moved, differences: Vec::new() };
         Box::pin(self.stop_and_promote(session, source, summary, wait)).await
+    }
+
+    async fn compare_tails(
+        &mut self,
+        session: &mut Session<'_>,
+        source: &mut ClusterClient,
+        observed: &Observation,
+        topics: &[TopicStatus],
+    ) -> Result<(), String> {
+        if self.compared_ends != observed.ends {
+            Box::pin(verify::tails(session, source, topics)).await?;
+            self.compared_ends.clone_from(&observed.ends);
+        }
+        Ok(())
     }
 
     /// Returns the condition that the copies do not meet yet.

@@ -111,6 +111,7 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
         },
     }
     cut_over.show(session);
+    Box::pin(cut_over.record_groups(session, &mut source)).await;
     finish(session, &options.topics).await?;
     comparison::show_unmoved(session, &[earlier, cut_over.unmoved(&status)].concat());
     Ok(())
@@ -191,10 +192,15 @@ async fn repeat(
             topic.name
         ));
     }
-    let mut source = session.open_source(status).await?;
-    let mut differences = Box::pin(promoted::differences(session, &mut source, status, topics)).await?;
+    let (mut differences, listed) = match session.open_source(status).await {
+        Ok(mut source) => (
+            Box::pin(promoted::differences(session, &mut source, status, topics)).await?,
+            source::list_topics(&mut source).await?,
+        ),
+        Err(problem) => (promoted::noticed(status, topics, &problem), source::Listing::new()),
+    };
     comparison::require(session, &differences)?;
-    differences.extend(promoted::others(&source::list_topics(&mut source).await?, status, &[]));
+    differences.extend(promoted::others(&listed, status, &[]));
     session.operator.show(&format!("already promoted: {}", extent(topics)));
     summary::show_promoted(session, topics);
     finish(session, patterns).await?;
@@ -226,6 +232,7 @@ async fn prepare<'a>(
         status = Box::pin(catch_up::wait(session, &options.topics, Some(options.wait_timeout))).await?;
         topics = selection::in_states(&status, &options.topics, MirrorState::is_copy);
     }
+    let groups = Box::pin(proof::observe_groups(source, &topics)).await?;
     let old_fences = Box::pin(OldFences::find(session, source, &topics)).await?;
     let omissions = Omissions { acls: &old_fences.acls, groups: &[] };
     Box::pin(copies::require(session, source, &selection::names(&topics), Stage::Copying, omissions)).await?;
@@ -234,7 +241,7 @@ async fn prepare<'a>(
     // The fence would fail the sends of producers, although a group prevents the promotion.
     if !topics.iter().any(TopicStatus::is_being_promoted) {
         let wait = session.wait(Some(options.wait_timeout));
-        let awaited = Box::pin(offsets::await_groups(session, source, &topics, wait)).await;
+        let awaited = Box::pin(offsets::await_groups(session, source, &topics, groups, wait)).await;
         awaited.map_err(|problem| problem + ". Nothing was promoted: the source is not fenced")?;
     }
     session.operator.catch_interrupts();

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use quorate_consensus::runtime::Moment;
+use quorate_metadata::mirror::matches_any;
+
 use super::proof::{self, Observation};
 use crate::{
     cluster::ClusterClient,
@@ -19,10 +22,11 @@ pub(super) async fn await_groups(
     session: &mut Session<'_>,
     source: &mut ClusterClient,
     topics: &[TopicStatus],
+    mut earlier: (Observation, Moment),
     wait: Wait,
 ) -> Result<(), String> {
     loop {
-        Box::pin(proof::await_consumers(session, source, topics, wait)).await?;
+        Box::pin(proof::await_consumers(session, source, topics, &mut earlier, wait)).await?;
         let observed = Box::pin(proof::observe(source, topics)).await?;
         let Err(awaited) = Box::pin(import(session, &observed)).await? else { return Ok(()) };
         session.pause(wait, &awaited).await?;
@@ -39,7 +43,8 @@ pub(super) async fn import(
     let is_accepted = session.accepted.contains(&DifferenceKind::Offsets);
     let absent = status.absent_brokers.first().map(|(node, reason)| format!("broker {node}: {reason}"));
     let moving = status.misses_groups.then(|| "a coordinator has moved".to_owned());
-    let failed = status.groups.error.as_ref().filter(|_| !is_accepted);
+    let is_affected = observed.ends.keys().any(|(topic, _)| matches_any(&status.groups.failed_topics, topic));
+    let failed = status.groups.error.as_ref().filter(|_| is_affected && !is_accepted);
     let failed = failed.map(|problem| format!("{problem} (--accept offsets promotes without them)"));
     if let Some(problem) = failed.or(absent).or(moving) {
         return Ok(Err(format!("the import of the groups' offsets: {problem}")));

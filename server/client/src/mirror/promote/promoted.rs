@@ -13,13 +13,14 @@ use crate::{
         session::Session,
         source::{self, Listing},
         status::{MirrorStatus, TopicStatus},
+        way_back,
         wording::some_of,
     },
 };
 
 /// Returns what the source has of the promoted ones among `topics`, and this cluster lacks.
 pub(super) async fn differences(
-    session: &Session<'_>,
+    session: &mut Session<'_>,
     source: &mut ClusterClient,
     status: &MirrorStatus,
     topics: &[TopicStatus],
@@ -34,7 +35,7 @@ pub(super) async fn differences(
         Ok((reader::offsets(source, &described, Bound::LogEnd).await?, described))
     });
     let (ends, described) = Box::pin(read).await.map_err(source::failed)?;
-    let mut differences = Vec::new();
+    let (mut differences, mut returning) = (Vec::new(), Vec::new());
     for (topic, found) in described.iter().filter_map(|found| Some((status.topic(&found.name)?, found))) {
         let is_written = found.partitions.iter().any(|partition| {
             let own = topic
@@ -45,13 +46,6 @@ pub(super) async fn differences(
                 own.and_then(|own| own.mirrored.promotion).map_or(0, |promotion| promotion.end);
             ends.get(&(topic.name.clone(), partition.index)).is_some_and(|end| *end > promoted_end)
         });
-        // Only the controller tells the records of a return from others.
-        let is_noticed = || {
-            status
-                .notices
-                .iter()
-                .any(|notice| notice.kind() == NoticeKind::SourceWritten && notice.topic == topic.name)
-        };
         let resync = session.command("resync", "--topics TOPIC");
         let text = match topic.state {
             MirrorState::Returning if topic.fence.is_none() => {
@@ -59,13 +53,21 @@ pub(super) async fn differences(
                     "both clusters may accept writes since a return was aborted: {resync} follows the source again"
                 )
             }
-            MirrorState::Returning if !is_noticed() => continue,
             _ if !is_written => continue,
+            MirrorState::Returning if topic.follows(found.id) => {
+                returning.push(topic.clone());
+                continue;
+            }
             _ => format!(
                 "the source has records after the promotion: stop its producers; {resync} takes those instead of the ones here"
             ),
         };
         differences.push(Difference::new(DifferenceKind::Records, &topic.name, true, text));
+    }
+    if !returning.is_empty()
+        && let Err(problem) = Box::pin(way_back::prove(session, status, returning)).await
+    {
+        differences.push(Difference::new(DifferenceKind::Records, "", true, problem));
     }
     for topic in topics {
         let mut note = |kind, text| differences.push(Difference::new(kind, &topic.name, false, text));
@@ -85,22 +87,30 @@ pub(super) async fn differences(
     Ok(differences)
 }
 
+/// As [`differences`], by the controller's last reading of a source that cannot be reached. It may have been shut down for good.
+pub(super) fn noticed(status: &MirrorStatus, topics: &[TopicStatus], problem: &str) -> Vec<Difference> {
+    let written = status.notices.iter().filter(|notice| {
+        notice.kind() == NoticeKind::SourceWritten && topics.iter().any(|topic| topic.name == notice.topic)
+    });
+    let written = written
+        .map(|notice| Difference::new(DifferenceKind::Records, &notice.topic, true, notice.text.clone()));
+    let text = format!("records after the promotion are not compared: {problem}");
+    written.chain([Difference::new(DifferenceKind::Records, "", false, text)]).collect()
+}
+
 /// Returns the topics of the source that are neither promoted in `status`, nor among `promoted`.
 pub(super) fn others(listing: &Listing, status: &MirrorStatus, promoted: &[TopicStatus]) -> Vec<Difference> {
     let earlier = status.topics.iter().filter(|topic| topic.state.is_writable());
-    let moved = BTreeSet::from_iter(
-        promoted.iter().chain(earlier).map(|topic| &topic.name).chain(&status.spec.departed_topics),
-    );
+    let moved = BTreeSet::from_iter(promoted.iter().chain(earlier).map(|topic| &topic.name));
     let all = MirrorSpec::new("");
     let others = listing.keys().filter(|name| all.selects_topic(name) && !moved.contains(name));
     others
         .map(|name| {
-            Difference::new(
-                DifferenceKind::Topics,
-                name,
-                false,
-                "the applications stay on the source".to_owned(),
-            )
+            let text = match status.spec.departed_topics.contains(name) {
+                true => "not compared since its deletion here, or its removal from the mirror",
+                false => "the applications stay on the source",
+            };
+            Difference::new(DifferenceKind::Topics, name, false, text.to_owned())
         })
         .collect()
 }

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use quorate_consensus::runtime::Moment;
 use quorate_metadata::mirror::MirrorState;
 use quorate_protocol::apis::ApiKey;
 
@@ -57,32 +58,42 @@ pub(super) async fn observe(
     Box::pin(observed).await.map_err(source::failed)
 }
 
-/// Waits until no group consumes `topics` in the source. One that assigns its partitions itself shows only by its commits.
+/// Reads only the groups, and returns the time after that.
+pub(super) async fn observe_groups(
+    source: &mut ClusterClient,
+    topics: &[TopicStatus],
+) -> Result<(Observation, Moment), String> {
+    let groups = Box::pin(source.retry(async |source| Box::pin(consumers(source, topics)).await)).await;
+    Ok((
+        Observation { groups: groups.map_err(source::failed)?, ..Observation::default() },
+        source.runtime.clock.now(),
+    ))
+}
+
+/// Waits until no group consumes `topics` in the source. One that assigns its partitions itself shows only by its commits since the
+/// `earlier` result of [`observe_groups`].
 pub(super) async fn await_consumers(
     session: &mut Session<'_>,
     source: &mut ClusterClient,
     topics: &[TopicStatus],
+    (earlier, observed_at): &mut (Observation, Moment),
     wait: Wait,
 ) -> Result<(), String> {
-    let mut earlier = None::<Observation>;
     loop {
-        let groups = Box::pin(source.retry(async |source| Box::pin(consumers(source, topics)).await)).await;
-        let now = Observation { groups: groups.map_err(source::failed)?, ..Observation::default() };
+        if !earlier.groups.is_empty() {
+            source.runtime.clock.sleep_until(observed_at.plus(COMMIT_INTERVAL)).await;
+        }
+        let (now, time) = observe_groups(source, topics).await?;
         let has_committed = |(name, group): &(&String, &Position)| {
-            earlier.as_ref().is_some_and(|earlier| {
-                earlier.groups.get(*name).is_none_or(|before| before.offsets != group.offsets)
-            })
+            earlier.groups.get(*name).is_none_or(|before| before.offsets != group.offsets)
         };
         let committing = some_of(now.groups.iter().filter(has_committed).map(|(name, _)| name));
         let committing = (!committing.is_empty())
             .then(|| format!("the commits of these groups to stop on the source: {committing}"));
-        match now.members(topics).or(committing) {
-            Some(awaited) => session.pause(wait, &awaited).await?,
-            None if earlier.is_some() || now.groups.is_empty() => return Ok(()),
-            None => {}
-        }
-        earlier = Some(now);
-        session.cluster.runtime.clock.sleep(COMMIT_INTERVAL).await;
+        let awaited = now.members(topics).or(committing);
+        (*earlier, *observed_at) = (now, time);
+        let Some(awaited) = awaited else { return Ok(()) };
+        session.pause(wait, &awaited).await?;
     }
 }
 

@@ -20,12 +20,13 @@ use super::{
     producer::is_own,
     proof,
     read::{Chunks, Read},
+    selection::Selection,
     side::{Offsets, Side},
     write,
 };
 use crate::{
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
-    mirror::{Session, source, wording::counted},
+    mirror::{Session, promoted_groups::checksums, source, wording::counted},
     offsets::{EARLIEST, Isolation, LATEST, PARTITIONS_PER_REQUEST, TopicPartition},
     topics::add_partitions,
 };
@@ -47,6 +48,8 @@ pub(super) struct Copier {
     pub(super) retry_timeout: Option<Duration>,
     /// Without the partitions that were added since.
     promotion_ends: Offsets,
+    /// By topic, the checksum of the ends that an earlier run has reached. Only the first proof uses them.
+    checkpoints: BTreeMap<String, u32>,
     /// The partitions that both sides have.
     cursors: BTreeMap<TopicPartition, Cursor>,
     /// Every write since the last proof was confirmed.
@@ -54,14 +57,19 @@ pub(super) struct Copier {
 }
 
 impl Copier {
-    pub(super) fn new(source: ClusterClient, names: Vec<String>, promotion_ends: Offsets) -> Self {
+    pub(super) fn new(source: ClusterClient, selection: &Selection) -> Self {
+        let checkpoints = selection
+            .topics
+            .iter()
+            .filter_map(|topic| Some((topic.name.clone(), topic.return_record.as_ref()?.ends_checksum?)));
         Self {
             retry_timeout: Some(source.timeout),
             source,
-            names,
+            names: selection.names(),
             our_topics: Vec::new(),
             source_topics: Vec::new(),
-            promotion_ends,
+            promotion_ends: selection.promotion_ends(),
+            checkpoints: checkpoints.collect(),
             cursors: BTreeMap::new(),
             is_located: false,
         }
@@ -74,6 +82,26 @@ impl Copier {
     /// The offsets below which the source is known to equal this cluster.
     pub(super) fn ends(&self) -> Offsets {
         self.cursors.iter().map(|(partition, cursor)| (partition.clone(), cursor.end)).collect()
+    }
+
+    /// Records the result of the proof. If the source still has these ends, the next run compares only the last batches.
+    pub(super) async fn checkpoint(
+        &self,
+        session: &mut Session<'_>,
+        claim: &mut Claim,
+    ) -> Result<(), String> {
+        let ends = self.ends();
+        let checksums = checksums(&ends);
+        let written = self
+            .cursors
+            .iter()
+            .find(|(_, cursor)| cursor.has_foreign_records)
+            .map(|((topic, _), _)| topic.as_str());
+        let updated = claim.update(session, |topic, record| {
+            record.ends_checksum = checksums.get(topic).copied();
+            record.has_foreign_records |= written == Some(topic);
+        });
+        updated.await
     }
 
     /// The topics in which offsets of the source are filled with markers.
@@ -195,6 +223,8 @@ impl Copier {
         let ends = source.log_ends(&partitions).await?;
         let mut ours = Side::ours(session.cluster, &mut self.our_topics);
         let starts = ours.offsets(&partitions, EARLIEST, Isolation::ReadUncommitted).await?;
+        let mut unchanged = checksums(&ends);
+        unchanged.retain(|topic, checksum| self.checkpoints.remove(*topic) == Some(*checksum));
         for (partition, cursor) in &mut self.cursors {
             let (end, promotion_end) = (ends.get(partition).copied().unwrap_or(0), cursor.promotion_end);
             if end < promotion_end {
@@ -204,6 +234,9 @@ impl Copier {
             }
             if end < cursor.end {
                 cursor.end = promotion_end;
+            }
+            if unchanged.contains_key(partition.0.as_str()) {
+                cursor.end = cursor.end.max(end - 1);
             }
             // The mirror may have begun behind batches of an old format.
             cursor.end = cursor.end.max(starts.get(partition).map_or(0, |start| promotion_end.min(*start)));
@@ -279,9 +312,12 @@ async fn prove_next(
 ) -> Result<(), AttemptError> {
     let theirs = Read::begin(source, positions.to_vec()).await?.finish(source).await?;
     for (partition, chunk) in &theirs {
-        let promotion_end = cursors.get(partition).map_or(0, |cursor| cursor.promotion_end);
-        proof::check_producers(chunk, promotion_end)
-            .map_err(|problem| diverged(source, partition, &problem))?;
+        if let Some(cursor) = cursors.get_mut(partition)
+            && let Err(problem) = proof::check_producers(chunk, cursor.promotion_end)
+        {
+            cursor.has_foreign_records = true;
+            return Err(diverged(source, partition, &problem));
+        }
     }
     let positions = positions.iter().filter(|(partition, _)| theirs.contains_key(partition));
     for (partition, chunk) in Read::begin(ours, positions.cloned().collect()).await?.finish(ours).await? {

@@ -31,6 +31,8 @@ pub(super) struct Cursor {
     last_marker: Option<(ProducerId, i32)>,
     /// This run or an earlier one has filled an offset with a marker.
     pub(super) has_markers: bool,
+    /// Another client has written to the source.
+    pub(super) has_foreign_records: bool,
     /// A marker with `marker_epoch` was sent.
     has_fenced: bool,
 }
@@ -62,6 +64,7 @@ impl Cursor {
             marker_epoch: -1,
             last_marker: None,
             has_markers: false,
+            has_foreign_records: false,
             has_fenced: false,
         }
     }

@@ -7,8 +7,7 @@ use quorate_metadata::mirror::MirrorState;
 use super::{
     claim::Claim,
     copy::Copier,
-    group_configs,
-    groups::{self, Returned, Verdict},
+    groups::{self, Returned},
     share_groups,
     side::Offsets,
 };
@@ -16,7 +15,7 @@ use crate::{
     cluster::ClusterClient,
     groups::positions,
     mirror::{
-        Session, Wait,
+        Session, Wait, comparison, group_configs,
         offset_tables::{offset_of, show_ends, show_offsets},
         reader::{Bound, Reader},
         source,
@@ -33,14 +32,14 @@ const LAST_COPY_TIME: Duration = Duration::from_secs(2);
 const COPIES_MAX: usize = 5;
 
 /// After it, the source has everything, and only its configs and its fence remain to be restored. Returns the groups that keep
-/// their offsets there.
+/// their offsets there, each with a topic.
 pub(super) async fn run(
     session: &mut Session<'_>,
     copier: &mut Copier,
     claim: &mut Claim,
     status: &MirrorStatus,
     wait_timeout: Duration,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<(String, String)>, String> {
     for _ in 0..COPIES_MAX {
         let begun = session.now();
         copier.catch_up(session, claim).await?;
@@ -112,22 +111,26 @@ async fn commit_offsets(
     status: &MirrorStatus,
     commits: &BTreeMap<String, Returned>,
     ends: &Offsets,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<(String, String)>, String> {
     let (names, mut left) = (copier.names.clone(), Vec::new());
-    let listed = copier.source.retry(groups::list).await.map_err(source::failed)?;
+    let listed = copier.source.retry(groups::of_source).await.map_err(source::failed)?;
     for (group, ours) in commits {
         session.check_interrupt()?;
         let examined = copier
             .source
             .retry(async |source| groups::examine(source, (status, &listed), &names, (group, ours)).await);
-        match Box::pin(examined).await.map_err(source::failed)? {
-            Verdict::Commit => Box::pin(commit_group(session, copier, (group, ours), ends)).await?,
-            Verdict::Leave(warning) | Verdict::Lose(warning) => {
-                session.operator.warn(&warning);
-                left.push(group.clone());
-            }
-            Verdict::Blocked(problem) => return Err(problem),
+        let treatment = Box::pin(examined).await.map_err(source::failed)?;
+        comparison::require(session, &treatment.differences)?;
+        let commits = (group.as_str(), &treatment.commits);
+        match ours.is_share_group {
+            _ if treatment.commits.is_empty() => {}
+            true => Box::pin(share_groups::commit(&mut copier.source, commits, ends)).await?,
+            false => Box::pin(groups::commit(&mut copier.source(), commits, ends)).await?,
         }
+        if treatment.merges_configs {
+            Box::pin(merge_configs(session, &mut copier.source, status, group)).await;
+        }
+        left.extend(treatment.kept.into_iter().map(|topic| (group.clone(), topic)));
     }
     let is_returned = |group: &str| commits.contains_key(group);
     let theirs = copier.source.retry(async |source| positions(source, &is_returned).await);
@@ -141,27 +144,19 @@ async fn commit_offsets(
     Ok(left)
 }
 
-async fn commit_group(
+async fn merge_configs(
     session: &mut Session<'_>,
-    copier: &mut Copier,
-    (group, ours): (&str, &Returned),
-    ends: &Offsets,
-) -> Result<(), String> {
-    match ours.is_share_group {
-        true => share_groups::commit(&mut copier.source, (group, &ours.commits), ends).await?,
-        false => groups::commit(&mut copier.source(), (group, &ours.commits), ends).await?,
-    }
-    if !ours.has_configs {
-        return Ok(());
-    }
-    let altered = match group_configs::changes(session.cluster, &mut copier.source, group).await {
-        Ok(changes) if changes.is_empty() => Ok(()),
-        Ok(changes) => group_configs::alter(&mut copier.source, group, &changes).await,
+    source: &mut ClusterClient,
+    status: &MirrorStatus,
+    group: &str,
+) {
+    let altered = match group_configs::changes(session.cluster, source, status, group).await {
+        Ok(merged) if merged.changes.is_empty() => Ok(()),
+        Ok(merged) => group_configs::alter(source, group, &merged.changes).await,
         Err(problem) => Err(problem),
     };
     // The writers wait, and the operator can set the configs afterwards.
     if let Err(problem) = altered {
         session.operator.warn(&format!("group '{group}' keeps its configs in the source: {problem}"));
     }
-    Ok(())
 }

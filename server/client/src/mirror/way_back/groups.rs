@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_metadata::configs::keys::OFFSET_METADATA_MAX_BYTES;
 use quorate_protocol::{
     apis::ApiKey,
     bodies::{StrBytes, list_groups_response::ListedGroup, text},
@@ -18,7 +19,13 @@ use super::{
 use crate::{
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
     groups::{self, coordinator, describe_group},
-    mirror::status::MirrorStatus,
+    mirror::{
+        comparison::{Difference, read_settings},
+        difference_kind::DifferenceKind,
+        group_configs,
+        promoted_groups::checksums,
+        status::MirrorStatus,
+    },
     offsets::{Isolation, TopicPartition},
 };
 
@@ -33,14 +40,30 @@ pub(super) struct Returned {
     pub(super) commits: Commits,
 }
 
+pub(super) struct SourceGroups {
+    groups: BTreeMap<String, ListedGroup>,
+    /// `offset.metadata.max.bytes`, if the login may read it.
+    metadata_max: Option<usize>,
+}
+
 /// The treatment of a group in the source.
+#[derive(Default)]
+pub(super) struct Treatment {
+    pub(super) commits: Commits,
+    /// The topics in which it keeps its offsets there.
+    pub(super) kept: Vec<String>,
+    pub(super) merges_configs: bool,
+    pub(super) differences: Vec<Difference>,
+}
+
+/// The treatment of its offsets in one topic.
 #[derive(Debug, PartialEq)]
 pub(super) enum Verdict {
     Commit,
+    /// The commit replaces offsets that have changed in the source too. With the warning.
+    Replace(String),
     /// With the warning.
     Leave(String),
-    /// The source cannot take the offsets. With the reason.
-    Lose(String),
     /// With the error.
     Blocked(String),
 }
@@ -59,7 +82,7 @@ pub(super) async fn commits(
             false => fetch(cluster, &group, topics, isolation).await,
         });
         let commits = Box::pin(fetched).await?;
-        let has_configs = is_share_group || listed.group_type.eq_ignore_ascii_case("streams");
+        let has_configs = group_configs::moves_with(&listed);
         all.extend(
             (!commits.is_empty()).then_some((group, Returned { is_share_group, has_configs, commits })),
         );
@@ -80,33 +103,100 @@ pub(super) async fn consuming(
 /// Looks at a group in the source, whose groups are `listed`.
 pub(super) async fn examine(
     source: &mut ClusterClient,
-    (status, listed): (&MirrorStatus, &groups::GroupList),
+    (status, listed): (&MirrorStatus, &SourceGroups),
     topics: &[String],
     (group, ours): (&str, &Returned),
-) -> Result<Verdict, AttemptError> {
-    let was_mirrored = ours
-        .commits
-        .keys()
-        .all(|(topic, _)| status.topic(topic).is_none_or(|topic| topic.options.selects_group(group)));
+) -> Result<Treatment, AttemptError> {
+    let own = by_topic(&ours.commits);
+    let was_mirrored =
+        |topic: &str| status.topic(topic).is_none_or(|topic| topic.options.selects_group(group));
+    let is_selected = own.keys().any(|topic| was_mirrored(topic));
+    let leave = |is_loss, text| Treatment {
+        kept: own.keys().map(ToString::to_string).collect(),
+        differences: vec![Difference::new(DifferenceKind::Offsets, "", is_loss, text)],
+        ..Treatment::default()
+    };
     if listed.groups.get(group).is_some_and(|theirs| is_share_group(theirs) != ours.is_share_group) {
         let conflict = format!("group '{group}' is a share group in only one of the clusters");
-        return Ok(match was_mirrored {
-            true => Verdict::Blocked(format!("{conflict}: delete it in one of them, and repeat the command")),
-            false => Verdict::Leave(format!("{conflict}, and keeps its own offsets in the source")),
-        });
+        return match is_selected {
+            true => Err(AttemptError::Fatal(format!(
+                "{conflict}: delete it in one of them, and repeat the command"
+            ))),
+            false => Ok(leave(false, format!("{conflict}, and keeps its own offsets in the source"))),
+        };
     }
     let theirs = if !ours.is_share_group {
         fetch(source, group, topics, Isolation::ReadUncommitted).await?
     } else if Box::pin(groups::serves_share_offsets(source, group)).await? {
         share_groups::fetch(source, group, topics).await?
     } else {
-        return Ok(Verdict::Lose(format!(
-            "share group '{group}' is not returned, because the source needs Kafka 4.1 or later, with the feature \
-             share.version"
-        )));
+        let reason = "the source needs Kafka 4.1 or later, with the feature share.version";
+        return Ok(leave(true, format!("share group '{group}' is not returned, because {reason}")));
     };
     let is_active = describe_group(source, group).await?.is_some_and(|group| !group.members.is_empty());
-    Ok(verdict(group, (&ours.commits, &theirs), is_active, was_mirrored))
+    let (mut theirs, mut treatment) = (by_topic(&theirs), Treatment::default());
+    for (topic, ours) in own {
+        let theirs = theirs.remove(topic).unwrap_or_default();
+        let verdict = match verdict(group, (&ours, &theirs), is_active, was_mirrored(topic)) {
+            Verdict::Commit => merge(status, (group, topic), [&ours, &theirs]),
+            other => other,
+        };
+        if let Verdict::Replace(text) | Verdict::Leave(text) = &verdict {
+            treatment.differences.push(Difference::new(DifferenceKind::Offsets, topic, false, text.clone()));
+        }
+        match verdict {
+            Verdict::Commit | Verdict::Replace(_) => treatment.commits.extend(ours),
+            Verdict::Leave(_) => treatment.kept.push(topic.to_owned()),
+            Verdict::Blocked(problem) => return Err(AttemptError::Fatal(problem)),
+        }
+    }
+    treatment.merges_configs = ours.has_configs && (is_selected || !treatment.commits.is_empty());
+    treatment
+        .differences
+        .extend(listed.metadata_max.and_then(|max| drop_long_metadata(group, &mut treatment.commits, max)));
+    Ok(treatment)
+}
+
+/// Kafka counts the characters of a Java string.
+fn drop_long_metadata(group: &str, commits: &mut Commits, max: usize) -> Option<Difference> {
+    let long = commits
+        .values_mut()
+        .filter_map(|(_, metadata)| metadata.take_if(|text| text.encode_utf16().count() > max));
+    let key = OFFSET_METADATA_MAX_BYTES.name;
+    let text =
+        format!("offsets of group '{group}' lose their metadata, because {key} is {max} in the source");
+    (long.count() > 0).then(|| Difference::new(DifferenceKind::Offsets, "", true, text))
+}
+
+fn by_topic(commits: &Commits) -> BTreeMap<&str, Commits> {
+    let mut topics = BTreeMap::<&str, Commits>::new();
+    for (partition, commit) in commits {
+        topics.entry(&partition.0).or_default().insert(partition.clone(), commit.clone());
+    }
+    topics
+}
+
+/// Merges offsets against those of the promotion. Offsets that the source lacks may have expired, and are restored.
+pub(super) fn merge(
+    status: &MirrorStatus,
+    (group, topic): (&str, &str),
+    both @ [ours, theirs]: [&Commits; 2],
+) -> Verdict {
+    let [here, there] =
+        both.map(|commits| checksums(commits.iter().map(|(key, (offset, _))| (key, offset))).remove(topic));
+    let promoted =
+        status.topic(topic).and_then(|topic| Some(topic.promoted_groups.get(group)?.offsets_checksum));
+    if promoted.is_none() || [None, here, promoted].contains(&there) {
+        Verdict::Commit
+    } else if here != promoted || ours.keys().any(|partition| !theirs.contains_key(partition)) {
+        Verdict::Replace(format!(
+            "the offsets of group '{group}' have changed in the source since the promotion, and those of this cluster replace them"
+        ))
+    } else {
+        Verdict::Leave(format!(
+            "group '{group}' keeps its offsets in the source, because they have changed only there since the promotion"
+        ))
+    }
 }
 
 fn is_share_group(group: &ListedGroup) -> bool {
@@ -190,7 +280,13 @@ pub(super) async fn commit(
     committed.await
 }
 
-pub(super) async fn list(cluster: &mut ClusterClient) -> Result<groups::GroupList, AttemptError> {
+pub(super) async fn of_source(source: &mut ClusterClient) -> Result<SourceGroups, AttemptError> {
+    let metadata_max =
+        read_settings(source).await?.get(OFFSET_METADATA_MAX_BYTES.name).and_then(|value| value.parse().ok());
+    Ok(SourceGroups { groups: list(source).await?.groups, metadata_max })
+}
+
+async fn list(cluster: &mut ClusterClient) -> Result<groups::GroupList, AttemptError> {
     let list = groups::list(cluster).await?;
     if list.is_complete {
         Ok(list)

@@ -14,7 +14,6 @@ mod configs;
 mod copy;
 mod cursor;
 mod cut_over;
-mod group_configs;
 mod groups;
 mod permissions;
 mod plan;
@@ -84,8 +83,7 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
         comparison::show_unmoved(session, &selection.staying(&status));
         return Ok(());
     }
-    let mut copier =
-        Copier::new(session.open_source(&status).await?, selection.names(), selection.promotion_ends());
+    let mut copier = Copier::new(session.open_source(&status).await?, &selection);
     let plan = Box::pin(Plan::new(session, &mut copier, &status, &selection, options)).await?;
     plan.show(session, &selection, options);
     session.operator.confirm()?;
@@ -165,6 +163,15 @@ pub async fn abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(),
     restored.map_err(|problem| not_restored(session, patterns, &problem))
 }
 
+/// Fails unless the source has only the records of a return after the promotion of `topics`.
+pub(super) async fn prove(
+    session: &mut Session<'_>,
+    status: &MirrorStatus,
+    topics: Vec<TopicStatus>,
+) -> Result<(), String> {
+    Copier::new(session.open_source(status).await?, &Selection::of(topics)).prove(session).await
+}
+
 /// An unfinished return is aborted without the complete ones of other topics, whose applications use the source.
 fn abortable(status: &MirrorStatus, patterns: &[String]) -> Vec<TopicStatus> {
     let mut topics =
@@ -197,7 +204,7 @@ async fn transfer(
         let read =
             Comparison::read(session, Some(&mut copier.source), (&status, &copier.names), Stage::Returned);
         let mut compared = Box::pin(read).await?;
-        compared.omit_groups(left);
+        compared.omit_offsets(&left);
         let differences = compared.differences();
         comparison::require(session, &differences)?;
         return preparation::restore_configs(session, &mut copier.source, claim).await.map(|()| differences);
@@ -225,6 +232,9 @@ async fn give_up(
     }
     if claim.is_lost {
         return Err(problem);
+    }
+    if let Err(second) = copier.checkpoint(session, claim).await {
+        session.operator.warn(&format!("the next run compares all returned records again: {second}"));
     }
     let [again, abort] =
         ["", "--abort"].map(|flag| session.command("return", &arguments(&options.topics, flag)));

@@ -13,9 +13,7 @@ use quorate_protocol::apis::ApiKey;
 use super::{
     Options, configs,
     copy::{Copier, NO_WAY_BACK},
-    group_configs,
-    groups::{self, Verdict},
-    permissions,
+    groups, permissions,
     selection::Selection,
     side::{Offsets, Side},
 };
@@ -26,6 +24,7 @@ use crate::{
         comparison::{self, ChangedConfigs, Comparison, Difference, Stage},
         difference_kind::DifferenceKind,
         fence,
+        group_configs::{self, Merged},
         promote::show_changes,
         source,
         status::MirrorStatus,
@@ -47,8 +46,8 @@ pub(super) struct Plan {
     pub(super) carried: ChangedConfigs,
     /// The differences that only this cluster's history or the source's release show.
     pub(super) differences: Vec<Difference>,
-    /// The groups that keep their offsets in the source.
-    left_groups: Vec<String>,
+    /// The groups that keep their offsets in the source, each with a topic.
+    kept_offsets: Vec<(String, String)>,
 }
 
 impl Plan {
@@ -76,6 +75,7 @@ impl Plan {
         let mut compared = Box::pin(read).await?;
         let brokers = copier.source.retry(ClusterClient::brokers).await.map_err(source::failed)?.len();
         plan.carried = compared.plan_return(status, brokers);
+        plan.carried.late.retain(|_, _| !options.follow);
         plan.check_permissions(copier, selection, &configs).await?;
         if is_quorate(&mut copier.source).await {
             session.operator.show(
@@ -101,7 +101,7 @@ impl Plan {
             plan.changes.extend(fence::describe_removal(&fenced));
         }
         plan.differences.extend(selection.staying(status));
-        compared.omit_groups(plan.left_groups.clone());
+        compared.omit_offsets(&plan.kept_offsets);
         let mut differences = [compared.differences(), plan.differences.clone()].concat();
         // No offset is committed before the cut-over.
         differences.retain(|difference| !options.follow || difference.kind != DifferenceKind::Offsets);
@@ -188,13 +188,13 @@ impl Plan {
         if !growing.is_empty() {
             self.changes.push(format!("raise the partitions of {growing}"));
         }
-        let carried = self
-            .carried
-            .early
-            .iter()
-            .chain(&self.carried.late)
-            .map(|(topic, changes)| (topic, changes.clone()));
-        self.changes.extend(describe_overrides(carried, ", as in this cluster"));
+        let ChangedConfigs { early, late } = &self.carried;
+        for (carried, remark) in [(early, ", to keep the returned records"), (late, ", as in this cluster")] {
+            self.changes.extend(describe_overrides(
+                carried.iter().map(|(topic, changes)| (topic, changes.clone())),
+                remark,
+            ));
+        }
         self.changes.extend(describe_configs(configs));
         if !self.lifted.is_empty() {
             self.changes.push(format!(
@@ -273,33 +273,24 @@ impl Plan {
         status: &MirrorStatus,
     ) -> Result<(), String> {
         let (names, mut committed) = (&copier.names, Vec::new());
-        let listed = copier.source.retry(groups::list).await.map_err(source::failed)?;
+        let listed = copier.source.retry(groups::of_source).await.map_err(source::failed)?;
         for (group, ours) in
             Box::pin(groups::commits(session.cluster, names, Isolation::ReadUncommitted)).await?
         {
             let examined = copier.source.retry(async |source| {
-                let verdict = groups::examine(source, (status, &listed), names, (&group, &ours)).await?;
-                if verdict == Verdict::Commit {
+                let treatment = groups::examine(source, (status, &listed), names, (&group, &ours)).await?;
+                if !treatment.commits.is_empty() {
                     permissions::check_group(source, &group).await?;
                 }
-                Ok(verdict)
+                Ok(treatment)
             });
-            match Box::pin(examined).await.map_err(source::failed)? {
-                Verdict::Commit => {
-                    if ours.has_configs {
-                        Box::pin(self.describe_group_configs(session, &mut copier.source, &group)).await;
-                    }
-                    committed.push(group);
-                }
-                Verdict::Leave(text) => {
-                    self.differences.push(Difference::new(DifferenceKind::Offsets, "", false, text));
-                    self.left_groups.push(group);
-                }
-                Verdict::Lose(text) => {
-                    self.differences.push(Difference::new(DifferenceKind::Offsets, "", true, text))
-                }
-                Verdict::Blocked(problem) => return Err(problem),
+            let treatment = Box::pin(examined).await.map_err(source::failed)?;
+            if treatment.merges_configs {
+                Box::pin(self.describe_group_configs(session, &mut copier.source, status, &group)).await;
             }
+            self.differences.extend(treatment.differences);
+            self.kept_offsets.extend(treatment.kept.into_iter().map(|topic| (group.clone(), topic)));
+            committed.extend((!treatment.commits.is_empty()).then_some(group));
         }
         if !committed.is_empty() {
             self.changes.push(format!(
@@ -323,17 +314,21 @@ impl Plan {
         &mut self,
         session: &mut Session<'_>,
         source: &mut ClusterClient,
+        status: &MirrorStatus,
         group: &str,
     ) {
-        match group_configs::changes(session.cluster, source, group).await {
-            Ok(changes) if changes.is_empty() => {}
-            Ok(changes) => {
-                self.changes.push(format!("set {} on group {group}", assignments(&changes)));
+        let reason = match group_configs::changes(session.cluster, source, status, group).await {
+            Ok(Merged { changes, kept }) => {
+                self.changes.extend(
+                    (!changes.is_empty()).then(|| format!("set {} on group {group}", assignments(&changes))),
+                );
+                (!kept.is_empty())
+                    .then(|| format!("they were set there, and are {} here", assignments(&kept)))
             }
-            Err(problem) => {
-                session.operator.warn(&format!("group '{group}' keeps its configs in the source: {problem}"))
-            }
-        }
+            Err(problem) => Some(problem),
+        };
+        let text = reason.map(|reason| format!("group '{group}' keeps configs in the source: {reason}"));
+        self.differences.extend(text.map(|text| Difference::new(DifferenceKind::Configs, "", false, text)));
     }
 }
 

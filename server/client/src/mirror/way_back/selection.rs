@@ -81,6 +81,10 @@ impl Selection {
         Ok(selection)
     }
 
+    pub(super) fn of(topics: Vec<TopicStatus>) -> Self {
+        Self { topics, ..Self::default() }
+    }
+
     /// Returns the topics whose applications cannot use the source afterwards.
     pub(super) fn staying(&self, status: &MirrorStatus) -> Vec<Difference> {
         let returning = self.names();

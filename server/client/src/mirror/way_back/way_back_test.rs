@@ -18,14 +18,15 @@ use super::{
     chunk::{Chunk, Content},
     configs,
     cursor::{Cursor, ProducerState, Write},
-    group_configs,
-    groups::{Commits, Verdict, verdict},
+    groups::{Commits, Verdict, merge, verdict},
     producer::{RECORDS_PRODUCER, filler, is_own, marker_producer},
     proof::{check_producers, compare},
     share_groups,
 };
 use crate::mirror::topic_configs::{Config, Configs, Overrides};
 use crate::mirror::{
+    group_configs,
+    promoted_groups::checksums,
     selection::names,
     stop::unsettled,
     testing::{mirror, topic},
@@ -292,7 +293,7 @@ fn a_share_group_gets_a_start_offset_in_each_partition_of_its_topics() {
 }
 
 #[test]
-fn the_configs_that_a_group_sets_in_either_cluster_are_returned() {
+fn the_configs_of_a_group_are_returned_unless_they_have_changed_in_the_source() {
     let keys = ["consumer.a", "share.a", "share.b", "share.c", "streams.a"];
     let configs = |value: &str, overrides: &[bool]| {
         let configs =
@@ -301,10 +302,35 @@ fn the_configs_that_a_group_sets_in_either_cluster_are_returned() {
     };
     let (ours, theirs) =
         (configs("1", &[true, true, false, false, true]), configs("2", &[true, false, true, false]));
-    assert_eq!(
-        Vec::from_iter(group_configs::differences(&ours, &theirs).into_keys()),
-        ["share.a", "share.b"]
-    );
+    for (promoted, expected) in [("2", ["share.a share.b", ""]), ("1", ["share.a", "share.b"])] {
+        let promoted = Overrides::from([("share.b".to_owned(), promoted.to_owned())]);
+        let merged = group_configs::merge(&ours, &theirs, &promoted);
+        assert_eq!(
+            [merged.changes, merged.kept].map(|keys| Vec::from_iter(keys.into_keys()).join(" ")),
+            expected
+        );
+    }
+}
+
+#[test]
+fn offsets_that_have_changed_only_in_the_source_stay_there() {
+    let (mut status, partition) = (mirror(vec![topic("t", MirrorState::Promoted)]), ("t".to_owned(), 0));
+    status.topics[0].promoted_groups.entry("g".into()).or_default().offsets_checksum =
+        checksums([(&partition, &5)])["t"];
+    for (group, here, there, expected) in [
+        ("g", 7, Some(5), "Commit"),
+        ("g", 7, Some(7), "Commit"),
+        ("g", 5, None, "Commit"),
+        ("g", 5, Some(2), "Leave"),
+        ("g", 5, Some(9), "Leave"),
+        ("g", 7, Some(2), "Replace"),
+        ("unrecorded", 5, Some(2), "Commit"),
+    ] {
+        let both = [Some(here), there]
+            .map(|offset| Commits::from_iter(offset.map(|offset| (partition.clone(), (offset, None)))));
+        let verdict = merge(&status, (group, "t"), both.each_ref());
+        assert!(format!("{verdict:?}").starts_with(expected), "{here} {there:?}: {verdict:?}");
+    }
 }
 
 #[test]

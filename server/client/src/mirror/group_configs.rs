@@ -6,26 +6,48 @@ use quorate_metadata::configs::{Source, resource_type::GROUP};
 use quorate_protocol::{
     bodies::{
         DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-        describe_configs_request::DescribeConfigsResource, text,
+        describe_configs_request::DescribeConfigsResource, list_groups_response::ListedGroup, text,
     },
     errors::ErrorCode,
 };
 
 use crate::{
     cluster::{AttemptError, ClusterClient},
-    mirror::topic_configs::{Config, Configs, Overrides},
+    mirror::{
+        status::MirrorStatus,
+        topic_configs::{Config, Configs, Overrides},
+    },
     resource_configs::config_changes,
 };
 
 const PREFIXES: [&str; 3] = ["errors.deadletterqueue.", "share.", "streams."];
 
-/// Returns the configs of a group that the source has to change. Keys that it does not know are left out.
+/// The configs of a group that differ between the clusters, with their values here.
+pub(super) struct Merged {
+    /// The source has them as at the promotion, and gets these values.
+    pub(super) changes: Overrides,
+    /// They have changed in the source, which keeps its values.
+    pub(super) kept: Overrides,
+}
+
+/// Returns whether the configs of a group move with it.
+pub(super) fn moves_with(group: &ListedGroup) -> bool {
+    ["share", "streams"].iter().any(|kind| group.group_type.eq_ignore_ascii_case(kind))
+}
+
+/// Merges the configs of a group against its first promotion. Keys that the source does not know are left out.
 pub(super) async fn changes(
     ours: &mut ClusterClient,
     source: &mut ClusterClient,
+    status: &MirrorStatus,
     group: &str,
-) -> Result<Overrides, String> {
-    Ok(differences(&describe(ours, group).await?, &describe(source, group).await?))
+) -> Result<Merged, String> {
+    let records = status
+        .topics
+        .iter()
+        .filter_map(|topic| Some((topic.promoted_ms, &topic.promoted_groups.get(group)?.configs)));
+    let promoted = records.min().map(|(_, configs)| configs.clone()).unwrap_or_default();
+    Ok(merge(&describe(ours, group).await?, &describe(source, group).await?, &promoted))
 }
 
 pub(super) async fn alter(
@@ -48,15 +70,18 @@ pub(super) async fn alter(
 }
 
 /// Compares the keys that the group sets in either cluster. The defaults of the brokers stay with their cluster.
-pub(super) fn differences(ours: &Configs, theirs: &Configs) -> Overrides {
+pub(super) fn merge(ours: &Configs, theirs: &Configs, promoted: &Overrides) -> Merged {
     let changes = ours.iter().filter(|(key, own)| {
         let differs = |other: &Config| (own.is_override || other.is_override) && own.value != other.value;
         PREFIXES.iter().any(|prefix| key.starts_with(prefix)) && theirs.get(*key).is_some_and(differs)
     });
-    changes.map(|(key, own)| (key.clone(), own.value.clone())).collect()
+    let (changes, kept) = changes.map(|(key, own)| (key.clone(), own.value.clone())).partition(|(key, _)| {
+        theirs.get(key).filter(|other| other.is_override).map(|other| &other.value) == promoted.get(key)
+    });
+    Merged { changes, kept }
 }
 
-async fn describe(cluster: &mut ClusterClient, group: &str) -> Result<Configs, String> {
+pub(super) async fn describe(cluster: &mut ClusterClient, group: &str) -> Result<Configs, String> {
     let resource =
         DescribeConfigsResource::default().with_resource_type(GROUP).with_resource_name(text(group));
     let request =
