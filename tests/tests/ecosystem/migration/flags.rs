@@ -6,14 +6,7 @@ use quorate_tests::{
     process::Process,
 };
 
-use super::{start_kafka, start_target};
-
-fn fill(side: &Side, topics: &[&str]) {
-    for topic in topics {
-        side.quorate(&format!("topic create {topic} --partitions 1"));
-        side.produce(topic, "a b c");
-    }
-}
+use super::{catch_up, fill, start_kafka, start_target};
 
 #[test]
 fn a_topic_keeps_its_replicas_unless_a_flag_names_fewer() {
@@ -74,63 +67,38 @@ fn a_shorter_retention_here_stops_the_promotion_and_is_not_reverted() {
 }
 
 #[test]
-fn a_return_stops_before_it_loses_records_offsets_or_a_denial() {
-    let kafka = start_kafka(Release::V4_4, 1, OPEN_AUTHORIZER);
-    let (source, cluster) = (Side::open(kafka.bootstrap()), start(prepare_target(1, OPEN_AUTHORIZER)));
+fn a_trial_leaves_no_records_behind_unnoticed() {
+    let (_clusters, [source, target]) = start_pair(OPEN_AUTHORIZER);
+    fill(&source, &["pilot"]);
+    source.quorate("config set retention.bytes=1000000000 --topic pilot");
+    target.quorate("mirror create source --from latest");
+    target.quorate("mirror status source --wait");
+    target.assert_refused("migrate source --from 2020-01-01T00:00:00Z --yes", "--accept records");
+    target.quorate("migrate source --from latest --yes");
+    target.quorate("topic delete pilot");
+    target.quorate("mirror promote source --abort --topics pilot --yes");
+    target.assert_refused("migrate source --yes", "--accept topics");
+}
+
+#[test]
+fn a_mirror_has_not_caught_up_without_the_offsets_of_its_groups() {
+    let [primary, cluster] =
+        ["", "offsets.topic.replication.factor=3\n"].map(|extra| start(prepare_target(1, extra)));
+    let (source, target) = (Side::of(&primary), Side::of(&cluster));
     define_source(&cluster, &source);
-    let target = Side::of(&cluster);
     fill(&source, &["a"]);
     source.commit("billing", "a", 1);
-    target.assert_refused("migrate source --yes", "--allow-everyone");
-    target.quorate("migrate source --yes --allow-everyone true");
-
-    source.commit("billing", "a", 3);
-    source.quorate("topic delete-records a --partition 0 --before-offset 1 --yes");
-    target.quorate("config set retention.ms=-1 --topic a");
-    target.quorate("acl add eve --deny --operation Read --topic a");
-    target.assert_refused("mirror return source --yes", "--accept records,offsets,access");
-    assert_eq!(
-        (source.committed("billing", "a"), source.config("a", "retention.ms").as_str()),
-        (Some(3), "604800000")
-    );
-    target.produce("a", "d");
-    target.quorate("mirror return source --yes --accept records,offsets,access");
-    assert_eq!(
-        (source.committed("billing", "a"), source.config("a", "retention.ms").as_str()),
-        (Some(1), "-1")
-    );
-}
-
-#[test]
-fn a_protected_topic_that_appears_later_is_not_copied_into_the_open() {
-    let (_clusters, [source, target]) = start_pair(OPEN_AUTHORIZER);
-    fill(&source, &["a"]);
     target.quorate("mirror create source");
-    target.assert_refused("migrate source --exclude-topics a --yes", "--topics");
-    source.quorate("acl add ops --operation Read --topic salaries");
-    fill(&source, &["salaries"]);
-    target.await_output("mirror status source", "everyone could read its copy");
-    assert!(!target.quorate("topic list").contains("salaries"));
-    target.quorate("mirror create source --accept access");
-    assert!(target.quorate("topic list").contains("salaries"));
-    target.assert_refused("mirror check source", "--accept access");
+    target.assert_refused("mirror status source --wait --timeout 3", "are not imported");
 }
 
 #[test]
-fn a_config_that_has_returned_follows_the_source_again() {
-    let (_clusters, [source, target]) = start_pair("");
+fn a_promotion_can_be_repeated_after_the_source_is_shut_down() {
+    let ([primary, _cluster], [source, target]) = start_pair("");
     fill(&source, &["a"]);
     target.quorate("migrate source --yes");
-    target.produce("a", "without-a-key");
-    target.quorate("config set max.message.bytes=2000000 cleanup.policy=compact --topic a");
-    target.quorate("mirror return source --yes");
-    assert_eq!(
-        ["max.message.bytes", "cleanup.policy"].map(|key| source.config("a", key)),
-        ["2000000", "compact"]
-    );
-    source.quorate("config set max.message.bytes=5000000 --topic a");
-    target.quorate("migrate source --yes");
-    assert_eq!(target.config("a", "max.message.bytes"), "5000000");
+    drop(primary);
+    assert!(target.quorate("mirror promote source --yes --timeout 3").contains("are not compared"));
 }
 
 #[test]
@@ -199,4 +167,19 @@ fn the_options_for_the_copy_are_recorded_with_their_wave() {
     target.assert_refused("mirror delete source --yes", "--delete-topics");
     target.quorate("mirror delete source --topics b --delete-topics --yes");
     assert!(!target.quorate("topic list").contains("\nb"));
+}
+
+#[test]
+fn offsets_are_imported_although_kafka_names_a_random_controller() {
+    let kafka = start_kafka(Release::V4_4, 3, "");
+    let source = Side::open(kafka.bootstrap());
+    let (_cluster, target) = start_target(3, &source);
+    fill(&source, &["a"]);
+    source.commit("billing", "a", 2);
+    catch_up(&target);
+    for _ in 0..5 {
+        target.quorate("mirror status source --wait --timeout 1");
+    }
+    target.quorate("migrate source --yes --wait-timeout 15s");
+    assert_eq!(target.committed("billing", "a"), Some(2));
 }

@@ -1,10 +1,12 @@
 //! Mirrors of real Kafka brokers and of Quorate: `make migration`.
 
+mod access;
 mod applications;
 mod clients;
 mod faults;
 mod flags;
 mod model;
+mod returns;
 mod round_trip;
 mod secured;
 mod share_groups;
@@ -48,4 +50,12 @@ fn start_target(count: u32, source: &Side) -> (Cluster, Side) {
 fn catch_up(target: &Side) {
     target.quorate("mirror create source");
     target.quorate("mirror status source --wait");
+}
+
+/// Creates topics with one partition and three records.
+fn fill(side: &Side, topics: &[&str]) {
+    for topic in topics {
+        side.quorate(&format!("topic create {topic} --partitions 1"));
+        side.produce(topic, "a b c");
+    }
 }

@@ -74,8 +74,13 @@ fn a_share_group_moves_in_and_back_and_skips_no_record() {
     target.quorate("topic alter jobs --partitions 4");
     (0..4).for_each(|partition| write(&target, partition, &format!("rest-{partition}")));
     configs(&target, &format!("{group} --alter --add-config share.delivery.count.limit=3"));
+    configs(&source, &format!("{group} --alter --add-config share.isolation.level=read_uncommitted"));
     print!("{}", target.quorate("mirror return source --yes"));
-    assert!(configs(&source, &format!("{group} --describe")).contains("share.delivery.count.limit=3"));
+    let described = configs(&source, &format!("{group} --describe"));
+    assert!(
+        described.contains("limit=3") && described.contains("level=read_uncommitted sensitive"),
+        "{described}"
+    );
     let delivered = consume(&source, "rest-0 rest-1 rest-2 rest-3");
     assert!(!delivered.contains("old") && !delivered.contains("last"), "{delivered:?}");
 }

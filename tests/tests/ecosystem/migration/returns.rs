@@ -1,0 +1,110 @@
+//! Returns after changes in either cluster.
+
+use quorate_tests::{
+    clients::Client,
+    cluster::run,
+    kafka::Release,
+    migration::{OPEN_AUTHORIZER, Side, TIMEOUT, define_source, prepare_target, start, start_pair},
+    process::Process,
+};
+
+use super::{fill, start_kafka, start_target};
+
+#[test]
+fn a_return_stops_before_it_loses_records_offsets_or_a_denial() {
+    let kafka = start_kafka(Release::V4_4, 1, OPEN_AUTHORIZER);
+    let (source, cluster) = (Side::open(kafka.bootstrap()), start(prepare_target(1, OPEN_AUTHORIZER)));
+    define_source(&cluster, &source);
+    let target = Side::of(&cluster);
+    fill(&source, &["a"]);
+    source.commit("billing", "a", 1);
+    target.assert_refused("migrate source --yes", "--allow-everyone");
+    target.quorate("migrate source --yes --allow-everyone true");
+
+    source.commit("billing", "a", 3);
+    target.commit("billing", "a", 2);
+    source.quorate("topic delete-records a --partition 0 --before-offset 1 --yes");
+    target.quorate("config set retention.ms=-1 --topic a");
+    target.quorate("acl add eve --deny --operation Read --topic a");
+    target.assert_refused("mirror return source --yes", "--accept records,offsets,access");
+    assert_eq!(
+        (source.committed("billing", "a"), source.config("a", "retention.ms").as_str()),
+        (Some(3), "604800000")
+    );
+    target.produce("a", "d");
+    target.quorate("mirror return source --yes --accept records,offsets,access");
+    assert_eq!(
+        (source.committed("billing", "a"), source.config("a", "retention.ms").as_str()),
+        (Some(2), "-1")
+    );
+}
+
+#[test]
+fn a_return_keeps_what_has_changed_in_only_one_cluster() {
+    let kafka = start_kafka(Release::V4_4, 1, "");
+    let source = Side::open(kafka.bootstrap());
+    let (_cluster, target) = start_target(1, &source);
+    fill(&source, &["a", "b"]);
+    let groups = ["replayed", "moved"];
+    groups.iter().for_each(|group| source.commit(group, "a", 2));
+    target.quorate("migrate source --yes");
+    source.commit("replayed", "a", 0);
+    target.commit("moved", "a", 3);
+    target.commit("replayed", "b", 1);
+    target.quorate("config set cleanup.policy= --topic a");
+    assert!(target.quorate("mirror return source --yes").contains("not moved: topic a: group 'replayed'"));
+    assert_eq!(groups.map(|group| source.committed(group, "a")), [Some(0), Some(3)]);
+    assert_eq!(source.committed("replayed", "b"), Some(1));
+    assert_eq!(source.config("a", "cleanup.policy"), "");
+}
+
+#[test]
+fn a_topic_is_not_copied_with_the_temporary_configs_of_a_return() {
+    let (clusters, [source, target]) = start_pair("");
+    fill(&source, &["a"]);
+    let limit = source.config("a", "max.message.bytes");
+    target.quorate("migrate source --yes");
+    target.produce("a", "returned");
+    let mut follow = target.command("mirror return source --follow --yes");
+    let follow = Process::start(&mut follow, clusters[1].directory().join("follow"));
+    source.await_output("consume a", "returned");
+    drop(follow);
+    target.quorate("topic delete a");
+    target.assert_refused("migrate source --topics a --yes", "--abort --topics a");
+    target.quorate("mirror promote source --abort --topics a --yes");
+    target.quorate("migrate source --topics a --yes");
+    assert_eq!(target.config("a", "max.message.bytes"), limit);
+}
+
+#[test]
+fn a_foreign_record_between_returned_ones_is_noticed() {
+    let (clusters, [source, target]) = start_pair("");
+    fill(&source, &["a"]);
+    target.quorate("migrate source --yes");
+    let mut kcat = Client::Kcat.command();
+    kcat.args(["-P", "-b", &target.bootstrap, "-t", "a", "-X", "batch.num.messages=1"]);
+    assert!(run(&mut kcat, &"returned\n".repeat(30_000), TIMEOUT).ok);
+    let mut follow = target.command("mirror return source --follow --yes");
+    let _follow = Process::start(&mut follow, clusters[1].directory().join("follow"));
+    source.await_output("consume a", "returned");
+    source.produce("a", "foreign");
+    target.assert_refused("migrate source --yes", "--accept records");
+    target.await_output("mirror status source", "after the offsets of the promotion");
+}
+
+#[test]
+fn a_config_that_has_returned_follows_the_source_again() {
+    let (_clusters, [source, target]) = start_pair("");
+    fill(&source, &["a"]);
+    target.quorate("migrate source --yes");
+    target.produce("a", "without-a-key");
+    target.quorate("config set max.message.bytes=2000000 cleanup.policy=compact --topic a");
+    target.quorate("mirror return source --yes");
+    assert_eq!(
+        ["max.message.bytes", "cleanup.policy"].map(|key| source.config("a", key)),
+        ["2000000", "compact"]
+    );
+    source.quorate("config set max.message.bytes=5000000 --topic a");
+    target.quorate("migrate source --yes");
+    assert_eq!(target.config("a", "max.message.bytes"), "5000000");
+}
