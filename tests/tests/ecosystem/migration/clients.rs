@@ -104,6 +104,10 @@ fn clients_keep_running_when_quorate_takes_over_the_address() {
     // kcat exits when no broker is reachable.
     all.retain(|clients| !clients.topic.starts_with("kcat"));
     exchange(&mut all, 0..10);
+    // This consumer can raise the error of a refused connection from its `poll`.
+    for clients in all.iter_mut().filter(|clients| clients.topic.starts_with("kafka-python")) {
+        clients.member = None;
+    }
     catch_up(&target);
     target.quorate("mirror verify source");
     kafka.kill(1);
