@@ -138,7 +138,8 @@ fn searches_by_time_and_deletions_of_records_have_the_results_of_an_untiered_top
 fn a_damaged_or_missing_object_stops_a_consumer_before_its_records() {
     let server = S3Server::start();
     let mut cluster = start_with_topics(&server);
-    fill(&cluster, "tiered", 0..520);
+    // More than six segments, however the producer divides its batches.
+    fill(&cluster, "tiered", 0..640);
     wait_until_remote(&mut cluster, "tiered");
     type Damage = fn(Vec<u8>) -> Option<Vec<u8>>;
     let flip: Damage = |mut bytes| {
@@ -162,14 +163,14 @@ fn a_damaged_or_missing_object_stops_a_consumer_before_its_records() {
         let mut kcat = cluster.client(Client::Kcat);
         kcat.args(["-C", "-q", "-e", "-u", "-b", &cluster.bootstrap(), "-t", "tiered", "-f", "%o\\n"]);
         let read = run(kcat.args(["-o", &(base - 1).to_string()]), "", Duration::from_secs(8));
-        // The first of the segment's two batches may be intact.
+        // The batches in the first half of the segment may be intact.
         let offsets: Vec<i64> = read.stdout.lines().map(|line| line.parse().unwrap()).collect();
-        let has_stopped = [base, base + 40].into_iter().any(|end| offsets.iter().copied().eq(base - 1..end));
+        let has_stopped = (base..=base + 52).any(|end| offsets.iter().copied().eq(base - 1..end));
         assert!(!read.ok && has_stopped, "{key}: {read:?}\n{}", cluster.logs());
         assert!(cluster.logs().contains(key), "{key}:\n{}", cluster.logs());
         server.put(key, bytes);
     }
-    assert_records(&cluster, "tiered", 0..520);
+    assert_records(&cluster, "tiered", 0..640);
 }
 
 #[test]
