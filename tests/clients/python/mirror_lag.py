@@ -87,11 +87,12 @@ def topics() -> None:
 
 def groups() -> None:
     admin, producer = AdminClient({"bootstrap.servers": source}), Producer({"bootstrap.servers": source})
-    for index in range(10 * count):
+    partitions = len(admin.list_topics(topic).topics[topic].partitions)
+    for index in range(partitions):
         producer.produce(topic, b"x", partition=index)
     producer.flush()
     for number in range(count):
-        commit(admin, f"{topic}-{number}", range(10 * number, 10 * number + 10), 1)
+        commit(admin, f"{topic}-{number}", range(number % partitions, partitions, count), 1)
 
 
 {"records": records, "commits": commits, "topics": topics, "groups": groups}[mode]()

@@ -49,7 +49,7 @@ const REPEATS: usize = 5;
 const RDKAFKA_FLAGS: [&str; 3] = ["-q", "-T", "0"];
 
 /// The steps that only print their figures.
-const STEPS: [(&str, fn()); 25] = [
+const STEPS: [(&str, fn()); 26] = [
     ("start", start),
     ("dev", dev),
     ("memory", memory),
@@ -75,6 +75,7 @@ const STEPS: [(&str, fn()); 25] = [
     ("console-pages", console::first_pages),
     ("schemas", schemas::table),
     ("migration", migration::table),
+    ("cut-over", migration::pauses),
 ];
 
 fn main() -> ExitCode {

@@ -11,7 +11,7 @@ use quorate_tests::{
     clients::{Client, python, script},
     cluster::{Background, Cluster, http_get, installed, program, run, wait_for},
     kafka::Kafka,
-    migration::{Side, TIMEOUT, define_source, prepare_target, start},
+    migration::{OPEN_AUTHORIZER, Side, TIMEOUT, define_source, prepare_target, start},
 };
 
 use super::{cpu_seconds, create_topic, generator, numbers, output, resident};
@@ -96,10 +96,6 @@ fn first_copy(source: &Side, durability: &str) {
         100.0 * rate / produced,
         resident(pid).1
     );
-    println!(
-        "  {durability:<14} migrate afterwards: {:.1} s",
-        seconds(&target, "migrate source --topics bulk --yes")
-    );
 }
 
 fn mirror_maker(source: &Side) {
@@ -160,7 +156,7 @@ fn cut_over(source: &Side) {
     println!("1,000 partitions and 100 groups on three synced nodes, seconds");
     create_topic(&source.bootstrap, "wide", 1000);
     output(&mut probe("groups", source, source, "wide", 100));
-    for command in ["migrate", "mirror promote", "mirror failover"] {
+    for command in ["mirror promote", "mirror failover"] {
         let (_cluster, target) = start_target(3, source, "");
         let check = seconds(&target, "mirror check source --topics wide");
         target.quorate("mirror create source --topics wide");
@@ -168,6 +164,35 @@ fn cut_over(source: &Side) {
         let moved = seconds(&target, &format!("{command} source --topics wide --yes"));
         let written = seconds(&target, "produce wide --partition 999 --value first");
         println!("  check {check:.1}; {command} to the first record {:.1}", moved + written);
+    }
+}
+
+/// Times `migrate` for copies that have caught up, which is the pause of the applications.
+pub(super) fn pauses() {
+    const ROUNDS: usize = 3;
+    println!("migrate to the first record, with 100 groups and a fence, seconds");
+    for (nodes, partitions, megabytes) in
+        [(1, PARTITIONS, 100), (1, PARTITIONS, 10_000), (3, 1000, 100), (1, 1000, 10_000)]
+    {
+        let kafka = Kafka::start(1, &format!("{KAFKA_CONFIGS}{OPEN_AUTHORIZER}"));
+        kafka.wait_ready();
+        let source = Side::open(kafka.bootstrap());
+        let load = format!(
+            "produce --topic moved --partitions {partitions} --replicas 1 --seconds 600 --max-bytes {megabytes}000000"
+        );
+        output(&mut generator::command(&load, &source.bootstrap));
+        output(&mut probe("groups", &source, &source, "moved", 100));
+        let (_cluster, target) = start_target(nodes, &source, "");
+        target.quorate("mirror create source --allow-everyone true");
+        let pauses = [(); ROUNDS].map(|()| {
+            target.quorate("mirror status source --wait");
+            let pause = seconds(&target, "migrate source --allow-everyone true --yes")
+                + seconds(&target, "produce moved --partition 0 --value first");
+            target.quorate("mirror return source --allow-everyone true --yes");
+            target.quorate("mirror resync source --yes");
+            pause
+        });
+        println!("  {megabytes:6} MB in {partitions:4} partitions, {nodes} synced nodes: {pauses:.1?}");
     }
 }
 

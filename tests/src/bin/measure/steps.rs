@@ -49,7 +49,7 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Box<dyn Erro
     for (name, step) in STEPS {
         if options.has(name)
             || options.has("details")
-            || (is_full_run && ["console", "schemas", "migration"].contains(&name))
+            || (is_full_run && ["console", "schemas", "migration", "cut-over"].contains(&name))
         {
             step();
         }
