@@ -400,6 +400,11 @@ impl LogLoader {
             return Err(ScanError::Corrupt { position, reason: BatchError::FutureEpoch { found, current } });
         }
         let Log { segments, files, config, epochs, end, aborted, clock, .. } = &mut self.log;
+        // After a full truncation, the file may still have the epochs of the earlier log. Those of a mirror's source are lower.
+        let is_first = segments.len() == 1 && position == 0 && header.base_offset >= trusted;
+        if is_first && epochs.latest().is_some_and(|entry| header.leader_epoch < entry.epoch) {
+            *epochs = LeaderEpochCache::default();
+        }
         let Some(segment) = segments.last_mut() else { return Ok(()) };
         let newest = epochs.latest().map_or(LeaderEpoch::NONE, |entry| entry.epoch);
         let fell = header.base_offset >= trusted && header.leader_epoch < newest;

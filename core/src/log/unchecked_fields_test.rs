@@ -145,3 +145,16 @@ async fn a_replicated_gap_before_the_last_batch_is_no_damage() {
     let (log, _) = bench.crash(log, Crash::Process, known(recovery_point.0));
     assert_eq!((log.end_offset(), log.unusable()), (Offset(8), None));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lower_epoch_after_a_full_truncation_is_no_damage() {
+    let mut bench = Bench::new(1);
+    let (mut log, _) = bench.open(RecoveryOptions::unknown());
+    append(&mut log, &[&batch(0, 1, 65_536, 1000, 60)]).unwrap();
+    sync(&mut log, SyncScope::Full).await;
+    log.truncate_fully_and_start_at(Offset(10)).unwrap();
+    append(&mut log, &[&record(10)]).unwrap();
+    let (log, _) = bench.crash(log, Crash::Process, known(10));
+    assert!(log.is_usable());
+    assert_eq!(log.epochs().epoch_for_offset(Offset(10)), Some(LeaderEpoch(EPOCH)));
+}
