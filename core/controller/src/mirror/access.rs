@@ -75,14 +75,20 @@ pub fn plan_acls_for(
     let dependents = Dependents::of(image, mirror, &scope.copies | originals);
     let Revocation { mut deleted, narrowed, kept } = dependents.revoke(revoked, &|acl| scope.includes(acl));
     created.extend(narrowed.iter().filter(is_missing));
-    let closing =
-        if allows_everyone { dependents.closing(&created, &deleted, originals) } else { BTreeSet::new() };
+    let closing = if allows_everyone { dependents.closing(&created, &deleted) } else { BTreeSet::new() };
     deleted.retain(|acl| !closing.contains(*acl));
     created.extend(closing.iter().filter(is_missing));
     notices.extend(kept.into_iter().chain(&narrowed).map(|acl| {
         let text = format!(
             "the source no longer has the ACL '{acl}', which stays for the applications that have moved: remove it here, or add \
              it again to keep it"
+        );
+        Notice::new(NoticeKind::Access, "", text)
+    }));
+    notices.extend(closing.iter().map(|acl| {
+        let text = format!(
+            "topic {} has lost its last ACL, and '{acl}' keeps its copy closed: remove that here to open it to everyone",
+            acl.name
         );
         Notice::new(NoticeKind::Access, "", text)
     }));

@@ -22,7 +22,7 @@ pub fn exposed_topics<'a>(
     let enforced = image.security.acls.iter().filter(|_| allows_everyone.is_some());
     let ours = AccessPolicy::new(enforced, allows_everyone != Some(false));
     let acls = Vec::from_iter(listed.into_iter().flatten().filter_map(storable));
-    let theirs = AccessPolicy::new(&acls, listed.is_some() && spec.source_allows_everyone != Some(false));
+    let theirs = AccessPolicy::new(&acls, listed.is_some() && spec.source_allows_everyone == Some(true));
     names.retain(|name| {
         let here = ours.permissions(ResourceType::Topic, name).of(Operation::Read);
         let there = theirs.permissions(ResourceType::Topic, name).of(Operation::Read);

@@ -246,6 +246,8 @@ fn a_topic_is_exposed_if_only_the_source_limits_its_readers() {
         exposed_topics((&metadata.image, allows_everyone), spec, is_listed.then_some(&listed[..]), names)
             .join(" ")
     };
+    assert_eq!(exposed(&metadata, &spec, Some(true), true), "closed denied plain");
+    spec.source_allows_everyone = Some(true);
     assert_eq!(exposed(&metadata, &spec, Some(true), true), "closed denied");
     assert_eq!(exposed(&metadata, &spec, Some(true), false), "closed denied open plain");
     assert_eq!(exposed(&metadata, &spec, Some(false), false), "");
@@ -291,15 +293,22 @@ fn a_revoked_grant_stays_only_as_far_as_a_moved_application_had_it_at_the_promot
 }
 
 #[test]
-fn the_last_acl_of_a_copy_is_removed_only_if_its_original_is_open() {
+fn a_copy_that_loses_its_last_acl_is_closed_until_the_operator_opens_it() {
     let mut metadata = mirrored();
+    metadata.finalize_mirror_version();
     copy(&mut metadata, &[acl(PermissionType::Allow, Operation::Write, "a")]);
-    for (originals, expected) in [(None, "a Unsupported:acl"), (None, "a Unsupported:acl"), (Some("a"), "")] {
-        let (image, originals) = (&metadata.image, originals.into_iter().collect());
-        let (changes, _) = plan_acls_for((image, true), &image.mirrors.mirrors[MIRROR], &[], &originals);
+    let refresh = |metadata: &mut TestMetadata, original: Option<&str>| {
+        let (image, originals) = (&metadata.image, original.into_iter().collect());
+        let (changes, notices) =
+            plan_acls_for((image, true), &image.mirrors.mirrors[MIRROR], &[], &originals);
         changes.into_iter().for_each(|change| drop(metadata.alter_mirror(change).unwrap()));
-        assert_eq!(stored(&metadata).concat(), expected);
+        (stored(metadata).concat(), notices.len())
+    };
+    for original in [Some("a"), Some("a"), None] {
+        assert_eq!(refresh(&mut metadata, original), ("a Unsupported:acl".to_owned(), 1));
     }
+    metadata.accept(Command::DeleteAcls(metadata.image.security.acls.iter().collect()));
+    assert_eq!(refresh(&mut metadata, Some("a")), (String::new(), 0));
 }
 
 #[test]

@@ -78,21 +78,13 @@ impl<'a> Dependents<'a> {
         revocation
     }
 
-    /// Returns an ACL for each read-only topic that would lose its last one, and so be open to everyone. A copy gets none if it
-    /// follows one of the `originals`, and the source has that default too.
-    pub(super) fn closing(
-        &self,
-        created: &[&Acl],
-        deleted: &[&Acl],
-        originals: &BTreeSet<&str>,
-    ) -> BTreeSet<Acl> {
+    /// Returns an ACL for each read-only topic that would lose its last one, and so be open to everyone. Its original may be open
+    /// only because it is about to be deleted.
+    pub(super) fn closing(&self, created: &[&Acl], deleted: &[&Acl]) -> BTreeSet<Acl> {
         if deleted.is_empty() {
             return BTreeSet::new();
         }
-        let mut topics = self.topics(|state| state.is_some_and(|state| !state.is_writable()));
-        topics.retain(|name| {
-            !originals.contains(name) || self.mirror.spec.source_allows_everyone == Some(false)
-        });
+        let topics = self.topics(|state| state.is_some_and(|state| !state.is_writable()));
         let deleted = BTreeSet::from_iter(deleted.iter().copied());
         let remaining = self.image.security.acls.iter().filter(|acl| !deleted.contains(acl));
         let after = AccessPolicy::new(remaining.chain(created.iter().copied()), true);

@@ -51,8 +51,7 @@ pub struct MirrorSpec {
     /// Patterns of the new topics that are copied although more users can read them here than in the source.
     #[prost(string, repeated, tag = "13")]
     pub exposed_topics: Vec<String>,
-    /// The source's `allow.everyone.if.no.acl.found`, as a command has found it with the operator's login; false if it could not.
-    /// A mirror of an earlier release has none, which counts as true.
+    /// The source's `allow.everyone.if.no.acl.found`, as a command has found it with the operator's login.
     #[prost(bool, optional, tag = "14")]
     pub source_allows_everyone: Option<bool>,
 }

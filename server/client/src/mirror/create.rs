@@ -179,9 +179,8 @@ pub(super) async fn put(session: &mut Session<'_>, changes: &Changes) -> Result<
     let existing = session.find().await?;
     let mut spec = changes.apply(&session.name, existing.as_ref())?;
     set_exposed(&mut spec, &changes.topics, session.accepted.contains(&DifferenceKind::Access));
-    let unknown = (existing.is_none() || !changes.topics.is_empty()).then_some(false);
     spec.source_allows_everyone =
-        session.found_allows_everyone.or(session.allows_everyone).or(spec.source_allows_everyone).or(unknown);
+        session.found_allows_everyone.or(session.allows_everyone).or(spec.source_allows_everyone);
     let is_changed = existing.as_ref().is_none_or(|status| status.spec != spec);
     if is_changed {
         session.alter(MirrorAction::Put(spec.clone())).await?;
