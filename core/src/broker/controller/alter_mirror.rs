@@ -116,13 +116,6 @@ async fn put(client: &ClientRequest<'_>, name: &str, spec: MirrorSpec) -> Result
     let is_new = !client.context.image.mirrors.mirrors.contains_key(name);
     let cluster = if is_new { read_source(client, name, Job::Identify).await?.0 } else { String::new() };
     finalize_mirror_version(client.context.server, client.context.controller.epoch).await;
-    // A command is validated against the image of its request. The client repeats it after this error.
-    if !spec.waves.is_empty()
-        && !version::has_mirror_version(&client.context.image)
-        && version::has_mirror_version(&node.image())
-    {
-        return Err(MirrorError::Outdated.into());
-    }
     let gaps = u32::try_from(1 + node.runtime.rng.below(PRODUCER_ID_GAPS_MAX)).unwrap_or(1);
     apply(client, (name, &cluster), vec![MirrorChange::put(spec, gaps)]).await?;
     if is_new || client.is_retry() {

@@ -152,7 +152,8 @@ impl ClientRequest<'_> {
             validate(image, &command)?;
             Ok(((), command))
         };
-        let (index, output, _) = self.apply_for_output(part, plan(&self.context.image), plan).await?;
+        let (index, output, _) =
+            self.apply_for_output(part, plan(&self.context.server.node.image_arc()), plan).await?;
         Ok((index, output))
     }
 
