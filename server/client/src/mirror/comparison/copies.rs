@@ -41,7 +41,7 @@ pub(in crate::mirror) async fn require(
         let status = session.status().await?;
         let mut comparison =
             Box::pin(Comparison::read(session, Some(source), (&status, names), stage)).await?;
-        comparison.omit_groups(omissions.groups.iter().cloned());
+        omissions.groups.iter().for_each(|group| comparison.omit_offsets(group, |_| true));
         comparison
             .ours
             .access

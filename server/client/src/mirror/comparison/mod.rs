@@ -128,22 +128,15 @@ impl Comparison {
             is_complete,
             is_preview: stage == Stage::Planned,
             has_copied_access: status.spec.copies_access,
-            kept_groups: BTreeSet::new(),
         };
         Ok(Self { ours, theirs, planned })
     }
 
-    /// Leaves out the groups that keep their offsets in the destination.
-    pub(super) fn omit_groups(&mut self, groups: impl IntoIterator<Item = String>) {
-        self.planned.kept_groups.extend(groups);
-    }
-
-    /// Leaves out the offsets that groups keep in topics of the source, each a group with a topic.
-    pub(super) fn omit_offsets(&mut self, kept: &[(String, String)]) {
-        for (group, topic) in kept {
-            if let Some(group) = self.ours.groups.get_mut(group) {
-                group.offsets.retain(|(name, _), _| name != topic);
-            }
+    /// Leaves out the offsets that a group keeps in a topic of the destination, for a reason that the command has reported.
+    pub(super) fn omit_offsets(&mut self, group: &str, is_kept: impl Fn(&String) -> bool) {
+        let origin = if self.planned.is_return { &mut self.ours } else { &mut self.theirs };
+        if let Some(group) = origin.groups.get_mut(group) {
+            group.offsets.retain(|(topic, _), _| !is_kept(topic));
         }
     }
 

@@ -50,8 +50,6 @@ pub(super) struct Move {
     pub(super) has_copied_access: bool,
     /// The copies do not exist yet.
     pub(super) is_preview: bool,
-    /// The groups that keep the offsets which they have in the destination, for a reason that the command has reported.
-    pub(super) kept_groups: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -225,7 +223,7 @@ fn compare_offsets(
     places: [&str; 2],
 ) {
     let mut differing = BTreeMap::<&String, BTreeSet<&String>>::new();
-    for (name, group) in origin.groups.iter().filter(|(name, _)| !planned.kept_groups.contains(*name)) {
+    for (name, group) in &origin.groups {
         let other = destination.groups.get(name);
         for (partition @ (topic, index), offset) in &group.offsets {
             let is_wanted =

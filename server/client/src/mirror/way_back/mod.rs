@@ -204,7 +204,7 @@ async fn transfer(
         let read =
             Comparison::read(session, Some(&mut copier.source), (&status, &copier.names), Stage::Returned);
         let mut compared = Box::pin(read).await?;
-        compared.omit_offsets(&left);
+        left.iter().for_each(|(group, kept)| compared.omit_offsets(group, |topic| topic == kept));
         let differences = compared.differences();
         comparison::require(session, &differences)?;
         return preparation::restore_configs(session, &mut copier.source, claim).await.map(|()| differences);

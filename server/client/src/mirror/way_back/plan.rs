@@ -101,7 +101,9 @@ impl Plan {
             plan.changes.extend(fence::describe_removal(&fenced));
         }
         plan.differences.extend(selection.staying(status));
-        compared.omit_offsets(&plan.kept_offsets);
+        plan.kept_offsets
+            .iter()
+            .for_each(|(group, kept)| compared.omit_offsets(group, |topic| topic == kept));
         let mut differences = [compared.differences(), plan.differences.clone()].concat();
         // No offset is committed before the cut-over.
         differences.retain(|difference| !options.follow || difference.kind != DifferenceKind::Offsets);
