@@ -9,6 +9,8 @@ use std::{
     time::Duration,
 };
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use crate::{
     cluster::wait_for,
     command::{Background, without_profile},
@@ -31,6 +33,11 @@ impl Process {
 
     pub fn write(&mut self, text: &str) {
         self.child.0.stdin.as_mut().unwrap().write_all(text.as_bytes()).unwrap();
+    }
+
+    /// As Ctrl-C does.
+    pub fn interrupt(&self) {
+        kill_process(Pid::from_child(&self.child.0), Signal::INT).unwrap();
     }
 
     pub fn close_stdin(&mut self) {

@@ -1,7 +1,9 @@
 //! Returns after changes in either cluster.
 
+use std::{process::Command, thread, time::Duration};
+
 use quorate_tests::{
-    clients::Client,
+    clients::{Client, python},
     cluster::run,
     kafka::Release,
     migration::{OPEN_AUTHORIZER, Side, TIMEOUT, define_source, prepare_target, start, start_pair},
@@ -107,4 +109,82 @@ fn a_config_that_has_returned_follows_the_source_again() {
     source.quorate("config set max.message.bytes=5000000 --topic a");
     target.quorate("migrate source --yes");
     assert_eq!(target.config("a", "max.message.bytes"), "5000000");
+}
+
+/// Commits offset 1 with more metadata than a broker allows by default.
+fn commit_long_metadata(side: &Side, group: &str, topic: &str) {
+    let script = format!(
+        "from confluent_kafka import *\n\
+         Consumer({{'bootstrap.servers': '{}', 'group.id': '{group}'}})\
+         .commit(offsets=[TopicPartition('{topic}', 0, 1, 'x' * 5000)], asynchronous=False)",
+        side.bootstrap
+    );
+    side.commit(group, topic, 0);
+    let output = run(&mut Command::new(python("").get_program()), &script, TIMEOUT);
+    assert!(output.ok, "{output:?}");
+}
+
+const LONG_METADATA: &str = "offset.metadata.max.bytes=8000\n";
+
+#[test]
+fn metadata_that_the_source_would_refuse_stops_a_return_before_its_cut_over() {
+    let clusters = ["", LONG_METADATA].map(|extra| start(prepare_target(1, extra)));
+    let [source, target] = clusters.each_ref().map(Side::of);
+    define_source(&clusters[1], &source);
+    fill(&source, &["a"]);
+    target.quorate("migrate source --yes");
+    commit_long_metadata(&target, "billing", "a");
+    target.assert_refused("mirror return source --yes", "--accept offsets");
+    target.produce("a", "still-writable");
+    target.quorate("mirror return source --yes --accept offsets");
+    assert_eq!(source.committed("billing", "a"), Some(1));
+}
+
+#[test]
+fn an_offset_that_cannot_be_imported_stops_only_its_own_wave() {
+    let origin = start(prepare_target(1, LONG_METADATA));
+    let source = Side::of(&origin);
+    let (_cluster, target) = start_target(1, &source);
+    fill(&source, &["a", "b"]);
+    commit_long_metadata(&source, "long", "a");
+    source.commit("short", "b", 2);
+    target.quorate("mirror create source");
+    target.quorate("migrate source --yes --topics b");
+    assert_eq!(target.committed("short", "b"), Some(2));
+    target.assert_refused("migrate source --yes --wait-timeout 3s", "--accept offsets");
+}
+
+#[test]
+fn a_return_continues_from_the_ends_that_follow_has_proved() {
+    let (clusters, [source, target]) = start_pair("");
+    fill(&source, &["a"]);
+    target.quorate("migrate source --yes");
+    target.produce("a", "d e f g");
+    let mut follow = target.command("mirror return source --follow --yes");
+    let follow = Process::start(&mut follow, clusters[1].directory().join("follow"));
+    source.await_output("consume a", "g");
+    follow.interrupt();
+    assert!(follow.finish().contains("stopped"));
+    let output = target.quorate("mirror return source --yes");
+    assert!(!output.contains("offsets to compare"), "{output}");
+    assert_eq!(source.values("a"), target.values("a"));
+}
+
+#[test]
+fn a_second_migration_can_be_interrupted_and_repeated() {
+    let (clusters, [source, target]) = start_pair("");
+    fill(&source, &["a"]);
+    target.quorate("migrate source --yes");
+    target.produce("a", "returned");
+    target.quorate("mirror return source --yes");
+    source.produce("a", "later");
+    let mut again =
+        Process::start(&mut target.command("migrate source --yes"), clusters[1].directory().join("again"));
+    while !again.stdout().contains("waiting for") {
+        again.assert_running();
+        thread::sleep(Duration::from_millis(2));
+    }
+    drop(again);
+    target.quorate("migrate source --yes");
+    assert_eq!(target.values("a"), "0=a 1=b 2=c 3=returned 4=later");
 }
