@@ -16,6 +16,10 @@ jobs:
   ci:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [.ci/run, make test-rest]
     container:
       # Debian, because tests/install.sh installs its packages. The toolchain is the `rust-version` of Cargo.toml.
       image: rust:1.95-bookworm
@@ -30,4 +34,4 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
-      - run: .ci/run
+      - run: ${{ matrix.command }}
