@@ -10,8 +10,10 @@ mod decode;
 mod encode;
 mod logical;
 mod normalize;
+mod template;
 mod types;
 
+pub(crate) use self::encode::Notation;
 use self::types::{Type, Types};
 use crate::datum::{Datum, Mismatch};
 
@@ -34,16 +36,20 @@ impl AvroSchema {
         &self.types.root().name
     }
 
-    pub(crate) fn decode(&self, payload: &[u8]) -> Result<Datum, Mismatch> {
+    pub(crate) fn decode(&self, payload: &[u8], wraps_numbers: bool) -> Result<Datum, Mismatch> {
         // Confluent's serializers write top-level bytes without their length.
         match self.types.root().kind {
             Type::Bytes(meaning) => meaning.decode(payload),
-            _ => decode::decode(&self.types, payload),
+            _ => decode::decode(&self.types, payload, wraps_numbers),
         }
     }
 
-    pub(crate) fn encode(&self, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
-        let payload = encode::encode(&self.types, datum)?;
+    pub(crate) fn template(&self) -> Datum {
+        template::of(&self.types, self.types.root(), &mut Vec::new())
+    }
+
+    pub(crate) fn encode(&self, datum: &Datum, notation: Option<Notation>) -> Result<Vec<u8>, Mismatch> {
+        let payload = encode::encode(&self.types, datum, notation)?;
         match self.types.root().kind {
             Type::Bytes(_) => Ok(binary::Input(&payload).bytes()?.to_vec()),
             _ => Ok(payload),

@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 mod datum_test;
+mod edit;
 mod limits;
 mod mismatch;
 mod number;
@@ -74,9 +75,10 @@ impl Datum {
         Self::Text(STANDARD.encode(bytes))
     }
 
-    /// Reads base64 in either alphabet, with or without padding.
+    /// Reads base64 in either alphabet, with or without padding and line ends.
     pub(crate) fn to_bytes(&self) -> Option<Vec<u8>> {
-        let text = self.as_str()?.trim_end_matches('=');
+        let text = self.as_str()?.replace(['\r', '\n'], "");
+        let text = text.trim_end_matches('=');
         STANDARD_NO_PAD.decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text)).ok()
     }
 

@@ -6,12 +6,11 @@ use quorate_consensus::runtime::{Clock, Moment};
 use quorate_protocol::records::{Headers, Record};
 
 use crate::{
-    Format, Part, Schema, SchemaId, SchemaSource, Schemas,
-    field::{Field, Plan, Selection},
-    internal::InternalTopic,
-    json_lines,
+    Field, Format, Part, SchemaId, SchemaSource, Schemas, json_lines,
+    plan::{Planner, Selection},
     registry::{Failure, FailureKind, Query, Registered, Registry, Wait},
-    wire_format::{Framed, may_have_ids},
+    source::{Loaded, Source},
+    wire_format::may_have_ids,
 };
 
 /// The schemas that a decoder keeps, so that most records need no lock.
@@ -51,7 +50,12 @@ pub struct DecodedRecord<'a> {
     pub(crate) topic: Arc<str>,
 }
 
-impl DecodedRecord<'_> {
+impl<'a> DecodedRecord<'a> {
+    pub(crate) fn new(topic: Arc<str>, input: &RecordInput<'a>, key: Field<'a>, value: Field<'a>) -> Self {
+        let RecordInput { partition, offset, timestamp, record } = *input;
+        Self { partition, offset, timestamp, headers: record.headers, key, value, topic }
+    }
+
     /// Returns the JSON that [`crate::LineReader`] reads back, without a newline and without control characters.
     pub fn json_line(&self) -> String {
         json_lines::write(self)
@@ -79,14 +83,11 @@ struct Lookups {
 }
 
 struct PartDecoder {
-    part: Part,
-    format: Format,
-    internal: Option<InternalTopic>,
+    planner: Planner,
     /// Lets a registry with contexts find an id.
     subject: Arc<str>,
-    selected: Option<Selection>,
     /// The last one is the newest.
-    recent: Vec<(SchemaId, Schema)>,
+    recent: Vec<(SchemaId, Arc<Source>)>,
     failed_lookups: usize,
     next_lookup: Moment,
 }
@@ -103,34 +104,31 @@ impl RecordDecoder {
 
     /// Returns true, without parsing, if key and value can only be null, text, JSON or bytes, without an id or a problem.
     pub fn is_plain(&self, record: &Record<'_>) -> bool {
-        [(&self.key, record.key), (&self.value, record.value)].into_iter().all(|(decoder, bytes)| {
-            decoder.detects()
-                && bytes.is_none_or(|bytes| Framed::find(decoder.part, bytes, record.headers).is_none())
-        })
+        self.planners().into_iter().all(|planner| planner.detects() && planner.id(record).is_none())
     }
 
     /// Returns true if the text of every key and value in the encoded records of a batch is in their bytes, except for the
     /// escapes of JSON.
     pub fn is_literal(&self, records: &[u8]) -> bool {
-        self.key.detects()
-            && self.value.detects()
+        self.planners().into_iter().all(Planner::detects)
             && (self.lookups.registry.is_none() || !may_have_ids(records))
     }
 
     /// Suspends only to load a schema, and may be cancelled then. A failure is the [`Field::problem`] of a field.
     pub async fn decode<'a>(&mut self, input: RecordInput<'a>) -> DecodedRecord<'a> {
-        let RecordInput { partition, offset, timestamp, record } = input;
-        let key = Field::new(record.key, self.key.plan(&record, record.key, &mut self.lookups).await);
-        let value = Field::new(record.value, self.value.plan(&record, record.value, &mut self.lookups).await);
-        DecodedRecord {
-            partition,
-            offset,
-            timestamp,
-            headers: record.headers,
-            key,
-            value,
-            topic: self.topic.clone(),
-        }
+        let [key, value] = self.load(&input.record).await;
+        let (key, value) =
+            (self.key.planner.field(&input.record, key), self.value.planner.field(&input.record, value));
+        DecodedRecord::new(self.topic.clone(), &input, key, value)
+    }
+
+    /// Returns the schemas that the key and the value name.
+    pub(crate) async fn load(&mut self, record: &Record<'_>) -> [Option<Loaded>; 2] {
+        [self.key.load(record, &mut self.lookups).await, self.value.load(record, &mut self.lookups).await]
+    }
+
+    pub(crate) fn planners(&self) -> [&Planner; 2] {
+        [&self.key.planner, &self.value.planner]
     }
 }
 
@@ -144,67 +142,35 @@ impl PartDecoder {
             schemas.registry_for(format)?;
         }
         Ok(Self {
-            part,
-            format: format.clone(),
-            internal: InternalTopic::of(topic),
+            planner: Planner::new(
+                topic,
+                part,
+                format,
+                format.file().map(|name| schemas.file(name)).transpose()?,
+            )?,
             subject: subject.into(),
-            selected: format.file().map(|name| select(schemas.file(name)?, format)).transpose()?,
             recent: Vec::new(),
             failed_lookups: 0,
             next_lookup: Moment::default(),
         })
     }
 
-    fn detects(&self) -> bool {
-        self.format == Format::Auto && self.internal.is_none()
-    }
-
-    async fn plan<'a>(
-        &mut self,
-        record: &Record<'a>,
-        bytes: Option<&'a [u8]>,
-        lookups: &mut Lookups,
-    ) -> Plan<'a> {
-        let Some(bytes) = bytes else { return Plan::Plain(Format::Auto) };
-        let mut framed = Framed::find(self.part, bytes, record.headers);
-        let uses_id = match (&self.format, self.internal, &mut framed) {
-            (Format::Auto, Some(topic), _) => return Plan::Internal(topic, self.part, record.key),
-            (Format::Auto, None, Some(_)) => true,
-            (Format::Json, _, Some(framed)) if !framed.is_doubtful => return Plan::FramedJson(*framed),
-            (Format::Schema { source: SchemaSource::Registry, .. }, _, None) => {
-                return Plan::Failed("no schema id: the bytes are not in Confluent's wire format".to_owned());
-            }
-            (Format::Schema { source: SchemaSource::Registry, .. }, _, Some(framed)) => {
-                framed.is_doubtful = false;
-                true
-            }
-            // Older records of a subject have older versions.
-            (Format::Schema { source, .. }, ..) => matches!(source, SchemaSource::Subject { .. }),
-            (format, ..) => return Plan::Plain(format.clone()),
-        };
-        if self.selected.is_none()
-            && let Format::Schema {
-                source: source @ (SchemaSource::Subject { .. } | SchemaSource::Id(_)),
-                ..
-            } = &self.format
+    async fn load(&mut self, record: &Record<'_>, lookups: &mut Lookups) -> Option<Loaded> {
+        self.planner.bytes(record)?;
+        let Planner { format, selected, .. } = &mut self.planner;
+        if let Some(source @ (SchemaSource::Subject { .. } | SchemaSource::Id(_))) = format.source()
+            && !matches!(selected, Some(Ok(_)))
         {
-            let found = lookups.find(&Query::of(source, &self.subject), true).await;
-            match found
-                .map_err(|failure| failure.to_string())
-                .and_then(|found| select(&found.schema, &self.format))
-            {
-                Ok(selected) => self.selected = Some(selected),
-                Err(problem) => return Plan::Failed(problem),
-            }
+            let found = lookups
+                .find(&Query::of(source, &self.subject), true)
+                .await
+                .map_err(|failure| failure.to_string());
+            *selected = Some(found.and_then(|found| Selection::new(&found.source, format).map(Arc::new)));
         }
-        let named = match framed.filter(|_| uses_id) {
-            Some(framed) => Some(self.schema(framed.id, lookups).await),
-            None => None,
-        };
-        Plan::Schemas { framed, named, selected: self.selected.clone() }
+        Some(self.schema(self.planner.id(record)?, lookups).await)
     }
 
-    async fn schema(&mut self, id: SchemaId, lookups: &mut Lookups) -> Result<Schema, Failure> {
+    async fn schema(&mut self, id: SchemaId, lookups: &mut Lookups) -> Loaded {
         if let Some((_, schema)) = self.recent.iter().rev().find(|(recent, _)| *recent == id) {
             return Ok(schema.clone());
         }
@@ -216,7 +182,7 @@ impl PartDecoder {
                 if self.recent.len() == RECENT_SCHEMAS_MAX {
                     self.recent.remove(0);
                 }
-                self.recent.push((id, found.schema.clone()));
+                self.recent.push((id, found.source.clone()));
             }
             Err(failure)
                 if !is_cached && matches!(failure.kind, FailureKind::Unknown | FailureKind::Rejected) =>
@@ -228,7 +194,7 @@ impl PartDecoder {
             }
             Err(_) => {}
         }
-        found.map(|found| found.schema)
+        found.map(|found| found.source).map_err(|failure| failure.to_string())
     }
 }
 
@@ -258,13 +224,4 @@ impl Lookups {
         }
         found
     }
-}
-
-pub(crate) fn select(schema: &Schema, format: &Format) -> Result<Selection, String> {
-    let name = if let Format::Schema { message, .. } = format { message.as_deref() } else { None };
-    Ok(Selection {
-        schema: schema.clone(),
-        message: schema.message_by_name(name)?,
-        is_message_fixed: name.is_some(),
-    })
 }

@@ -3,85 +3,132 @@
 use std::fmt;
 
 use crate::{
-    Datum, Format, Message, Part, SchemaId, SchemaKind, Schemas,
-    decoder::select,
+    Datum, Format, Message, SchemaId, SchemaKind, SchemaSource,
+    avro::Notation,
     plain::{self, BYTE_ORDER_MARK},
-    registry::Query,
+    plan::Selection,
+    registry::Registered,
     wire_format,
 };
 
 /// Encodes keys or values in one format.
 #[derive(Clone)]
-pub struct Encoder(Target);
-
-#[derive(Clone)]
-enum Target {
-    Plain(Format),
-    /// The schema of a file has no id, so its payload has no prefix.
-    Schema(Message, Option<i32>),
+pub struct Encoder {
+    format: Format,
+    pub(crate) message: Option<Message>,
+    /// The schema of a file has none, so its payload has no prefix.
+    id: Option<i32>,
+    pub(crate) notation: Option<Notation>,
 }
 
 impl Encoder {
-    pub(crate) async fn new(
-        schemas: &Schemas,
-        topic: &str,
-        part: Part,
+    pub(crate) fn new(
         format: &Format,
+        schema: Option<Registered>,
+        notation: Option<Notation>,
     ) -> Result<Self, String> {
-        let Format::Schema { source, .. } = format else { return Ok(Self(Target::Plain(format.clone()))) };
-        if let Some(name) = format.file() {
-            return Ok(Self(Target::Schema(select(schemas.file(name)?, format)?.message, None)));
-        }
-        // The cache could have the version before the one that the user has just registered.
-        let query = Query::of(source, &part.subject(topic).into());
-        let found = Box::pin(schemas.registry_for(format)?.load(&query)).await;
-        let found = found.map_err(|failure| failure.to_string())?;
-        let id = found.id.ok_or_else(|| format!("the schema registry has returned no id for {query}"))?;
-        Ok(Self(Target::Schema(select(&found.schema, format)?.message, Some(id))))
+        let selection = schema.as_ref().map(|schema| Selection::new(&schema.source, format)).transpose()?;
+        let (message, id) =
+            (selection.map(|selection| selection.message), schema.and_then(|schema| schema.id));
+        Ok(Self { format: format.clone(), message, id, notation })
     }
 
     /// A schema takes JSON. A single string needs no quotes.
     pub fn encode(&self, text: &[u8]) -> Result<Vec<u8>, String> {
-        if let Target::Plain(format) = &self.0 {
-            return plain::encode(format, text);
-        }
-        let text = plain::utf8(text)?.trim_start_matches(BYTE_ORDER_MARK);
-        Datum::parse(text).and_then(|datum| self.encode_datum(&datum)).or_else(|problem| {
-            if text.trim_start().starts_with(['{', '[', '"']) {
-                return Err(problem);
-            }
-            self.encode_datum(&Datum::Text(text.to_owned())).map_err(|_| problem)
-        })
+        self.encode_text(text, |datum| self.encode_datum(&datum))
+    }
+
+    /// As [`Encoder::encode`], for an edit of `original`, whose first bytes are its prefix.
+    pub(crate) fn encode_edit(
+        &self,
+        text: &[u8],
+        original: &[u8],
+        prefix_bytes: usize,
+    ) -> Result<Vec<u8>, String> {
+        let (prefix, payload) = original.split_at(prefix_bytes.min(original.len()));
+        let encoded = self.encode_text(text, |datum| self.edited_payload(datum, payload, false))?;
+        Ok([prefix, &self.in_form_of(original, encoded)].concat())
     }
 
     /// The id before each payload.
     pub fn schema_id(&self) -> Option<SchemaId> {
-        if let Target::Schema(_, id) = self.0 { id.map(SchemaId::Number) } else { None }
+        self.id.map(SchemaId::Number)
     }
 
-    pub(crate) fn is_protobuf(&self) -> bool {
-        matches!(&self.0, Target::Schema(message, _) if message.kind() == SchemaKind::Protobuf)
+    pub(crate) fn kind(&self) -> Option<SchemaKind> {
+        self.message.as_ref().map(Message::kind)
     }
 
     pub(crate) fn encode_datum(&self, datum: &Datum) -> Result<Vec<u8>, String> {
-        match (&self.0, datum) {
-            (Target::Schema(message, id), _) => {
-                let mut bytes = id.map(|id| wire_format::prefix(id, message)).unwrap_or_default();
-                bytes.extend(message.encode(datum)?);
-                Ok(bytes)
+        Ok([self.prefix()?, self.payload(datum, self.notation)?].concat())
+    }
+
+    pub(crate) fn prefix(&self) -> Result<Vec<u8>, String> {
+        if let Some(SchemaSource::FramedFile(_)) = self.format.source() {
+            return Err("a file has no schema id for a new record: use the format id:N".to_owned());
+        }
+        Ok(self
+            .id
+            .zip(self.message.as_ref())
+            .map(|(id, message)| wire_format::prefix(id, message))
+            .unwrap_or_default())
+    }
+
+    /// Decodes a payload of this format. See [`Message::read`].
+    pub(crate) fn read(&self, payload: &[u8], is_exact: bool) -> Result<Datum, String> {
+        match &self.message {
+            Some(message) => message.read(payload, is_exact),
+            None => plain::decode(&self.format, payload),
+        }
+    }
+
+    /// Encodes an edit of the decoded `original` payload, so that only what was edited changes.
+    pub(crate) fn edited_payload(
+        &self,
+        mut edited: Datum,
+        original: &[u8],
+        may_be_rounded: bool,
+    ) -> Result<Vec<u8>, String> {
+        edited.restore_numbers(&self.read(original, false)?, &self.read(original, true)?, may_be_rounded)?;
+        Ok(self.in_form_of(original, self.payload(&edited, Some(Notation::Natural))?))
+    }
+
+    /// A UUID is text, unless it replaces one of 16 bytes.
+    fn in_form_of(&self, original: &[u8], encoded: Vec<u8>) -> Vec<u8> {
+        let is_binary_uuid = self.format == Format::Uuid && original.len() == size_of::<u128>();
+        let uuid = is_binary_uuid.then(|| uuid::Uuid::try_parse_ascii(&encoded).ok()).flatten();
+        uuid.map_or(encoded, |uuid| uuid.as_bytes().to_vec())
+    }
+
+    fn encode_text(
+        &self,
+        text: &[u8],
+        encode: impl Fn(Datum) -> Result<Vec<u8>, String>,
+    ) -> Result<Vec<u8>, String> {
+        if self.message.is_none() {
+            return plain::encode(&self.format, text);
+        }
+        let text = plain::utf8(text)?.trim_start_matches(BYTE_ORDER_MARK);
+        Datum::parse(text).and_then(&encode).or_else(|problem| {
+            if text.trim_start().starts_with(['{', '[', '"']) {
+                return Err(problem);
             }
-            (Target::Plain(Format::Json), _) => Ok(datum.to_string().into()),
-            (Target::Plain(format), Datum::Text(text)) => plain::encode(format, text.as_bytes()),
-            (Target::Plain(format), _) => plain::encode(format, datum.to_string().as_bytes()),
+            encode(Datum::Text(text.to_owned())).map_err(|_| problem)
+        })
+    }
+
+    fn payload(&self, datum: &Datum, notation: Option<Notation>) -> Result<Vec<u8>, String> {
+        match (&self.message, &self.format, datum) {
+            (Some(message), ..) => message.encode_from(datum, notation),
+            (None, Format::Json, _) => Ok(datum.to_string().into()),
+            (None, format, Datum::Text(text)) => plain::encode(format, text.as_bytes()),
+            (None, format, _) => plain::encode(format, datum.to_string().as_bytes()),
         }
     }
 }
 
 impl fmt::Debug for Encoder {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
-            Target::Plain(format) => write!(formatter, "Encoder({format})"),
-            Target::Schema(message, id) => write!(formatter, "Encoder({}, {id:?})", message.name()),
-        }
+        write!(formatter, "Encoder({}, {:?})", self.format, self.id)
     }
 }

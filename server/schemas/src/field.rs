@@ -2,16 +2,13 @@
 
 use std::{borrow::Cow, sync::OnceLock};
 
-use crate::{
-    Datum, Format, Message, Part, Schema, SchemaId, SchemaKind, internal::InternalTopic, plain,
-    registry::Failure, wire_format::Framed,
-};
+use crate::{Datum, Format, Message, SchemaId, SchemaKind, plain, plan::Plan};
 
 /// The names that [`Field::format`] has beside those of [`Format::PLAIN`].
 pub(crate) const NULL: &str = "null";
 pub(crate) const BYTES: &str = "bytes";
-const INTERNAL: &str = "internal";
-const AVRO: &str = "avro";
+pub(crate) const INTERNAL: &str = "internal";
+pub(crate) const AVRO: &str = "avro";
 const PROTOBUF: &str = "protobuf";
 const JSON_SCHEMA: &str = "json-schema";
 
@@ -22,37 +19,14 @@ pub struct Field<'a> {
     content: OnceLock<Content>,
 }
 
-/// The steps that are left when the schemas are loaded.
-pub(crate) enum Plan<'a> {
-    Plain(Format),
-    /// JSON after the id of its schema.
-    FramedJson(Framed<'a>),
-    /// The key has the type of the value.
-    Internal(InternalTopic, Part, Option<&'a [u8]>),
-    /// The schema that the record names, and the one that the user has selected. The first that fits is used.
-    Schemas {
-        framed: Option<Framed<'a>>,
-        named: Option<Result<Schema, Failure>>,
-        selected: Option<Selection>,
-    },
-    Failed(String),
-}
-
-/// A schema of the user's choice.
-#[derive(Clone)]
-pub(crate) struct Selection {
-    pub(crate) schema: Schema,
-    pub(crate) message: Message,
-    /// The user has named the message too, so it replaces that of a record's indexes.
-    pub(crate) is_message_fixed: bool,
-}
-
-struct Content {
-    format: &'static str,
-    datum: Option<Datum>,
-    schema_id: Option<SchemaId>,
-    message: Option<Message>,
-    problem: Option<String>,
+pub(crate) struct Content {
+    pub(crate) format: &'static str,
+    pub(crate) datum: Option<Datum>,
+    pub(crate) schema_id: Option<SchemaId>,
+    /// The bytes before the payload.
+    pub(crate) prefix_bytes: usize,
+    pub(crate) message: Option<Message>,
+    pub(crate) problem: Option<String>,
 }
 
 impl<'a> Field<'a> {
@@ -105,93 +79,60 @@ impl<'a> Field<'a> {
         if matches!(self.plan, Plan::Plain(Format::Auto)) { None } else { self.content().problem.as_deref() }
     }
 
+    /// The way in which decoded JSON breaks its JSON Schema. Serializers need not validate.
+    pub fn warning(&self) -> Option<String> {
+        let reason = self.content().message.as_ref()?.validate(self.datum()?, self.bytes?.len()).err()?;
+        Some(format!("it does not fit its JSON Schema: {reason}"))
+    }
+
+    /// The reason why the fields of binary data or of malformed JSON are unknown. Other text has none.
+    pub(crate) fn opacity(&self) -> Option<String> {
+        let (bytes, binary) =
+            (self.bytes?, "it is neither UTF-8 text nor in Confluent's wire format: select its format");
+        match self.datum() {
+            None => Some(binary.to_owned()),
+            Some(Datum::Text(text)) if self.format() == Format::Text.name() => {
+                match plain::begins_as_json(text) {
+                    true => plain::decode(&Format::Json, bytes).err(),
+                    false => text
+                        .contains(|c: char| c.is_control() && !c.is_whitespace())
+                        .then(|| binary.to_owned()),
+                }
+            }
+            Some(_) => None,
+        }
+    }
+
     /// Returns true, without decoding, if the text of the field is its bytes.
     pub(crate) fn is_verbatim(&self) -> bool {
         matches!(self.plan, Plan::Plain(Format::Auto | Format::Text | Format::Json) | Plan::Failed(_))
     }
 
-    fn content(&self) -> &Content {
+    pub(crate) fn content(&self) -> &Content {
         self.content.get_or_init(|| self.bytes.map_or(Content::new(NULL, None), |bytes| self.plan.run(bytes)))
     }
 }
 
-impl Plan<'_> {
-    fn run(&self, bytes: &[u8]) -> Content {
-        let content = |format, decoded: Result<Datum, String>| match decoded {
-            Ok(datum) => Content::new(format, Some(datum)),
-            Err(problem) => Content::failed(bytes, problem),
-        };
-        match self {
-            Self::Plain(Format::Auto) => Content::detected(bytes),
-            Self::Plain(format) => content(format.name(), plain::decode(format, bytes)),
-            Self::FramedJson(framed) => Content {
-                schema_id: Some(framed.id),
-                ..content(Format::Json.name(), plain::decode(&Format::Json, framed.payload()))
-            },
-            Self::Internal(topic, Part::Key, _) => content(INTERNAL, topic.decode_key(bytes)),
-            Self::Internal(topic, Part::Value, key) => content(INTERNAL, topic.decode_value(*key, bytes)),
-            Self::Schemas { framed, named, selected } => {
-                decode_by_schemas(bytes, framed.as_ref(), named.as_ref(), selected.as_ref())
-            }
-            Self::Failed(problem) => Content::failed(bytes, problem.clone()),
-        }
-    }
-}
-
-fn decode_by_schemas(
-    bytes: &[u8],
-    framed: Option<&Framed<'_>>,
-    named: Option<&Result<Schema, Failure>>,
-    selected: Option<&Selection>,
-) -> Content {
-    let mut problem = None;
-    if let Some(framed) = framed {
-        let named = named.map(|named| (named.as_ref(), None));
-        let selected = selected
-            .map(|selected| (Ok(&selected.schema), selected.is_message_fixed.then_some(&selected.message)));
-        for (schema, message) in named.into_iter().chain(selected) {
-            let decoded = schema.map_err(Failure::to_string).and_then(|schema| {
-                let (message, payload) = framed.split(schema, message).map_err(|reason| mismatch(&reason))?;
-                Content::decoded(message, payload)
-            });
-            match decoded {
-                Ok(content) => return Content { schema_id: Some(framed.id), ..content },
-                Err(reason) if !framed.is_doubtful => drop(problem.get_or_insert(reason)),
-                Err(_) => {}
-            }
-        }
-    }
-    // Avro without an id may begin with the same bytes as one.
-    match (selected.map(|selected| Content::decoded(selected.message.clone(), bytes)), problem) {
-        (Some(Ok(content)), _) => content,
-        (_, Some(problem)) => {
-            Content { schema_id: framed.map(|framed| framed.id), ..Content::failed(bytes, problem) }
-        }
-        (Some(Err(problem)), None) => Content::failed(bytes, problem),
-        (None, None) => Content::detected(bytes),
-    }
-}
-
-fn mismatch(reason: &str) -> String {
+pub(crate) fn mismatch(reason: &str) -> String {
     format!("the bytes do not fit the schema: {reason}")
 }
 
 impl Content {
-    fn new(format: &'static str, datum: Option<Datum>) -> Self {
-        Self { format, datum, schema_id: None, message: None, problem: None }
+    pub(crate) fn new(format: &'static str, datum: Option<Datum>) -> Self {
+        Self { format, datum, schema_id: None, prefix_bytes: 0, message: None, problem: None }
     }
 
-    fn detected(bytes: &[u8]) -> Self {
+    pub(crate) fn detected(bytes: &[u8]) -> Self {
         plain::detect(bytes)
             .map_or(Self::new(BYTES, None), |(format, datum)| Self::new(format.name(), Some(datum)))
     }
 
-    fn failed(bytes: &[u8], problem: String) -> Self {
+    pub(crate) fn failed(bytes: &[u8], problem: String) -> Self {
         Self { problem: Some(problem), ..Self::detected(bytes) }
     }
 
-    fn decoded(message: Message, payload: &[u8]) -> Result<Self, String> {
-        let datum = message.decode(payload).map_err(|reason| mismatch(&reason))?;
+    pub(crate) fn decoded(message: Message, payload: &[u8]) -> Result<Self, String> {
+        let datum = message.read(payload, false).map_err(|reason| mismatch(&reason))?;
         let format = match message.kind() {
             SchemaKind::Avro => AVRO,
             SchemaKind::Protobuf => PROTOBUF,

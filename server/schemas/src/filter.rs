@@ -18,7 +18,7 @@ use self::{
 };
 use crate::{DecodedRecord, escape::escape_controls, schema::on_compiler_thread};
 
-/// The console's thread waits for the parser.
+/// The time of the parser grows faster than the text.
 const LENGTH_MAX: usize = 2048;
 /// The parser and the interpreter recurse with large frames.
 const NESTING_MAX: u16 = 24;
@@ -52,6 +52,20 @@ impl Filter {
     /// # Errors
     /// For this record, the types do not fit, a limit is exceeded, or a key or value that is needed cannot be decoded.
     pub fn matches(&self, record: &DecodedRecord<'_>) -> Result<bool, String> {
+        self.check(record, &mut Vec::new())
+    }
+
+    /// The names of the fields of [`Filter::check`].
+    pub(crate) fn fields(&self) -> impl Iterator<Item = String> {
+        self.0.paths.iter().map(Path::name)
+    }
+
+    /// As [`Filter::matches`], and notes for each field whether a readable record has it.
+    pub(crate) fn check(
+        &self,
+        record: &DecodedRecord<'_>,
+        presence: &mut Vec<Option<bool>>,
+    ) -> Result<bool, String> {
         let variables = Variables::new(record, &self.0.paths);
         // The time includes decoding and other processes, so one timeout proves little.
         let result = match self.evaluate(&variables) {
@@ -64,12 +78,16 @@ impl Filter {
                 COPIED_BYTES_MAX >> 20
             ));
         }
+        let problem = variables.problem();
+        if problem.is_none() {
+            variables.note_presence(presence);
+        }
         match result {
             Ok(Value::Bool(true)) => Ok(true),
             Err(ExecutionError::Interrupted) => {
                 Err(format!("the filter takes more than {} ms for a record", EVALUATION_TIMEOUT.as_millis()))
             }
-            _ if let Some(problem) = variables.problem() => Err(problem),
+            _ if let Some(problem) = problem => Err(problem),
             Ok(Value::Bool(false) | Value::Null) => Ok(false),
             Ok(other) => Err(format!("the filter results in a {}, not in true or false", other.type_of())),
             Err(error) if is_absent(&error) => Ok(false),

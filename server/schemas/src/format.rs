@@ -63,6 +63,10 @@ pub enum SchemaSource {
     Id(i32),
     /// The name of a file that [`crate::Schemas`] has read.
     File(String),
+    /// As `File`, for records without a schema id.
+    PlainFile(String),
+    /// As `File`, for records with a schema id.
+    FramedFile(String),
 }
 
 impl Format {
@@ -83,11 +87,20 @@ impl Format {
     pub const REGISTRY: Self = Self::Schema { source: SchemaSource::Registry, message: None };
 
     pub fn file(&self) -> Option<&str> {
-        if let Self::Schema { source: SchemaSource::File(name), .. } = self { Some(name) } else { None }
+        use SchemaSource::{File, FramedFile, PlainFile};
+        if let Self::Schema { source: File(name) | PlainFile(name) | FramedFile(name), .. } = self {
+            Some(name)
+        } else {
+            None
+        }
     }
 
     pub fn needs_registry(&self) -> bool {
         matches!(self, Self::Schema { .. }) && self.file().is_none()
+    }
+
+    pub(crate) fn source(&self) -> Option<&SchemaSource> {
+        if let Self::Schema { source, .. } = self { Some(source) } else { None }
     }
 
     pub(crate) fn name(&self) -> &'static str {
@@ -153,7 +166,11 @@ fn parse_source(text: &str) -> Result<SchemaSource, String> {
         return Ok(SchemaSource::Subject { name: name.to_owned(), version });
     }
     if is_file(text) {
-        return Ok(SchemaSource::File(text.to_owned()));
+        return Ok(match text.split_once(':') {
+            Some(("plain", name)) => SchemaSource::PlainFile(name.to_owned()),
+            Some(("framed", name)) => SchemaSource::FramedFile(name.to_owned()),
+            _ => SchemaSource::File(text.to_owned()),
+        });
     }
     let plain = Format::PLAIN.map(|format| format.name()).join(", ");
     Err(invalid(&format!("use {plain}, registry, subject:NAME, id:N, or a file .avsc, .proto or .json")))
@@ -179,6 +196,8 @@ impl fmt::Display for Format {
             SchemaSource::Subject { name, .. } => write!(formatter, "subject:{name}"),
             SchemaSource::Id(id) => write!(formatter, "id:{id}"),
             SchemaSource::File(name) => formatter.write_str(name),
+            SchemaSource::PlainFile(name) => write!(formatter, "plain:{name}"),
+            SchemaSource::FramedFile(name) => write!(formatter, "framed:{name}"),
         }?;
         message.iter().try_for_each(|message| write!(formatter, "#{message}"))
     }

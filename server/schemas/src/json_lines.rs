@@ -4,6 +4,7 @@
 //! detects an edit of the JSON, after which the base64 is stale.
 
 mod checksum;
+mod field;
 mod reader;
 mod writer;
 

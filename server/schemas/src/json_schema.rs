@@ -59,18 +59,12 @@ impl JsonSchema {
         &self.title
     }
 
-    pub(crate) fn decode(&self, payload: &[u8]) -> Result<Datum, String> {
-        let datum =
-            Datum::parse(str::from_utf8(payload).map_err(|_| "invalid JSON: the text is not UTF-8")?)?;
-        self.validate(&datum, payload.len()).map(|()| datum)
-    }
-
     pub(crate) fn encode(&self, datum: &Datum) -> Result<Vec<u8>, String> {
         let payload = datum.to_string().into_bytes();
         self.validate(datum, payload.len()).map(|()| payload)
     }
 
-    fn validate(&self, datum: &Datum, payload_bytes: usize) -> Result<(), String> {
+    pub(crate) fn validate(&self, datum: &Datum, payload_bytes: usize) -> Result<(), String> {
         let json = serde_json::to_value(datum).map_err(|error| error.to_string())?;
         if meter::run(meter::steps_for(payload_bytes), || {
             self.schemas.validate(&json, self.condition).is_ok()
@@ -81,6 +75,33 @@ impl JsonSchema {
         let reason = meter::run(meter::EXPLANATION_STEPS, explain).ok().flatten();
         Err(reason.unwrap_or_else(|| "the value is invalid, and too large to find the field".to_owned()))
     }
+}
+
+/// Returns a value for the user to fill in. It follows only the references within `document`, and ignores constraints.
+pub(crate) fn template(document: &Datum, schema: &Datum, depth: usize) -> Option<Datum> {
+    let inner = |schema| template(document, schema, depth.checked_sub(1)?);
+    let listed = |key| schema.get(key).and_then(Datum::as_list).unwrap_or_default();
+    if let Some(pointer) = schema.get("$ref").and_then(Datum::as_str) {
+        return inner(pointer.strip_prefix("#/")?.split('/').try_fold(document, Datum::get)?);
+    }
+    if let Some(given) = schema.get("const").or(schema.get("default")).or(listed("enum").first()) {
+        return Some(given.clone());
+    }
+    let mut types = listed("type").iter().chain(schema.get("type")).filter_map(Datum::as_str);
+    Some(match (types.find(|name| *name != "null"), schema.get("properties").and_then(Datum::as_object)) {
+        (Some("string"), _) => Datum::Text(String::new()),
+        (Some("integer" | "number"), _) => Datum::Int(0),
+        (Some("boolean"), _) => Datum::Bool(false),
+        (Some("array"), _) => Datum::List(schema.get("items").and_then(inner).into_iter().collect()),
+        (None, None) => ["oneOf", "anyOf", "allOf"].into_iter().flat_map(listed).find_map(inner)?,
+        (_, fields) => Datum::Object(
+            fields
+                .into_iter()
+                .flatten()
+                .filter_map(|(name, field)| Some((name.clone(), inner(field)?)))
+                .collect(),
+        ),
+    })
 }
 
 /// Returns the documents that the `$ref`s of a schema name, without fragments.

@@ -1,7 +1,7 @@
 //! Keys and values as JSON: Avro, Protobuf and JSON Schema, a client of schema registries, filters, and JSON Lines.
 //!
 //! [`Schemas`] has a registry and local files. For a [`Format`] it gives a [`RecordDecoder`], an [`Encoder`] or a
-//! [`LineReader`]. Errors are clauses for the user, in lower case.
+//! [`LineReader`]. A server uses [`IsolatedDecoder`] and [`IsolatedEncoder`] instead. Errors are clauses for the user, in lower case.
 #![forbid(unsafe_code)]
 
 mod avro;
@@ -14,16 +14,21 @@ mod files;
 mod filter;
 mod format;
 mod internal;
+mod isolation;
 mod json_lines;
 mod json_schema;
+mod matcher;
 mod plain;
+mod plan;
 mod protobuf;
 mod registry;
 mod schema;
 mod schemas;
+mod source;
 #[cfg(test)]
 mod tests;
 mod text_search;
+mod view;
 mod wire_format;
 
 pub use self::{
@@ -33,10 +38,13 @@ pub use self::{
     field::Field,
     filter::Filter,
     format::{Format, Part, SchemaSource},
+    isolation::{IsolatedDecoder, IsolatedEncoder, encode_record, serve_decoder},
     json_lines::{LineReader, LineRecord},
+    matcher::{Conditions, FieldPresence, Matcher, Verdict},
     registry::RegistryConfig,
     schema::{Message, Schema, SchemaKind},
     schemas::Schemas,
     text_search::TextSearch,
+    view::{FieldView, RecordView, View},
     wire_format::SchemaId,
 };

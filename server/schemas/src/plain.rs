@@ -16,18 +16,22 @@ pub(crate) fn detect(bytes: &[u8]) -> Option<(Format, Datum)> {
     // Small integers and the prefix of a schema id are valid UTF-8, but contain NUL.
     let text = str::from_utf8(bytes).ok().filter(|_| !bytes.contains(&0))?;
     // Other JSON is ambiguous: the key `17` is the same kind of thing as the key `17a`.
-    let json = text.trim_start().starts_with(['{', '[']).then(|| decode(&Format::Json, bytes).ok());
+    let json = begins_as_json(text).then(|| decode(&Format::Json, bytes).ok());
     Some(
         json.flatten()
             .map_or_else(|| (Format::Text, Datum::Text(text.to_owned())), |json| (Format::Json, json)),
     )
 }
 
+pub(crate) fn begins_as_json(text: &str) -> bool {
+    text.trim_start_matches(BYTE_ORDER_MARK).trim_start().starts_with(['{', '['])
+}
+
 pub(crate) fn decode(format: &Format, bytes: &[u8]) -> Result<Datum, String> {
     Ok(match format {
         Format::Json => {
             check_payload_size(bytes.len())?;
-            Datum::parse(utf8(bytes)?)?
+            Datum::parse(utf8(bytes)?.trim_start_matches(BYTE_ORDER_MARK))?
         }
         Format::Hex => Datum::Text(hex(bytes)),
         Format::Base64 => Datum::base64(bytes),

@@ -11,6 +11,7 @@ mod indexes;
 #[cfg(test)]
 mod protobuf_test;
 mod table;
+mod template;
 mod well_known;
 
 pub(crate) use self::{built_in::is_built_in, compile::imports};
@@ -51,6 +52,10 @@ impl ProtobufSchema {
 
     pub(crate) fn encode(&self, position: usize, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
         encode::encode(&self.message(position)?.descriptor, datum)
+    }
+
+    pub(crate) fn template(&self, position: usize) -> Option<Datum> {
+        template::of(&self.table, self.message(position).ok()?, &mut Vec::new())
     }
 
     fn message(&self, position: usize) -> Result<&MessageType, Mismatch> {

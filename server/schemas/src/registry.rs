@@ -16,7 +16,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use quorate_consensus::runtime::{Clock, Moment, TaskScope};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 pub use self::config::RegistryConfig;
 pub(crate) use self::{
@@ -28,10 +28,8 @@ use self::{
     cache::{Cache, Outcome},
     http::RestClient,
 };
-use crate::Schema;
 
 const QUERIES_IN_FLIGHT_MAX: usize = 64;
-const COMPILATIONS_MAX: usize = 2;
 /// A schema with all its references may take as long as this many requests that time out.
 const TIMEOUTS_PER_QUERY: u32 = 6;
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
@@ -40,7 +38,6 @@ const SHORT_WAIT: Duration = Duration::from_millis(250);
 
 pub(crate) struct Registry {
     client: RestClient,
-    compilations: Semaphore,
     state: Mutex<State>,
 }
 
@@ -75,11 +72,7 @@ enum Lookup {
 
 impl Registry {
     pub(crate) fn new(config: RegistryConfig) -> Self {
-        Self {
-            client: RestClient::new(config),
-            compilations: Semaphore::new(COMPILATIONS_MAX),
-            state: Mutex::default(),
-        }
+        Self { client: RestClient::new(config), state: Mutex::default() }
     }
 
     pub(crate) fn urls(&self) -> String {
@@ -147,16 +140,12 @@ impl Registry {
     async fn run(&self, query: &Query) -> Outcome {
         let config = &self.client.config;
         let timeout = config.timeout * (TIMEOUTS_PER_QUERY + config.servers.len() as u32);
-        let sources = Clock::system().timeout(timeout, query.fetch(&self.client)).await.map_err(|_| {
+        Clock::system().timeout(timeout, query.fetch(&self.client)).await.map_err(|_| {
             Failure::new(
                 FailureKind::Outage,
                 format!("the schema registry {} is too slow for {query}", self.urls()),
             )
-        })??;
-        let (id, _permit) = (sources.id, self.compilations.acquire().await);
-        let compile = move || Schema::parse(sources.kind, &sources.text, &sources.references);
-        let schema = TaskScope::threaded().run_blocking(compile).await.ok_or_else(interrupted)?;
-        Ok(Registered { id, schema: schema.map_err(|reason| query.invalid(&reason))? })
+        })?
     }
 }
 

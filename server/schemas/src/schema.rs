@@ -13,22 +13,29 @@ use std::{
     thread,
 };
 
+use serde::{Deserialize, Serialize};
+
 use crate::{
-    avro::AvroSchema,
+    Format,
+    avro::{AvroSchema, Notation},
     datum::{Datum, Mismatch, check_payload_size, excerpt},
-    files::{self, Sources},
-    json_schema::JsonSchema,
+    files::Sources,
+    json_schema::{self, JsonSchema},
+    plain,
     protobuf::ProtobufSchema,
+    source::Source,
 };
 
 /// The parsers of schemas and filters recurse with large frames. Only the touched pages take memory.
 const COMPILER_STACK_BYTES: usize = 64 << 20;
 /// A compiled pattern can take as much memory as a compiled schema of this size.
 const PATTERN_WEIGHT: usize = 8 << 10;
+/// A deeper template would not fit into a form.
+pub(crate) const TEMPLATE_DEPTH_MAX: usize = 8;
 /// The crates quote schemas and values in their errors.
 const ERROR_CHARS_MAX: usize = 1000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum SchemaKind {
     Avro,
@@ -68,29 +75,10 @@ impl Schema {
 
     /// Compiles an `.avsc`, `.proto` or `.json` file, with the imports and named types that it needs from beside it.
     pub fn read(path: &Path) -> Result<Self, String> {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
-        let compiled = on_compiler_thread(|| {
-            let Some(extension @ ("avsc" | "proto" | "json")) = extension.to_str() else {
-                return Err("the name of a schema file must end in .avsc, .proto or .json".to_owned());
-            };
-            let text = files::read(path)?;
-            let (kind, references) = match extension {
-                "proto" => (SchemaKind::Protobuf, files::protobuf_imports(path, &text)?),
-                "json" if !AvroSchema::is_record(&text) => {
-                    (SchemaKind::Json, files::json_references(path, &text)?)
-                }
-                _ => match Self::compile(SchemaKind::Avro, &name, &text, &[]) {
-                    Ok(schema) => return Ok(schema),
-                    Err(_) => (SchemaKind::Avro, files::avro_siblings(path, &text)),
-                },
-            };
-            Self::compile(kind, &name, &text, &references)
-        });
-        compiled.map_err(|error| format!("{}: {error}", path.display()))
+        Source::read(path)?.schema().cloned()
     }
 
-    fn compile(
+    pub(crate) fn compile(
         kind: SchemaKind,
         name: &str,
         text: &str,
@@ -204,18 +192,45 @@ impl Message {
     }
 
     pub fn decode(&self, payload: &[u8]) -> Result<Datum, String> {
+        let datum = self.read(payload, false)?;
+        self.validate(&datum, payload.len()).map(|()| datum)
+    }
+
+    /// As [`Message::decode`], without the validation of JSON. With `is_exact`, numbers name their branches of Avro's unions.
+    pub(crate) fn read(&self, payload: &[u8], is_exact: bool) -> Result<Datum, String> {
         check_payload_size(payload.len())?;
         guarded(|| match &*self.schema.compiled {
-            Compiled::Avro(schema) => Ok(schema.decode(payload)?),
+            Compiled::Avro(schema) => Ok(schema.decode(payload, is_exact)?),
             Compiled::Protobuf(schema) => Ok(schema.decode(self.position, payload)?),
-            Compiled::Json(schema) => schema.decode(payload),
+            Compiled::Json(_) => plain::decode(&Format::Json, payload),
         })
     }
 
-    /// Accepts the JSON of `decode`, and the standard JSON of Avro and Protobuf.
+    pub(crate) fn validate(&self, datum: &Datum, payload_bytes: usize) -> Result<(), String> {
+        let Compiled::Json(schema) = &*self.schema.compiled else { return Ok(()) };
+        guarded(|| schema.validate(datum, payload_bytes))
+    }
+
+    /// Returns a value for the user to fill in. `text` is that of the schema.
+    pub(crate) fn template(&self, text: &str) -> Option<Datum> {
+        match &*self.schema.compiled {
+            Compiled::Avro(schema) => Some(schema.template()),
+            Compiled::Protobuf(schema) => schema.template(self.position),
+            Compiled::Json(_) => {
+                let document = Datum::parse(text).ok()?;
+                json_schema::template(&document, &document, TEMPLATE_DEPTH_MAX)
+            }
+        }
+    }
+
+    /// Accepts the JSON of `decode`, and the standard JSON of Avro and Protobuf. A value with two readings is an error.
     pub fn encode(&self, datum: &Datum) -> Result<Vec<u8>, String> {
+        self.encode_from(datum, None)
+    }
+
+    pub(crate) fn encode_from(&self, datum: &Datum, notation: Option<Notation>) -> Result<Vec<u8>, String> {
         let payload = guarded(|| match &*self.schema.compiled {
-            Compiled::Avro(schema) => Ok(schema.encode(datum)?),
+            Compiled::Avro(schema) => Ok(schema.encode(datum, notation)?),
             Compiled::Protobuf(schema) => Ok(schema.encode(self.position, datum)?),
             Compiled::Json(schema) => schema.encode(datum),
         })?;

@@ -8,10 +8,13 @@ use std::{
 };
 
 use crate::{
-    Encoder, Format, LineReader, Part, RecordDecoder, RegistryConfig, Schema, SchemaKind, SchemaSource,
+    Encoder, Format, LineReader, Part, RecordDecoder, RegistryConfig, SchemaKind, SchemaSource,
+    avro::Notation,
     datum::excerpt,
     format::is_file,
-    registry::{FailureKind, Query, Registry, Wait},
+    isolation::Workers,
+    registry::{FailureKind, Query, Registered, Registry, Wait},
+    source::Source,
 };
 
 /// Each is an entry of a menu, and is compiled at the start.
@@ -23,7 +26,10 @@ const FILES_MAX: usize = 1000;
 #[derive(Clone, Default)]
 pub struct Schemas {
     pub(crate) registry: Option<Arc<Registry>>,
-    files: Arc<BTreeMap<String, Schema>>,
+    files: Arc<BTreeMap<String, Arc<Source>>>,
+    pub(crate) workers: Arc<Workers>,
+    /// Of the JSON that is encoded as Avro, if the user has named it.
+    pub(crate) notation: Option<Notation>,
 }
 
 impl Schemas {
@@ -32,10 +38,23 @@ impl Schemas {
         Self { registry: Some(Arc::new(Registry::new(config))), ..self }
     }
 
+    /// Makes each [`crate::IsolatedDecoder`] use processes of this command, which calls [`crate::serve_decoder`]. Without it they
+    /// use threads, whose memory has no limit.
+    #[must_use]
+    pub fn with_decoder_command(self, program: PathBuf, arguments: Vec<String>) -> Self {
+        Self { workers: Arc::new(Workers::new(Some((program, arguments)))), ..self }
+    }
+
+    /// Makes encoders take the JSON encoding of Avro's specification, in which the characters of a string are its bytes.
+    #[must_use]
+    pub fn with_avro_json(self) -> Self {
+        Self { notation: Some(Notation::Standard), ..self }
+    }
+
     /// Reads a file, whose name in a [`Format`] is `path`.
     pub fn with_file(mut self, path: &str) -> Result<Self, String> {
         if !self.files.contains_key(path) {
-            Arc::make_mut(&mut self.files).insert(path.to_owned(), Schema::read(Path::new(path))?);
+            Arc::make_mut(&mut self.files).insert(path.to_owned(), Source::read(Path::new(path))?);
         }
         Ok(self)
     }
@@ -51,7 +70,7 @@ impl Schemas {
                 if self.files.len() == FILES_MAX {
                     return Err(format!("{}: more than {FILES_MAX} schema files", path.display()));
                 }
-                Arc::make_mut(&mut self.files).insert(name, Schema::read(&file)?);
+                Arc::make_mut(&mut self.files).insert(name, Source::read(&file)?);
             }
         }
         Ok(self)
@@ -69,7 +88,9 @@ impl Schemas {
     /// Returns a format for each file, or for each message of a file that has several.
     pub fn file_formats(&self) -> Vec<Format> {
         let mut formats = Vec::new();
-        for (name, schema) in self.files.iter() {
+        for (name, schema) in
+            self.files.iter().filter_map(|(name, source)| Some((name, source.schema().ok()?)))
+        {
             let format = |message| Format::Schema { source: SchemaSource::File(name.clone()), message };
             match schema.messages() {
                 messages if schema.kind() != SchemaKind::Protobuf || messages.len() == 1 => {
@@ -98,7 +119,36 @@ impl Schemas {
 
     /// Loads the schema of the format. It never registers one.
     pub async fn encoder(&self, topic: &str, part: Part, format: &Format) -> Result<Encoder, String> {
-        Encoder::new(self, topic, part, format).await
+        Encoder::new(format, self.resolve(topic, part, format).await?, self.notation)
+    }
+
+    /// Returns the format of a key that has none, beside values that the registry encodes: its subject's, if it has one.
+    pub async fn implied_key_format(&self, topic: &str) -> Result<Format, String> {
+        match self.has_subject(topic, Part::Key).await {
+            Ok(has_subject) => Ok(if has_subject { Format::REGISTRY } else { Format::Auto }),
+            Err(problem) => {
+                Err(format!("the key may have a schema ({problem}): use --key-format text or registry"))
+            }
+        }
+    }
+
+    /// Loads the schema by which a format writes.
+    pub(crate) async fn resolve(
+        &self,
+        topic: &str,
+        part: Part,
+        format: &Format,
+    ) -> Result<Option<Registered>, String> {
+        let Format::Schema { source, .. } = format else { return Ok(None) };
+        if let Some(name) = format.file() {
+            return Ok(Some(Registered { id: None, source: self.file(name)?.clone() }));
+        }
+        // The cache could have the version before the one that the user has just registered.
+        let query = Query::of(source, &part.subject(topic).into());
+        let found =
+            Box::pin(self.registry_for(format)?.load(&query)).await.map_err(|failure| failure.to_string())?;
+        found.id.ok_or_else(|| format!("the schema registry has returned no id for {query}"))?;
+        Ok(Some(found))
     }
 
     /// With [`Format::Auto`] a line gives the bytes of its record. Another format encodes the JSON of each line.
@@ -113,7 +163,7 @@ impl Schemas {
         self.registry.as_ref().ok_or_else(missing)
     }
 
-    pub(crate) fn file(&self, name: &str) -> Result<&Schema, String> {
+    pub(crate) fn file(&self, name: &str) -> Result<&Arc<Source>, String> {
         self.files
             .get(name)
             .ok_or_else(|| format!("'{}' is not one of the schema files", excerpt(name).escape_debug()))

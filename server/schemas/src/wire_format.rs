@@ -81,6 +81,15 @@ impl<'a> Framed<'a> {
         Ok((message, self.separate_payload.unwrap_or(reader.rest())))
     }
 
+    /// Returns false for a prefix that serializers do not write by default.
+    pub(crate) fn is_usual(&self) -> bool {
+        self.is_in_header() || matches!(self.id, SchemaId::Number(..USUAL_ID_MAX))
+    }
+
+    pub(crate) fn is_in_header(&self) -> bool {
+        self.separate_payload.is_some()
+    }
+
     /// The payload of a schema that has no message indexes.
     pub(crate) fn payload(&self) -> &'a [u8] {
         self.separate_payload.unwrap_or(self.rest)
@@ -151,7 +160,13 @@ pub(crate) fn prefix(id: i32, message: &Message) -> Vec<u8> {
     prefix
 }
 
-fn split_id(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
+/// Returns the bytes after the id and the message indexes.
+pub(crate) fn without_prefix(bytes: &[u8], kind: SchemaKind) -> Option<&[u8]> {
+    let mut reader = Reader::new(split_id(bytes)?.1);
+    (kind != SchemaKind::Protobuf || read_indexes(&mut reader).is_some()).then(|| reader.rest())
+}
+
+pub(crate) fn split_id(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
     match bytes.split_first()? {
         (0, rest) => {
             let (id, rest) = rest.split_first_chunk()?;

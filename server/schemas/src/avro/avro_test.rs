@@ -160,15 +160,19 @@ fn a_decoded_union_is_encoded_as_the_same_branch() {
 }
 
 #[test]
-fn the_standard_json_is_accepted() {
+fn the_standard_json_is_accepted_where_it_is_the_only_reading() {
     let same =
         |standard, natural| assert_eq!(encode(&ORDERS, standard).unwrap(), encode(&ORDERS, natural).unwrap());
-    same(
-        r#"{"id":1,"note":{"string":"x"},"items":[{"price":"1"}],"raw":"abcd","at":1}"#,
-        r#"{"id":1,"note":"x","items":[{"price":0.49}],"raw":"YWJjZA==","at":"1970-01-01T00:00:00.000001Z"}"#,
+    let ambiguous = r#"{"id":1,"note":{"string":"x"},"items":[{"price":"1"}],"raw":"abcd","at":1}"#;
+    assert_eq!(
+        ORDERS.encode_from(&crate::Datum::parse(ambiguous).unwrap(), Some(super::Notation::Standard)),
+        encode(&ORDERS, r#"{"id":1,"note":"x","items":[{"price":0.49}],"raw":"YWJjZA==","at":1}"#)
     );
+    for json in [ambiguous, r#"{"id":1,"raw":"a b"}"#, r#"{"id":1,"items":[{"price":"£1"}]}"#] {
+        assert!(encode(&ORDERS, json).unwrap_err().contains("--avro-json"), "{json}");
+    }
     same(r#"{"id":1,"items":[{"price":"\u0004\u00e2"}]}"#, r#"{"id":1,"items":[{"price":12.5}]}"#);
-    same(r#"{"id":1,"raw":"a b"}"#, r#"{"id":1,"raw":"YSBi"}"#);
+    same(r#"{"id":1,"note":{"string":""},"raw":"a b"}"#, r#"{"id":1,"note":"","raw":"YS\nBi"}"#);
     same(
         r#"{"id":1,"note":{"string":""},"items":[{"price":"12.50"}]}"#,
         r#"{"id":1,"note":"","items":[{"price":12.5}]}"#,

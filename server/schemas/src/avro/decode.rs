@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use super::{
     binary::Input,
-    encode::rank,
-    types::{Node, Record, TYPE_MEMBER, Type, TypeId, Types},
+    encode::selects,
+    types::{Record, TYPE_MEMBER, Type, TypeId, Types},
 };
 use crate::datum::{Budget, Datum, Mismatch, Temporal};
 
-pub(super) fn decode(types: &Types, payload: &[u8]) -> Result<Datum, Mismatch> {
-    let mut decoder = Decoder { types, input: Input(payload), budget: Budget::for_payload(payload.len()) };
+/// `wraps_numbers` also names the branches of numbers, whose value another branch could have too.
+pub(super) fn decode(types: &Types, payload: &[u8], wraps_numbers: bool) -> Result<Datum, Mismatch> {
+    let mut decoder =
+        Decoder { types, input: Input(payload), budget: Budget::for_payload(payload.len()), wraps_numbers };
     let datum = decoder.value(&types.root().kind)?;
     decoder.input.end().map(|()| datum)
 }
@@ -19,6 +21,7 @@ struct Decoder<'a> {
     types: &'a Types,
     input: Input<'a>,
     budget: Budget,
+    wraps_numbers: bool,
 }
 
 impl Decoder<'_> {
@@ -40,33 +43,30 @@ impl Decoder<'_> {
         let types = self.types;
         let own = types.get(*self.select(branches, "union")?);
         let mut datum = self.value(&own.kind)?;
-        if matches!(branches, [one, other] if [one, other].iter().any(|id| matches!(types.get(**id).kind, Type::Null)))
-        {
+        let mut others = branches
+            .iter()
+            .map(|id| types.get(*id))
+            .filter(|node| !std::ptr::eq(*node, own) && !matches!(node.kind, Type::Null))
+            .peekable();
+        // An object with one member may look like a wrapper.
+        if others.peek().is_none() && !matches!(datum.as_object(), Some([_])) {
             return Ok(datum);
         }
-        self.budget.spend(branches.len() + own.name.len())?;
-        let mut nodes = branches.iter().map(|id| types.get(*id));
-        let is_own = |node: &Node| std::ptr::eq(node, own);
-        match (&own.kind, &mut datum) {
-            (Type::Record(record), Datum::Object(fields)) => {
-                let is_alike =
-                    |node: &Node| matches!(&node.kind, Type::Record(other) if other.shape == record.shape);
-                if nodes.any(|node| !is_own(node) && is_alike(node)) {
-                    fields.insert(0, (TYPE_MEMBER.into(), Datum::Text(own.name.clone())));
-                }
-            }
-            (_, Datum::Text(_)) => {
-                let fits = |node: &&Node| match (&node.kind, datum.as_str()) {
-                    (Type::Enum(symbols), Some(text)) => symbols.positions.contains_key(text),
-                    (kind, _) => is_own(node) || matches!(kind, Type::String),
-                };
-                if !nodes.filter(fits).min_by_key(|node| rank(&node.kind, &datum)).is_some_and(is_own) {
-                    return Ok(Datum::Object(vec![(own.name.as_str().into(), datum)]));
-                }
-            }
-            _ => {}
+        if let (Type::Record(record), Datum::Object(fields)) = (&own.kind, &mut datum)
+            && others.any(|node| matches!(&node.kind, Type::Record(other) if other.shape == record.shape))
+        {
+            fields.insert(0, (TYPE_MEMBER.into(), Datum::Text(own.name.clone())));
         }
-        Ok(datum)
+        let is_selected = match &datum {
+            Datum::Null | Datum::Bool(_) | Datum::List(_) => true,
+            number if number.is_number() => !self.wraps_numbers,
+            Datum::Float(_) => {
+                let name = Datum::Text(datum.to_string().replace('"', ""));
+                selects(types, (branches, own), &name, &mut self.budget)?
+            }
+            _ => selects(types, (branches, own), &datum, &mut self.budget)?,
+        };
+        Ok(if is_selected { datum } else { Datum::Object(vec![(own.name.as_str().into(), datum)]) })
     }
 
     fn scalar(&mut self, kind: &Type) -> Result<Datum, Mismatch> {

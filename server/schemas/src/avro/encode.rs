@@ -1,6 +1,6 @@
 //! Converts JSON to Avro's binary encoding.
 
-use std::{cmp::Reverse, mem, sync::Arc};
+use std::{cmp::Reverse, mem, ptr, sync::Arc};
 
 use uuid::Uuid;
 
@@ -9,13 +9,13 @@ use super::{
     logical::Meaning,
     types::{Field, Node, Record, TYPE_MEMBER, Type, TypeId, Types},
 };
-use crate::datum::{Budget, Datum, Exact, Mismatch, Temporal};
+use crate::datum::{Budget, Datum, Mismatch, Temporal};
 
 /// The cost of a branch that does not fit, as bytes of the budget. Nested unions could otherwise take exponential time.
 const FAILED_BRANCH_BYTES: usize = 256;
 
 #[derive(Clone, Copy, PartialEq)]
-enum Notation {
+pub(crate) enum Notation {
     /// The JSON of `decode`. A union's value may also be wrapped, to select the branch.
     Natural,
     /// The JSON encoding of the specification: unions are wrapped, and bytes are the characters U+0000 to U+00FF.
@@ -24,19 +24,45 @@ enum Notation {
     Default,
 }
 
-/// A string can be valid in both notations, so one notation applies to the whole value.
-pub(super) fn encode(types: &Types, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
-    let mut standard = Encoder::new(types, Notation::Standard, datum);
-    let is_standard = standard.value(types.root(), datum).is_ok();
-    if is_standard && standard.is_surely_standard {
-        return Ok(standard.output.0);
+/// The notations differ in the strings of bytes and decimals. Without a given one, the value must show which it has.
+pub(super) fn encode(types: &Types, datum: &Datum, notation: Option<Notation>) -> Result<Vec<u8>, Mismatch> {
+    let run = |notation| {
+        let mut encoder = Encoder::new(types, notation, datum);
+        encoder.value(types.root(), datum).map(|()| encoder)
+    };
+    let natural = run(notation.unwrap_or(Notation::Natural));
+    let is_decided = notation.is_some() || natural.as_ref().is_ok_and(|natural| !natural.wraps_optional);
+    let Some(standard) = (!is_decided).then(|| run(Notation::Standard).ok()).flatten() else {
+        return Ok(natural?.output.0);
+    };
+    match natural {
+        Ok(natural) if natural.output.0 == standard.output.0 => Ok(natural.output.0),
+        Ok(_) => Err(Mismatch::new(
+            "a string of bytes or of a decimal has two readings: write optional values without {\"TYPE\": …}, or pass \
+             --avro-json for Avro's own JSON encoding",
+        )),
+        Err(_) if standard.has_binary || (standard.wraps_optional && !standard.has_decimal) => {
+            Ok(standard.output.0)
+        }
+        Err(error) => Err(Mismatch::new(format!("{error}; for Avro's own JSON encoding, pass --avro-json"))),
     }
-    let mut natural = Encoder::new(types, Notation::Natural, datum);
-    match natural.value(types.root(), datum) {
-        Ok(()) => Ok(natural.output.0),
-        Err(_) if is_standard && !standard.has_printable_decimal => Ok(standard.output.0),
-        Err(error) => Err(error),
-    }
+}
+
+/// Returns whether a value of the branch `own` is encoded as that branch without a wrapper.
+pub(super) fn selects(
+    types: &Types,
+    (branches, own): (&[TypeId], &Node),
+    datum: &Datum,
+    budget: &mut Budget,
+) -> Result<bool, Mismatch> {
+    let mut encoder = Encoder::new(types, Notation::Natural, &Datum::Null);
+    let attempts = encoder.attempts(branches, datum);
+    let mut earlier =
+        attempts.iter().take_while(|(_, node, value)| !(ptr::eq(*node, own) && ptr::eq(*value, datum)));
+    mem::swap(&mut encoder.budget, budget);
+    let is_selected = earlier.all(|(_, node, value)| encoder.value(node, value).is_err());
+    *budget = encoder.budget;
+    budget.spend(branches.len() + own.name.len()).map(|()| is_selected)
 }
 
 struct Encoder<'a> {
@@ -44,16 +70,17 @@ struct Encoder<'a> {
     notation: Notation,
     output: Output,
     budget: Budget,
-    /// The value has a wrapper where there is no choice, or bytes that are not printable ASCII.
-    is_surely_standard: bool,
-    /// A string such as "12,50" is more likely a mistyped number than the bytes of a decimal.
-    has_printable_decimal: bool,
+    /// The value has a wrapper where there is no choice, as only the standard notation needs it.
+    wraps_optional: bool,
+    /// A string of bytes has a control character other than white space, so it is no mistyped number or base64.
+    has_binary: bool,
+    has_decimal: bool,
 }
 
 impl<'a> Encoder<'a> {
     fn new(types: &'a Types, notation: Notation, datum: &Datum) -> Self {
         let (output, budget) = (Output::default(), Budget::for_encoding(datum));
-        Self { types, notation, output, budget, is_surely_standard: false, has_printable_decimal: false }
+        Self { types, notation, output, budget, wraps_optional: false, has_binary: false, has_decimal: false }
     }
 
     fn value(&mut self, node: &Node, datum: &Datum) -> Result<(), Mismatch> {
@@ -150,7 +177,7 @@ impl<'a> Encoder<'a> {
                 Ok(()) => {
                     let choices =
                         branches.iter().filter(|id| !matches!(self.types.get(**id).kind, Type::Null));
-                    self.is_surely_standard |= !std::ptr::eq(value, datum) && choices.count() == 1;
+                    self.wraps_optional |= !ptr::eq(value, datum) && choices.count() == 1;
                     return Ok(());
                 }
                 Err(error) => errors.push(error),
@@ -272,14 +299,12 @@ impl<'a> Encoder<'a> {
         let is_decimal = matches!(meaning, Meaning::Decimal { .. } | Meaning::BigDecimal);
         match (self.notation, raw) {
             (Notation::Default, Some(raw)) => Ok(raw),
-            // The bytes of a small decimal can be digits by chance, those of a larger one hardly.
-            (Notation::Standard, Some(raw))
-                if !(is_decimal && raw.len() > 2 && Exact::of(datum).is_some()) =>
-            {
-                let is_printable = raw.iter().all(|byte| (b' '..=b'~').contains(byte));
-                self.is_surely_standard |= !is_printable;
-                self.has_printable_decimal |= is_printable && is_decimal;
-                meaning.decode(&raw).map(|_| raw)
+            (Notation::Standard, Some(raw)) => {
+                self.has_binary |=
+                    raw.iter().any(|byte| char::from(*byte).is_control() && !b"\t\n\r".contains(byte));
+                self.has_decimal |= is_decimal;
+                // Checks the precision of a decimal.
+                meaning.encode(&meaning.decode(&raw)?, size).map(|_| raw)
             }
             (Notation::Standard, _) => Err(Mismatch::expected("a string of bytes", datum)),
             _ => meaning.encode(datum, size),
@@ -288,11 +313,14 @@ impl<'a> Encoder<'a> {
 }
 
 /// Orders the branches that may fit a value without a wrapper. The lowest loses least; equal ones keep their order.
-pub(super) fn rank(kind: &Type, datum: &Datum) -> Option<u8> {
+fn rank(kind: &Type, datum: &Datum) -> Option<u8> {
     let is_number = matches!(datum, Datum::Int(_) | Datum::Uint(_) | Datum::Float(_) | Datum::Decimal(_));
     Some(match (kind, datum) {
         (Type::Null, Datum::Null) | (Type::Boolean, Datum::Bool(_)) | (Type::Array(_), Datum::List(_)) => 0,
-        (Type::Record(record), Datum::Object(given)) => u8::from(record.fields.len() != given.len()),
+        (Type::Record(record), Datum::Object(given)) => {
+            let is_known = given.iter().all(|(name, _)| record.positions.contains_key(&**name));
+            if is_known { u8::from(record.fields.len() != given.len()) } else { 3 }
+        }
         (Type::Fixed(_, Meaning::Duration), Datum::Object(_)) => 1,
         (Type::Map(_), Datum::Object(_)) => 2,
         (

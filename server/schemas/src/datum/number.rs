@@ -104,6 +104,19 @@ impl Datum {
         text.parse::<T>().ok().filter(|number| is_named || (*number).into().is_finite())
     }
 
+    /// Returns true if it is written as a number of JSON.
+    pub(crate) fn is_number(&self) -> bool {
+        matches!(self, Self::Int(_) | Self::Uint(_) | Self::Decimal(_))
+            || matches!(self, Self::Float(number) if number.is_finite())
+    }
+
+    /// Returns a text that is equal for equal numbers. It `rounds` to a double as jq and JavaScript do.
+    pub(crate) fn normalized(&self, rounds: bool) -> String {
+        let exact = self.to_string();
+        let rounded = exact.parse::<f64>().ok().filter(|_| rounds).map(|number| format!("{number:e}"));
+        normalize(&rounded.unwrap_or(exact))
+    }
+
     fn digits(&self) -> Option<Cow<'_, str>> {
         match self {
             Self::Int(number) => Some(number.to_string().into()),
@@ -121,4 +134,19 @@ fn print(buffer: &mut [u8; 32], number: impl serde::Serialize) -> Option<&str> {
     serde_json::to_writer(Write::by_ref(&mut rest), &number).ok()?;
     let unused = rest.len();
     str::from_utf8(buffer.get(..buffer.len() - unused)?).ok()
+}
+
+/// Returns the significant digits with an exponent: `125e-1` for `12.50`.
+fn normalize(number: &str) -> String {
+    let (sign, number) = number.strip_prefix('-').map_or(("", number), |number| ("-", number));
+    let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let digits = format!("{whole}{fraction}");
+    let significant = digits.trim_end_matches('0');
+    let exponent =
+        i128::from(exponent.parse::<i64>().unwrap_or(0)) + whole.len() as i128 - significant.len() as i128;
+    match significant.trim_start_matches('0') {
+        "" => "0".to_owned(),
+        significant => format!("{sign}{significant}e{exponent}"),
+    }
 }

@@ -48,6 +48,18 @@ pub(super) enum Step {
     Index(usize),
 }
 
+impl Path {
+    pub(super) fn name(&self) -> String {
+        let root =
+            Root::NAMED.iter().filter(|(_, root)| *root == self.root).map(|(name, _)| (*name).to_owned());
+        let steps = self.steps.iter().map(|step| match step {
+            Step::Name(name) => format!(".{name}"),
+            Step::Index(index) => format!("[{index}]"),
+        });
+        root.chain(steps).collect()
+    }
+}
+
 impl Root {
     pub(super) const NAMED: [(&str, Self); 6] = [
         ("key", Self::Field(Part::Key)),
@@ -89,8 +101,21 @@ impl<'a> Variables<'a> {
         let mut used = self.paths.iter().zip(&self.values).filter(|(_, value)| value.get().is_some());
         used.find_map(|(path, _)| {
             let Root::Field(part) = path.root else { return None };
-            Some(format!("the {} is not decoded: {}", part.name(), self.record.field(part).problem()?))
+            let field = self.record.field(part);
+            let problem = field
+                .problem()
+                .map(str::to_owned)
+                .or_else(|| path.steps.first().and_then(|_| field.opacity()));
+            Some(format!("the {} is not decoded: {}", part.name(), problem?))
         })
+    }
+
+    /// Marks each path that the expression has used as present or absent. One record that has it is enough.
+    pub(super) fn note_presence(&self, presence: &mut Vec<Option<bool>>) {
+        presence.resize(self.paths.len(), None);
+        for (noted, value) in presence.iter_mut().zip(&self.values) {
+            *noted = value.get().map(Option::is_some).max(*noted);
+        }
     }
 
     fn convert(&self, path: &Path) -> Option<Boxed<'a>> {

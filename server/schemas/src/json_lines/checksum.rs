@@ -17,6 +17,10 @@ pub(super) fn is_of(checksum: &str, datum: &Datum) -> bool {
     checksum.split('-').any(|part| part == exact)
 }
 
+pub(super) fn is_of_rounded(checksum: &str, datum: &Datum) -> bool {
+    checksum.split_once('-').is_some_and(|(_, rounded)| is_of(rounded, datum))
+}
+
 fn compute(datum: &Datum, rounds: bool) -> String {
     let mut hasher = XxHash32::with_seed(0);
     add(&mut hasher, datum, rounds);
@@ -32,9 +36,7 @@ fn add(hasher: &mut XxHash32, datum: &Datum, rounds: bool) {
             add(hasher, &Datum::Text(datum.to_string().trim_matches('"').to_owned()), rounds);
         }
         Datum::Int(_) | Datum::Uint(_) | Datum::Float(_) | Datum::Decimal(_) => {
-            let exact = datum.to_string();
-            let rounded = exact.parse::<f64>().ok().filter(|_| rounds).map(|number| format!("{number:e}"));
-            let text = normalize(&rounded.unwrap_or(exact));
+            let text = datum.normalized(rounds);
             add_item(hasher, b'd', text.len(), &text);
         }
         Datum::List(items) => {
@@ -58,19 +60,4 @@ fn add_item(hasher: &mut XxHash32, tag: u8, length: usize, text: &str) {
     hasher.write(&[tag]);
     hasher.write(&(length as u64).to_be_bytes());
     hasher.write(text.as_bytes());
-}
-
-/// Returns the significant digits with an exponent: `125e-1` for `12.50`.
-fn normalize(number: &str) -> String {
-    let (sign, number) = number.strip_prefix('-').map_or(("", number), |number| ("-", number));
-    let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let digits = format!("{whole}{fraction}");
-    let significant = digits.trim_end_matches('0');
-    let exponent =
-        i128::from(exponent.parse::<i64>().unwrap_or(0)) + whole.len() as i128 - significant.len() as i128;
-    match significant.trim_start_matches('0') {
-        "" => "0".to_owned(),
-        significant => format!("{sign}{significant}e{exponent}"),
-    }
 }

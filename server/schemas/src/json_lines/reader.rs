@@ -1,21 +1,15 @@
 //! Reads a record from one line of JSON.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use quorate_protocol::builder::NewRecord;
 use serde_json::value::RawValue;
 
-use super::checksum;
+use super::field::{FieldEncoder, LineField};
 use crate::{
-    Datum, Encoder, Format, Part, SchemaSource, Schemas,
-    datum::excerpt,
-    field::{BYTES, NULL},
+    Datum, Format, Part, SchemaId, Schemas,
     plain::{self, BYTE_ORDER_MARK},
-    wire_format,
 };
-
-/// Lines may name any number of schemas.
-const ENCODERS_MAX: usize = 64;
 
 /// The content of a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,39 +21,38 @@ pub struct LineRecord {
     /// The line has a key, which may be null.
     pub has_key: bool,
     pub record: NewRecord,
+    /// The mark of a record whose transaction was not committed when it was read: `aborted` or `unfinished`.
+    pub transaction: Option<String>,
 }
 
 /// Reads the lines of [`crate::DecodedRecord::json_line`], also edited or handwritten ones.
 pub struct LineReader {
-    schemas: Schemas,
-    topic: String,
-    key_format: Format,
-    value_format: Format,
-    default_value_format: Format,
-    encoders: HashMap<(Part, Format), Encoder>,
+    key: FieldEncoder,
+    value: FieldEncoder,
 }
 
 /// The members of a line. Each is parsed by itself, so that a value has the whole limit of depth.
 struct Members<'a>(BTreeMap<String, &'a RawValue>);
 
-type Header = (Vec<u8>, Option<Vec<u8>>);
+pub(super) type Header = (Vec<u8>, Option<Vec<u8>>);
 
 impl LineReader {
     pub(crate) fn new(schemas: Schemas, topic: &str, key: &Format, value: &Format) -> Self {
-        Self {
-            schemas,
-            topic: topic.to_owned(),
-            key_format: key.clone(),
-            value_format: value.clone(),
-            default_value_format: Format::Auto,
-            encoders: HashMap::new(),
-        }
+        let mut reader = Self {
+            key: FieldEncoder::new(schemas.clone(), topic, Part::Key, key),
+            value: FieldEncoder::new(schemas, topic, Part::Value, value),
+        };
+        (reader.key.checks_ids, reader.value.checks_ids) = (value.needs_registry(), key.needs_registry());
+        reader
     }
 
-    /// Sets the format of the values in lines without `value_format`.
+    /// Sets the format of the values in lines without `value_format`. If that needs the registry, keys without `key_format` get
+    /// [`Schemas::implied_key_format`].
     #[must_use]
-    pub fn with_default_value_format(self, default_value_format: Format) -> Self {
-        Self { default_value_format, ..self }
+    pub fn with_default_value_format(mut self, default_value_format: Format) -> Self {
+        self.key.default = (!default_value_format.needs_registry()).then_some(Format::Auto);
+        self.value.default = Some(default_value_format);
+        self
     }
 
     /// Returns `None` for a blank line. Suspends only to load a schema.
@@ -78,112 +71,15 @@ impl LineReader {
         let (partition, timestamp) =
             (members.number::<i32>("partition")?, members.number::<i64>("timestamp")?);
         let mut headers = members.get("headers")?.map(read_headers).transpose()?.unwrap_or_default();
-        let key = self.read_field(&members, Part::Key, &mut headers).await?;
-        let value = self.read_field(&members, Part::Value, &mut headers).await?;
+        let key = self.key.encode(members.field("key")?, &mut headers).await?;
+        let value = self.value.encode(members.field("value")?, &mut headers).await?;
         Ok(Some(LineRecord {
             partition: partition.filter(|partition| *partition >= 0),
             has_timestamp: timestamp.is_some(),
             has_key: has("key"),
+            transaction: members.get("transaction")?.and_then(|mark| mark.as_str().map(str::to_owned)),
             record: NewRecord { timestamp: timestamp.unwrap_or_default(), key, value, headers },
         }))
-    }
-
-    async fn read_field(
-        &mut self,
-        members: &Members<'_>,
-        part: Part,
-        headers: &mut Vec<Header>,
-    ) -> Result<Option<Vec<u8>>, String> {
-        let name = part.name();
-        let (datum, bytes) = (members.get(name)?, members.bytes(&format!("{name}_base64"))?);
-        let Some(datum) = datum else { return Ok(bytes) };
-        let stated = members.text(&format!("{name}_format"))?;
-        let selected = if part == Part::Key { &self.key_format } else { &self.value_format };
-        let keeps_format =
-            *selected == Format::Auto || stated.as_deref().and_then(Format::plain).as_ref() == Some(selected);
-        if keeps_format && bytes.is_some() {
-            let checksum = members.text(&format!("{name}_checksum"))?;
-            let checksum = checksum.ok_or_else(|| {
-                format!("{name} and {name}_base64 without {name}_checksum: remove one of the two")
-            })?;
-            if checksum::is_of(&checksum, &datum) {
-                return Ok(bytes);
-            }
-        }
-        if datum == Datum::Null {
-            return Ok(None);
-        }
-        let format = match stated.as_deref() {
-            Some(BYTES) if !keeps_format && *selected != Format::Base64 => {
-                return Err(format!("the {name} was not decoded, so it cannot be encoded as {selected}"));
-            }
-            _ if !keeps_format => selected.clone(),
-            None | Some(NULL) if part == Part::Value => self.default_value_format.clone(),
-            None | Some(NULL) => Format::Auto,
-            Some(stated) => self.format_of_line(members, name, stated)?,
-        };
-        let message = members.text(&format!("{name}_message"))?;
-        let encoded = self
-            .encode(part, &format, message, &datum)
-            .await
-            .map_err(|problem| format!("{name}: {problem}"))?;
-        // Deserializers would prefer the header to the new schema.
-        if !keeps_format || matches!(format, Format::Schema { .. }) {
-            headers.retain(|(name, _)| name != wire_format::header_name(part));
-        }
-        let is_binary_uuid =
-            format == Format::Uuid && bytes.is_some_and(|bytes| bytes.len() == size_of::<u128>());
-        let uuid = is_binary_uuid.then(|| uuid::Uuid::try_parse_ascii(&encoded).ok()).flatten();
-        Ok(Some(uuid.map_or(encoded, |uuid| uuid.as_bytes().to_vec())))
-    }
-
-    fn format_of_line(&self, members: &Members<'_>, name: &str, stated: &str) -> Result<Format, String> {
-        let id = members.get(&format!("{name}_schema_id"))?.and_then(|id| id.to_integer::<i32>());
-        match (Format::plain(stated), id) {
-            _ if stated == BYTES => Ok(Format::Base64),
-            (Some(format), id) if format != Format::Json || id.is_none() => Ok(format),
-            (_, Some(id)) if self.schemas.has_registry() => {
-                Ok(Format::Schema { source: SchemaSource::Id(id), message: None })
-            }
-            (_, Some(id)) => Err(format!(
-                "the {name} was edited or has no {name}_base64, so it needs its schema {id}: use --schema-registry"
-            )),
-            _ => Err(format!(
-                "the {name} was edited or has no {name}_base64, and '{}' does not name its schema: use --{name}-format",
-                excerpt(stated).escape_debug()
-            )),
-        }
-    }
-
-    /// The Protobuf message of the line applies, unless the format names one.
-    async fn encode(
-        &mut self,
-        part: Part,
-        format: &Format,
-        message: Option<String>,
-        datum: &Datum,
-    ) -> Result<Vec<u8>, String> {
-        let mut encoder = self.encoder(part, format).await?;
-        if let Format::Schema { source, message: None } = format
-            && message.is_some()
-            && encoder.is_protobuf()
-        {
-            encoder = self.encoder(part, &Format::Schema { source: source.clone(), message }).await?;
-        }
-        encoder.encode_datum(datum)
-    }
-
-    async fn encoder(&mut self, part: Part, format: &Format) -> Result<Encoder, String> {
-        let key = (part, format.clone());
-        if let Some(encoder) = self.encoders.get(&key) {
-            return Ok(encoder.clone());
-        }
-        let encoder = self.schemas.encoder(&self.topic, part, format).await?;
-        if self.encoders.len() == ENCODERS_MAX {
-            self.encoders.clear();
-        }
-        self.encoders.insert(key, encoder.clone());
-        Ok(encoder)
     }
 }
 
@@ -194,6 +90,21 @@ impl<'a> Members<'a> {
                 return "expected a JSON object".to_owned();
             }
             format!("invalid JSON: {}", error.to_string().replace(" line 1 column ", " column "))
+        })
+    }
+
+    fn field(&self, name: &str) -> Result<LineField, String> {
+        Ok(LineField {
+            datum: self.get(name)?,
+            bytes: self.bytes(&format!("{name}_base64"))?,
+            checksum: self.text(&format!("{name}_checksum"))?,
+            format: self.text(&format!("{name}_format"))?,
+            schema_id: self.get(&format!("{name}_schema_id"))?.and_then(|id| {
+                id.to_integer()
+                    .map(SchemaId::Number)
+                    .or_else(|| id.as_str()?.parse().ok().map(SchemaId::Guid))
+            }),
+            message: self.text(&format!("{name}_message"))?,
         })
     }
 

@@ -59,6 +59,7 @@ fn write_field<M: SerializeMap>(line: &mut M, name: &str, field: &Field<'_>) -> 
         ("schema_id", schema_id),
         ("message", field.message().map(text)),
         ("problem", field.problem().map(text)),
+        ("warning", field.warning().map(Datum::Text)),
         ("base64", base64),
         ("checksum", checksum),
     ] {

@@ -31,7 +31,7 @@ enum Slot<'p> {
 
 /// One value as the wire has it.
 #[derive(Clone, Copy)]
-enum Raw<'p> {
+pub(super) enum Raw<'p> {
     Number(u64),
     Bytes(&'p [u8]),
 }
@@ -231,7 +231,7 @@ impl Decoder<'_> {
 
 impl<'p> Raw<'p> {
     /// The default of every type.
-    const ZERO: Self = Self::Number(0);
+    pub(super) const ZERO: Self = Self::Number(0);
 
     fn bytes(self) -> &'p [u8] {
         if let Self::Bytes(bytes) = self { bytes } else { &[] }
@@ -263,7 +263,7 @@ fn little_endian<'p>(bytes: &[u8]) -> Raw<'p> {
 }
 
 /// A number that is too wide for its type is truncated, as the specification demands.
-fn scalar(kind: &Kind, raw: Raw<'_>) -> Result<Datum, Mismatch> {
+pub(super) fn scalar(kind: &Kind, raw: Raw<'_>) -> Result<Datum, Mismatch> {
     let number = if let Raw::Number(number) = raw { number } else { 0 };
     let zigzag = |number: u64| (number >> 1).cast_signed() ^ -(number & 1).cast_signed();
     Ok(match kind {

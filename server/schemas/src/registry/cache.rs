@@ -1,11 +1,11 @@
 //! The results of queries, within limits. The one that was not used for the longest time is dropped first.
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use quorate_consensus::runtime::Moment;
 
 use super::{failure::Failure, query::Query};
-use crate::Schema;
+use crate::source::Source;
 
 const ENTRIES_MAX: usize = 1000;
 /// In bytes of text. Compiled schemas take several times as much.
@@ -18,7 +18,7 @@ const LIFETIME: Duration = Duration::from_secs(10);
 pub(crate) struct Registered {
     /// The response for a GUID may have none.
     pub(crate) id: Option<i32>,
-    pub(crate) schema: Schema,
+    pub(crate) source: Arc<Source>,
 }
 
 pub(super) type Outcome = Result<Registered, Failure>;
@@ -55,7 +55,7 @@ impl Cache {
     }
 
     fn weight(&self) -> usize {
-        self.entries.values().flat_map(|entry| &entry.outcome).map(|found| found.schema.weight()).sum()
+        self.entries.values().flat_map(|entry| &entry.outcome).map(|found| found.source.weight()).sum()
     }
 }
 
@@ -64,10 +64,15 @@ mod tests {
     use super::*;
     use crate::{SchemaId, SchemaKind, registry::FailureKind};
 
+    fn compiled(kind: SchemaKind, text: &str) -> Outcome {
+        let source = Arc::new(Source::new(String::new(), kind, text.to_owned(), Vec::new()));
+        source.schema().unwrap();
+        Ok(Registered { id: None, source })
+    }
+
     #[test]
     fn failures_and_latest_versions_expire_and_the_oldest_entry_makes_room() {
-        let found =
-            Ok(Registered { id: None, schema: Schema::parse(SchemaKind::Avro, "\"int\"", &[]).unwrap() });
+        let found = compiled(SchemaKind::Avro, "\"int\"");
         let id = |id| Query::Id(SchemaId::Number(id), "s".into());
         let (mut cache, latest) = (Cache::default(), Query::Version("s".into(), None));
         cache.insert(id(1), found.clone(), Moment(0));
@@ -87,7 +92,7 @@ mod tests {
     #[test]
     fn patterns_count_for_more_than_their_text() {
         let text = format!(r#"{{"anyOf":[{}]}}"#, [r#"{"pattern":"a"}"#; 100].join(","));
-        let found = Ok(Registered { id: None, schema: Schema::parse(SchemaKind::Json, &text, &[]).unwrap() });
+        let found = compiled(SchemaKind::Json, &text);
         let mut cache = Cache::default();
         for version in 0..30 {
             cache.insert(Query::Version("s".into(), Some(version)), found.clone(), Moment(0));

@@ -5,11 +5,12 @@ use std::{collections::BTreeSet, fmt, sync::Arc};
 use serde::Deserialize;
 
 use super::{
+    Registered,
     failure::{Failure, FailureKind, printable},
     http::RestClient,
     url::escape,
 };
-use crate::{SchemaId, SchemaKind, SchemaSource};
+use crate::{SchemaId, SchemaKind, SchemaSource, source::Source};
 
 /// Each takes a request. The compiler has the same limit.
 const REFERENCES_MAX: usize = 500;
@@ -22,15 +23,6 @@ pub(crate) enum Query {
     Id(SchemaId, Arc<str>),
     /// A subject with a version; `None` for the latest one.
     Version(Arc<str>, Option<i32>),
-}
-
-/// The texts of a schema, before their compilation.
-pub(super) struct Sources {
-    pub(super) id: Option<i32>,
-    pub(super) kind: SchemaKind,
-    pub(super) text: String,
-    /// Names and texts, each after its own references.
-    pub(super) references: Vec<(String, String)>,
 }
 
 /// Registries omit or null the fields that have their default.
@@ -57,11 +49,11 @@ impl Query {
         match source {
             SchemaSource::Id(id) => Self::Id(SchemaId::Number(*id), subject.clone()),
             SchemaSource::Subject { name, version } => Self::Version(name.as_str().into(), *version),
-            SchemaSource::Registry | SchemaSource::File(_) => Self::Version(subject.clone(), None),
+            _ => Self::Version(subject.clone(), None),
         }
     }
 
-    pub(super) async fn fetch(&self, client: &RestClient) -> Result<Sources, Failure> {
+    pub(super) async fn fetch(&self, client: &RestClient) -> Result<Registered, Failure> {
         let mut root = self.get(client).await?;
         let kind = match root.schema_type.as_deref() {
             None | Some("" | "AVRO") => SchemaKind::Avro,
@@ -73,10 +65,13 @@ impl Query {
         };
         let references = self.fetch_references(client, root.take_references()).await?;
         let id = if let Self::Id(SchemaId::Number(id), _) = self { Some(*id) } else { root.id };
-        Ok(Sources { id, kind, text: root.schema, references })
+        Ok(Registered {
+            id,
+            source: Source::new(format!("{self} is unusable"), kind, root.schema, references).into(),
+        })
     }
 
-    pub(super) fn invalid(&self, reason: &str) -> Failure {
+    fn invalid(&self, reason: &str) -> Failure {
         Failure::new(FailureKind::Rejected, format!("{self} is unusable: {reason}"))
     }
 

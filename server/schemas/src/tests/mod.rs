@@ -5,6 +5,7 @@ mod formats;
 mod internal;
 mod json_lines;
 mod mock_registry;
+mod readings;
 mod registry;
 
 use proptest::test_runner::{Config, RngSeed};
