@@ -67,6 +67,35 @@ fn the_producer_continues_after_a_record_that_the_broker_rejects() {
 }
 
 #[test]
+fn members_of_both_protocols_commit_and_a_static_one_stays_in_its_group() {
+    let mut cluster = Cluster::prepare_with(1, &Backend::Raftrs, GROUP_CONFIGS);
+    cluster.node(1).start();
+    let bootstrap = cluster.bootstrap();
+    assert!(tool(&bootstrap, "kafka-console-producer --topic t", "a\nb\n").ok);
+    for (protocol, instance) in [("Classic", "pod"), ("Consumer", "pod"), ("Consumer", "")] {
+        let group = format!("--group {protocol}{}", instance.len());
+        let properties = format!(
+            "--command-property group.protocol={protocol} --command-property group.instance.id={instance}"
+        );
+        for expected in ["a\n", "b\n"] {
+            let line = format!(
+                "kafka-console-consumer --topic t --from-beginning --max-messages 1 {group} {properties}"
+            );
+            let consumed = tool(&bootstrap, &line, "");
+            assert_eq!(consumed.stdout, expected, "{line}: {consumed:?}");
+        }
+        let members =
+            tool(&bootstrap, &format!("kafka-consumer-groups --describe --members {group}"), "").stdout;
+        assert_eq!(members.matches("/127.").count(), usize::from(!instance.is_empty()), "{members}");
+    }
+    let listed = tool(&bootstrap, "kafka-consumer-groups --list --type consumer", "").stdout;
+    assert!(
+        listed.contains("Consumer0") && listed.contains("Consumer3") && !listed.contains("Classic"),
+        "{listed}"
+    );
+}
+
+#[test]
 fn ctrl_c_ends_the_console_tools_in_order() {
     let mut cluster =
         Cluster::prepare_with(1, &Backend::Raftrs, &format!("{GROUP_CONFIGS}num.partitions=2\n"));

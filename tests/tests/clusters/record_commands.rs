@@ -32,6 +32,8 @@ fn records_are_selected_decoded_copied_and_salvaged() {
             a_bad_line_is_reported_with_the_lines_that_were_written,
             a_record_that_does_not_fit_its_schema_shows_its_bytes,
             members_of_groups_lose_no_record_to_a_filter,
+            a_filter_counts_what_it_cannot_read_and_names_absent_fields,
+            a_copy_has_only_committed_transactions,
         ] {
             scope.spawn(move || case(cluster));
         }
@@ -300,4 +302,25 @@ fn transactions_and_damage_are_respected(cluster: &Cluster, data: &Path) {
     succeed(cluster, "produce salvaged --input jsonl", &salvaged.stdout);
     assert_prints(cluster, "consume salvaged --partition 1", "first a b c");
     assert!(dump(data, &[]).stderr.contains("pass the directory of a partition"));
+}
+
+fn a_filter_counts_what_it_cannot_read_and_names_absent_fields(cluster: &Cluster) {
+    succeed(cluster, "produce unread", "plain\n{\"n\":2,\"x\":NaN}\n\u{feff}{\"n\":2}\n\u{4}\u{2}a\n");
+    let found = run(cluster, "consume unread --filter value.m==1||value.n==2", "");
+    let totals = "quorate: skipped 2 records that --filter could not read\nquorate: no record that the filter has checked has value.m\n";
+    assert!(found.stdout == "\u{feff}{\"n\":2}\n" && found.stderr.ends_with(totals), "{found:?}");
+    let queue = "consume unread --share unread --from-beginning --discard-unmatched --filter value.n==2";
+    assert_eq!(succeed(cluster, queue, "").lines().count(), 3);
+}
+
+fn a_copy_has_only_committed_transactions(cluster: &Cluster) {
+    succeed(cluster, "topic create payments --partitions 1", "");
+    transact(cluster, "payments", "payments", &["undone", "abort", "paid", "commit", "open"]);
+    let export = succeed(cluster, "consume payments --json", "");
+    assert_eq!(succeed(cluster, "consume payments --json --last 3", ""), export);
+    let problems = ["skipped 1 record of aborted", "line 3: the transaction", "--isolation read_committed"];
+    assert_fails(cluster, "produce committed --input jsonl", &export, &problems);
+    assert_prints(cluster, "consume committed", "paid");
+    succeed(cluster, "produce uncommitted --input jsonl --keep-uncommitted", &export);
+    assert_prints(cluster, "consume uncommitted", "undone paid open");
 }

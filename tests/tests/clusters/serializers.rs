@@ -1,11 +1,11 @@
 //! `quorate consume` and `produce` exchange records with confluent-kafka's serializers.
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use quorate_tests::{
     certificates::Certificates,
-    clients::script,
-    cluster::{Backend, Cluster},
+    clients::{python, script},
+    cluster::{Backend, Cluster, binary, run},
     schema_registry::{SchemaRegistry, Serializers},
 };
 use serde_json::{Value, json};
@@ -89,6 +89,42 @@ fn records_of_confluent_kafka_decode_and_its_deserializers_read_ours() {
             exchange.cluster.quorate(&["consume", kind, "--value-format", path.to_str().unwrap()], "");
         assert_eq!(output.stdout, values, "{output:?}");
     }
+}
+
+#[test]
+fn values_of_generated_schemas_survive_a_round_trip_and_an_edit() {
+    let (mut cluster, registry) = (Cluster::start(1, &Backend::Raftrs), SchemaRegistry::start(&[]));
+    cluster.wait_ready();
+    let mut command = python("round_trips.py");
+    command.arg(binary()).args([&cluster.bootstrap(), registry.url(), "0", "20"]);
+    let output = run(&mut command, "", Duration::from_secs(300));
+    assert!(output.ok, "{}{}", output.stdout, output.stderr);
+}
+
+#[test]
+fn keys_are_encoded_by_their_subject_and_keep_no_id_of_another_registry() {
+    let (mut cluster, [old, new]) =
+        (Cluster::start(1, &Backend::Raftrs), [(); 2].map(|()| SchemaRegistry::start(&[])));
+    new.register("other-key", &json!("boolean"));
+    for (registry, topic) in [(&old, "users"), (&new, "copy")] {
+        registry.register(&format!("{topic}-key"), &json!("int"));
+        registry.register(&format!("{topic}-value"), &json!("string"));
+    }
+    cluster.wait_ready();
+    let quorate = |registry: &SchemaRegistry, line: &str, input: &str| {
+        cluster.quorate(&Vec::from_iter(line.split(' ').chain(["--schema-registry", registry.url()])), input)
+    };
+    assert!(quorate(&old, "produce users --input jsonl", r#"{"key":1,"value":"ann"}"#).ok);
+    assert!(quorate(&old, "produce users --key 1 --tombstone", "").ok);
+    let export = quorate(&old, "consume users --json", "").stdout;
+    assert_eq!(export.matches(r#""key":1,"key_format":"avro""#).count(), 2, "{export}");
+    assert!(quorate(&old, "produce users --input jsonl --value-format registry", &export).ok);
+    let refused = quorate(&new, "produce copy --input jsonl --value-format registry", &export);
+    assert!(!refused.ok && refused.stderr.contains("use --key-format registry"), "{refused:?}");
+    assert!(
+        quorate(&new, "produce copy --input jsonl --value-format registry --key-format registry", &export).ok
+    );
+    assert_eq!(quorate(&new, "consume copy --filter key==1", "").stdout, "\"ann\"\n\n");
 }
 
 #[test]

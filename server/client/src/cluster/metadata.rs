@@ -31,7 +31,23 @@ pub struct PartitionDescription {
     pub offline: Vec<i32>,
 }
 
+pub(crate) fn subject(topic: &str, index: i32) -> String {
+    format!("partition {index} of topic '{topic}'")
+}
+
 impl TopicDescription {
+    /// `topics` are ordered by name.
+    pub(crate) fn find<'a>(topics: &'a [Self], name: &str) -> Option<&'a Self> {
+        topics.get(topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).ok()?)
+    }
+
+    pub(crate) fn leader(&self, index: i32) -> Result<i32, super::AttemptError> {
+        let leader = self
+            .partition(index)
+            .map_or(Err(ErrorCode::LEADER_NOT_AVAILABLE), PartitionDescription::reachable_leader);
+        leader.map_err(|error| super::AttemptError::new(error, &subject(&self.name, index), None))
+    }
+
     pub(crate) fn by_name(topics: &[Self]) -> BTreeMap<&String, &Self> {
         topics.iter().map(|topic| (&topic.name, topic)).collect()
     }

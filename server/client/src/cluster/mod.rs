@@ -21,7 +21,7 @@ pub(crate) use self::{
     connection::{BrokerConnection, is_allowed},
     coordinator::{Coordinator, CoordinatorKey},
     error::{ADD_LISTENER, LACKS_LISTENER, error_text, is_denial, no_coordinator},
-    metadata::topics_request,
+    metadata::{subject, topics_request},
     own_apis::earlier_release,
     pool::CONNECT_TIMEOUT,
 };

@@ -1,4 +1,6 @@
-//! The membership in a consumer group of the classic protocol.
+//! The membership in a consumer group of the classic protocol, or with a [`ServerAssignment`] of the consumer protocol.
+
+mod server_assignment;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,14 +11,15 @@ use quorate_consensus::runtime::Moment;
 use quorate_metadata::configs::keys;
 use quorate_protocol::{
     bodies::{
-        GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
-        join_group_request::JoinGroupRequestProtocol, leave_group_request::MemberIdentity,
+        GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, StrBytes,
+        SyncGroupRequest, join_group_request::JoinGroupRequestProtocol, leave_group_request::MemberIdentity,
         sync_group_request::SyncGroupRequestAssignment, text,
     },
     consumer_protocol::{Assignment, Subscription, TopicPartitions, ranges},
     errors::ErrorCode,
 };
 
+pub(crate) use self::server_assignment::ServerAssignment;
 use super::{
     coordinator::{call_coordinator, call_coordinator_within, coordinator},
     describe::{SHARE, describe_with_type},
@@ -49,7 +52,10 @@ pub(crate) struct Member {
     /// The subscription, which is `topic` unless it is replaced.
     pub(crate) topics: Vec<String>,
     pub(crate) membership: Membership,
-    session_timeout_ms: i32,
+    /// `group.instance.id`. A static member keeps its partitions for a session after it has ended.
+    pub(crate) instance: Option<StrBytes>,
+    pub(crate) server_assignment: Option<ServerAssignment>,
+    pub(crate) session_timeout_ms: i32,
     /// The number of partitions that this member, as the leader, has assigned of each subscribed topic.
     assigned_counts: BTreeMap<String, usize>,
     /// The first time since the last assignment that the coordinator did not store one.
@@ -63,6 +69,8 @@ impl Member {
             topic: topic.to_owned(),
             topics: vec![topic.to_owned()],
             membership: Membership::none(),
+            instance: None,
+            server_assignment: None,
             session_timeout_ms: milliseconds(SESSION_TIMEOUT),
             assigned_counts: BTreeMap::new(),
             sync_failing_since: None,
@@ -95,6 +103,9 @@ impl Member {
         &mut self,
         cluster: &mut ClusterClient,
     ) -> Result<Option<TopicPartitions>, AttemptError> {
+        if self.server_assignment.is_some() {
+            return self.accept_assignment(cluster).await;
+        }
         let Some(joined) = self.join_group(cluster).await? else { return Ok(None) };
         self.membership.generation = joined.generation_id;
         self.assigned_counts.clear();
@@ -107,9 +118,10 @@ impl Member {
             .with_group_id(self.group_id())
             .with_generation_id(joined.generation_id)
             .with_member_id(joined.member_id)
+            .with_group_instance_id(self.instance.clone())
             .with_protocol_type(joined.protocol_type)
             .with_protocol_name(joined.protocol_name)
-            .with_assignments(assignments);
+            .with_assignments(if joined.skip_assignment { Vec::new() } else { assignments });
         let synced = call_coordinator_within(cluster, &self.group, &request, JOIN_TIMEOUT).await?;
         self.check_sync_timeout(cluster, ErrorCode(synced.error_code))?;
         if !self.check(synced.error_code)? {
@@ -150,6 +162,7 @@ impl Member {
         );
         let request = JoinGroupRequest::default()
             .with_group_id(self.group_id())
+            .with_group_instance_id(self.instance.clone())
             .with_session_timeout_ms(self.session_timeout_ms)
             .with_rebalance_timeout_ms(milliseconds(REBALANCE_TIMEOUT))
             .with_protocol_type(text(CONSUMER))
@@ -207,7 +220,11 @@ impl Member {
     /// # Errors
     /// The message for the user.
     pub(crate) async fn heartbeat(&mut self, cluster: &mut ClusterClient) -> Result<bool, String> {
+        if self.server_assignment.is_some() {
+            return cluster.retry(async |cluster| self.consumer_heartbeat(cluster).await).await;
+        }
         let request = HeartbeatRequest::default()
+            .with_group_instance_id(self.instance.clone())
             .with_group_id(self.group_id())
             .with_generation_id(self.membership.generation)
             .with_member_id(text(self.membership.member.clone()));
@@ -215,7 +232,7 @@ impl Member {
         let response = cluster.retry(async |cluster| {
             let response = call_coordinator(cluster, &group, &request).await?;
             match ErrorCode(response.error_code) {
-                error if error.is_retriable() => {
+                error if error.is_retriable() || error == ErrorCode::FENCED_INSTANCE_ID => {
                     Err(AttemptError::new(error, &format!("group '{group}'"), None))
                 }
                 error => Ok(error),
@@ -249,8 +266,15 @@ impl Member {
     /// # Errors
     /// The message for the user.
     pub(crate) async fn leave(&self, cluster: &mut ClusterClient) -> Result<(), String> {
-        if self.membership == Membership::none() {
+        if self.membership == Membership::none()
+            || (self.instance.is_some() && self.server_assignment.is_none())
+        {
             return Ok(());
+        } else if self.server_assignment.is_some() {
+            return cluster
+                .retry(async |cluster| call_coordinator(cluster, &self.group, &self.last_heartbeat()).await)
+                .await
+                .map(drop);
         }
         let member = MemberIdentity::default().with_member_id(text(self.membership.member.clone()));
         let request = LeaveGroupRequest::default().with_group_id(self.group_id()).with_members(vec![member]);
@@ -296,7 +320,9 @@ async fn assign(
             );
             BTreeSet::new()
         });
-        members.insert(member.member_id.to_string(), (topics, TopicPartitions::new()));
+        // Static members come first and by their instance ids, so that a restart does not change their ranges.
+        let order = (member.group_instance_id.is_none(), member.group_instance_id.clone());
+        members.insert((order, member.member_id.to_string()), (topics, TopicPartitions::new()));
     }
     let names: BTreeSet<String> =
         members.values().flat_map(|(topics, _)| topics).map(ToString::to_string).collect();
@@ -311,7 +337,7 @@ async fn assign(
             assigned.insert(topic.name.clone(), range.collect());
         }
     }
-    let assignments = members.into_iter().map(|(member, (_, assigned))| {
+    let assignments = members.into_iter().map(|((_, member), (_, assigned))| {
         SyncGroupRequestAssignment::default()
             .with_member_id(text(member))
             .with_assignment(Assignment::encode(0, &assigned))

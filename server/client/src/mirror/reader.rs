@@ -2,29 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use futures_util::future::join_all;
-use quorate_consensus::ids::Offset;
 use quorate_protocol::{
-    apis::ApiKey,
-    batch::Batch,
     bodies::{
         ListOffsetsRequest,
         list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
         topic_name,
     },
     errors::ErrorCode,
-    fetch::{FetchPartition, FetchRequest},
-    fetch_response::{AbortedTransaction, FetchedPartition},
 };
 
+pub use crate::records::Chunk;
 use crate::{
-    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
-    offsets::{EARLIEST, LATEST, PARTITIONS_PER_REQUEST, TopicPartition},
-    records::{AbortedTransactions, Outcome, whole_batches},
+    cluster::{AttemptError, ClusterClient, TopicDescription, subject},
+    offsets::{EARLIEST, Isolation, LATEST, PARTITIONS_PER_REQUEST, TopicPartition},
+    records::Fetch,
 };
 
-/// Above the default of `max.message.bytes`. A larger batch is returned only for the first partition of a leader.
+/// Above the default of `max.message.bytes`.
 const PARTITION_BYTES_MAX: i32 = 1_100_000;
 /// The replica id for which ListOffsets returns the log end instead of the high watermark.
 const DEBUGGING_REPLICA: i32 = -2;
@@ -44,49 +38,6 @@ pub struct Reader {
     topics: Vec<TopicDescription>,
 }
 
-/// Consecutive batches of a partition, possibly none. The first may begin before the requested offset.
-pub struct Chunk {
-    pub high_watermark: i64,
-    pub last_stable_offset: i64,
-    bytes: Bytes,
-    aborted: Vec<AbortedTransaction>,
-}
-
-impl Chunk {
-    pub fn batches(&self) -> impl Iterator<Item = Batch<'_>> {
-        whole_batches(&self.bytes).flatten()
-    }
-
-    /// Returns the batches that a consumer with `read_committed` gets, if the chunk was read in that way.
-    pub fn committed_batches(&self) -> Vec<Batch<'_>> {
-        let mut aborted = AbortedTransactions::new(self.aborted.clone());
-        let committed = self.batches().filter(|batch| aborted.outcome(batch) == Outcome::Committed);
-        committed.filter(|batch| !batch.header().attributes.is_control()).collect()
-    }
-
-    /// Returns the offset after the last batch.
-    pub fn end(&self) -> Option<i64> {
-        self.batches().last().map(|batch| batch.header().next_offset().0)
-    }
-
-    fn new(fetched: FetchedPartition, subject: &str) -> Result<Option<Self>, AttemptError> {
-        if fetched.error == ErrorCode::OFFSET_OUT_OF_RANGE {
-            return Ok(None);
-        }
-        AttemptError::check(fetched.error, subject, None)?;
-        let bytes = fetched.records.to_bytes().map_err(|error| AttemptError::Retriable(error.to_string()))?;
-        if let Some(error) = whole_batches(&bytes).find_map(Result::err) {
-            return Err(AttemptError::Fatal(format!("{subject}: invalid records: {error}")));
-        }
-        Ok(Some(Self {
-            high_watermark: fetched.high_watermark.0,
-            last_stable_offset: fetched.last_stable_offset.0,
-            aborted: fetched.aborted.unwrap_or_default(),
-            bytes,
-        }))
-    }
-}
-
 impl Reader {
     /// Describes existing topics.
     ///
@@ -102,7 +53,7 @@ impl Reader {
     }
 
     pub fn topic(&self, name: &str) -> Option<&TopicDescription> {
-        self.topics.get(self.topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).ok()?)
+        TopicDescription::find(&self.topics, name)
     }
 
     /// Returns a bound of all partitions.
@@ -128,9 +79,10 @@ impl Reader {
         is_read_committed: bool,
     ) -> Result<Vec<Option<Chunk>>, String> {
         let mut is_retry = false;
+        let isolation = if is_read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
         let read = cluster.retry(async |cluster| {
             self.update(cluster, &mut is_retry).await?;
-            self.read_once(cluster, wanted, is_read_committed).await
+            Fetch::new(isolation, PARTITION_BYTES_MAX).run(cluster, &self.topics, wanted).await
         });
         Box::pin(read).await
     }
@@ -146,48 +98,6 @@ impl Reader {
         }
         self.topics = topics;
         Ok(())
-    }
-
-    async fn read_once(
-        &self,
-        cluster: &mut ClusterClient,
-        wanted: &[(TopicPartition, i64)],
-        is_read_committed: bool,
-    ) -> Result<Vec<Option<Chunk>>, AttemptError> {
-        let (mut requests, mut places) = (BTreeMap::new(), Vec::new());
-        for ((name, index), offset) in wanted {
-            let topic = self.topic(name).ok_or_else(|| missing(name, *index))?;
-            let leader = leader(topic, *index)?;
-            let client = cluster.broker(leader).await?;
-            let topic = client.topic_ref(ApiKey::FETCH, name, topic.id);
-            let empty = FetchRequest { isolation: is_read_committed.into(), ..FetchRequest::default() };
-            let (_, request) = requests.entry(leader).or_insert((client, empty));
-            request.partitions.push(FetchPartition::new(
-                topic.clone(),
-                *index,
-                Offset(*offset),
-                PARTITION_BYTES_MAX,
-            ));
-            places.push((topic, *index));
-        }
-        let calls = requests.values().map(|(client, request)| client.fetch(request, REQUEST_TIMEOUT));
-        let mut fetched = BTreeMap::new();
-        for ((client, _), response) in requests.values().zip(join_all(calls).await) {
-            let response = cluster.check_result(client, response)?;
-            AttemptError::check(response.error, "Fetch", None)?;
-            fetched.extend(
-                response.partitions.into_iter().map(|found| ((found.topic.clone(), found.index), found)),
-            );
-        }
-        // A broker that applies a quota omits the partitions.
-        let empty =
-            || Chunk { high_watermark: -1, last_stable_offset: -1, bytes: Bytes::new(), aborted: Vec::new() };
-        let chunks =
-            wanted.iter().zip(places).map(|(((name, index), _), place)| match fetched.remove(&place) {
-                Some(found) => Chunk::new(found, &subject(name, *index)),
-                None => Ok(Some(empty())),
-            });
-        chunks.collect()
     }
 }
 
@@ -207,7 +117,7 @@ pub async fn offsets(
                 .with_partition_index(partition.index)
                 .with_current_leader_epoch(partition.epoch)
                 .with_timestamp(if bound == Bound::LogStart { EARLIEST } else { LATEST });
-            led.entry(leader(topic, partition.index)?).or_default().push((&topic.name, requested));
+            led.entry(topic.leader(partition.index)?).or_default().push((&topic.name, requested));
         }
     }
     let replica = if bound == Bound::LogEnd { DEBUGGING_REPLICA } else { -1 };
@@ -254,15 +164,6 @@ async fn describe(
     Ok(topics)
 }
 
-fn leader(topic: &TopicDescription, index: i32) -> Result<i32, AttemptError> {
-    let partition = topic.partition(index).ok_or_else(|| missing(&topic.name, index))?;
-    partition.reachable_leader().map_err(|error| AttemptError::new(error, &subject(&topic.name, index), None))
-}
-
 fn missing(topic: &str, index: i32) -> AttemptError {
     AttemptError::Retriable(format!("{}: missing in the response", subject(topic, index)))
-}
-
-fn subject(topic: &str, index: i32) -> String {
-    format!("partition {index} of topic '{topic}'")
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use quorate_protocol::{
     batch::{Batch, BatchError, BatchHeader, Batches},
-    compression::{Codec, Decompressor},
+    compression::{Codec, Decompressor, STORED_BYTES_MAX},
     records::{MalformedRecord, Record, Records},
 };
 
@@ -48,6 +48,18 @@ pub async fn decompress<'a>(batch: &Batch<'a>, bytes_max: u64) -> Result<Cow<'a,
         }
         tokio::task::yield_now().await;
     }
+}
+
+/// Verifies a batch, and returns its encoded records unless it is a marker or `is_hidden`.
+pub(crate) async fn visible_records<'a>(
+    batch: &Batch<'a>,
+    is_hidden: bool,
+) -> Result<Option<Cow<'a, [u8]>>, String> {
+    batch.check_crc().map_err(|error| error.to_string())?;
+    if is_hidden || batch.header().attributes.is_control() {
+        return Ok(None);
+    }
+    decompress(batch, STORED_BYTES_MAX).await.map(Some)
 }
 
 /// Iterates over the result of [`decompress`].

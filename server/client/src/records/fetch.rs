@@ -1,184 +1,203 @@
-//! Fetch requests to the leaders of a topic's partitions.
+//! The one place that sends Fetch: to all leaders of some partitions at once, in Quorate or in Kafka.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_consensus::ids::Offset;
 use quorate_protocol::{
     apis::ApiKey,
     batch::Batch,
+    client::{Client, ClientError},
     errors::ErrorCode,
     fetch::{FetchPartition, FetchRequest},
-    fetch_response::FetchedPartition,
+    fetch_response::{AbortedTransaction, FetchResponse, FetchedPartition},
     topics::TopicRef,
 };
+use tokio::sync::oneshot;
 
 use super::{
     batches::whole_batches,
-    outcome::{AbortedTransactions, Outcome, by_markers},
+    outcome::{AbortedTransactions, Outcome},
 };
 use crate::{
-    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
-    offsets::{Isolation, list_offsets},
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription, subject},
+    offsets::{Isolation, TopicPartition},
     status::is_tiered,
-    transactions::open_at,
 };
 
-/// Limits the wait for records that a leader loads from its bucket.
-const REMOTE_READ_TIMEOUT: Duration = Duration::from_secs(20);
-const REMOTE_READ_BACKOFF: Duration = Duration::from_millis(20);
-
-/// Reads at any offset of a topic, up to the high watermark.
-pub struct TopicReader {
-    /// Described again only after an error, as a topic may have thousands of partitions.
-    pub topic: TopicDescription,
+#[derive(Clone, Copy)]
+pub(crate) struct Fetch {
+    pub(crate) isolation: Isolation,
+    /// A larger batch is returned only for the first partition of a leader.
+    pub(crate) partition_bytes: i32,
+    /// Of all leaders together.
+    pub(crate) bytes: i32,
+    pub(crate) max_wait_ms: i32,
 }
 
-/// One or more consecutive batches of a partition. The first may begin before the requested offset.
+/// Requests that proceed while the caller does other work.
+pub(crate) struct InFlight {
+    responses: Vec<(i32, Client, oneshot::Receiver<Result<FetchResponse, ClientError>>)>,
+    partitions: Vec<(TopicRef, TopicPartition)>,
+}
+
+/// Consecutive batches of a partition, possibly none. The first may begin before the requested offset.
+pub struct Chunk {
+    pub high_watermark: i64,
+    pub last_stable_offset: i64,
+    pub(crate) fetched: FetchedBatches,
+}
+
+/// The batches of a [`Chunk`], with the outcomes of their transactions.
+#[derive(Default)]
 pub struct FetchedBatches {
-    bytes: Bytes,
-    outcomes: Vec<Outcome>,
+    pub(crate) bytes: Bytes,
+    pub(super) outcomes: Vec<Outcome>,
+}
+
+impl Fetch {
+    pub(crate) fn new(isolation: Isolation, partition_bytes: i32) -> Self {
+        Self { isolation, partition_bytes, bytes: i32::MAX, max_wait_ms: 0 }
+    }
+
+    /// [`Fetch::send`] and [`InFlight::receive`].
+    pub(crate) async fn run(
+        self,
+        cluster: &mut ClusterClient,
+        topics: &[TopicDescription],
+        wanted: &[(TopicPartition, i64)],
+    ) -> Result<Vec<Option<Chunk>>, AttemptError> {
+        Box::pin(async { self.send(cluster, topics, wanted).await?.receive(cluster).await }).await
+    }
+
+    /// `topics` are ordered by name. `wanted` has distinct partitions, each with its first offset.
+    pub(crate) async fn send(
+        self,
+        cluster: &mut ClusterClient,
+        topics: &[TopicDescription],
+        wanted: &[(TopicPartition, i64)],
+    ) -> Result<InFlight, AttemptError> {
+        let (mut leaders, mut partitions) = (BTreeMap::new(), Vec::new());
+        for (partition @ (name, index), offset) in wanted {
+            let unknown = || AttemptError::new(ErrorCode::LEADER_NOT_AVAILABLE, &subject(name, *index), None);
+            let topic = TopicDescription::find(topics, name).ok_or_else(unknown)?;
+            let leader = topic.leader(*index)?;
+            let (client, led) = leaders.entry(leader).or_insert((cluster.broker(leader).await?, Vec::new()));
+            let topic = client.topic_ref(ApiKey::FETCH, name, topic.id);
+            led.push(FetchPartition::new(topic.clone(), *index, Offset(*offset), self.partition_bytes));
+            partitions.push((topic, partition.clone()));
+        }
+        let max_bytes =
+            self.partition_bytes.max(self.bytes / i32::try_from(leaders.len().max(1)).unwrap_or(1));
+        let (isolation, max_wait_ms) = (self.isolation as i8, self.max_wait_ms);
+        let responses = leaders.into_iter().map(|(node, (client, partitions))| {
+            let request = FetchRequest {
+                isolation,
+                max_wait_ms,
+                min_bytes: 1,
+                max_bytes,
+                partitions,
+                ..FetchRequest::default()
+            };
+            let ((mut sender, response), leader) = (oneshot::channel(), client.clone());
+            cluster.runtime.tasks.spawn(async move {
+                tokio::select! { biased;
+                    () = sender.closed() => {}
+                    response = leader.fetch(&request, REQUEST_TIMEOUT) => drop(sender.send(response)),
+                }
+            });
+            (node, client, response)
+        });
+        Ok(InFlight { responses: responses.collect(), partitions })
+    }
+}
+
+impl InFlight {
+    /// Returns a chunk for each partition in their order, or `None` if its offset is out of range.
+    pub(crate) async fn receive(
+        self,
+        cluster: &mut ClusterClient,
+    ) -> Result<Vec<Option<Chunk>>, AttemptError> {
+        let (mut fetched, mut chunks) = (BTreeMap::new(), Vec::new());
+        for (node, client, response) in self.responses {
+            let closed = |_| Err(ClientError::Closed(client.endpoint().to_owned()));
+            let response =
+                cluster.call(node, &client, async { response.await.unwrap_or_else(closed) }).await?;
+            AttemptError::check(response.error, &format!("Fetch from {}", client.endpoint()), None)?;
+            fetched.extend(
+                response.partitions.into_iter().map(|found| ((found.topic.clone(), found.index), found)),
+            );
+        }
+        for (topic, (name, index)) in self.partitions {
+            chunks.push(match fetched.remove(&(topic, index)) {
+                // A broker that applies a quota omits the partitions.
+                None => Some(Chunk {
+                    high_watermark: -1,
+                    last_stable_offset: -1,
+                    fetched: FetchedBatches::default(),
+                }),
+                Some(found) if found.error.is_none() => Some(Chunk::new(found, &name)?),
+                Some(found) if found.error == ErrorCode::OFFSET_OUT_OF_RANGE => None,
+                Some(found) => {
+                    return Err(read_error(cluster, &name, found.error, &subject(&name, index)).await);
+                }
+            });
+        }
+        Ok(chunks)
+    }
+}
+
+impl Chunk {
+    pub fn batches(&self) -> impl Iterator<Item = Batch<'_>> {
+        whole_batches(&self.fetched.bytes).map_while(Result::ok)
+    }
+
+    /// Returns the batches that a consumer with `read_committed` gets, if the chunk was read in that way.
+    pub fn committed_batches(&self) -> Vec<Batch<'_>> {
+        let committed =
+            self.fetched.to_vec().into_iter().filter(|(_, outcome)| *outcome == Outcome::Committed);
+        committed.map(|(batch, _)| batch).filter(|batch| !batch.header().attributes.is_control()).collect()
+    }
+
+    /// Returns the offset after the last batch.
+    pub fn end(&self) -> Option<i64> {
+        self.batches().last().map(|batch| batch.header().next_offset().0)
+    }
+
+    /// It ends before an invalid batch, which is the error of the next fetch.
+    fn new(found: FetchedPartition, topic: &str) -> Result<Self, AttemptError> {
+        let bytes = found.records.to_bytes().map_err(|error| AttemptError::Retriable(error.to_string()))?;
+        if let Some(Err(error)) = whole_batches(&bytes).next() {
+            return Err(AttemptError::Fatal(invalid_records(topic, found.index, error)));
+        }
+        let fetched = FetchedBatches::new(bytes, found.aborted.unwrap_or_default());
+        Ok(Self {
+            high_watermark: found.high_watermark.0,
+            last_stable_offset: found.last_stable_offset.0,
+            fetched,
+        })
+    }
 }
 
 impl FetchedBatches {
     pub fn to_vec(&self) -> Vec<(Batch<'_>, Outcome)> {
-        whole_batches(&self.bytes).flatten().zip(self.outcomes.iter().copied()).collect()
-    }
-}
-
-impl TopicReader {
-    /// Describes an existing topic.
-    ///
-    /// # Errors
-    /// The message for the user.
-    pub async fn open(cluster: &mut ClusterClient, name: &str) -> Result<Self, String> {
-        Ok(Self { topic: cluster.retry(async |cluster| cluster.topic(name, false).await).await? })
+        whole_batches(&self.bytes).map_while(Result::ok).zip(self.outcomes.iter().copied()).collect()
     }
 
-    /// As [`list_offsets`], by partition.
-    ///
-    /// # Errors
-    /// The message for the user.
-    pub async fn offsets(
-        &mut self,
-        cluster: &mut ClusterClient,
-        partitions: &[i32],
-        timestamp: i64,
-    ) -> Result<BTreeMap<i32, i64>, String> {
-        let partitions = partitions.iter().map(|index| (self.topic.name.clone(), *index)).collect();
-        let found = self.retry(cluster, async |reader, cluster| {
-            list_offsets(cluster, std::slice::from_ref(&reader.topic), &partitions, timestamp).await
-        });
-        Ok(found.await?.into_iter().map(|((_, index), offset)| (index, offset)).collect())
-    }
-
-    /// Reads `max_bytes`, or one larger batch. Returns `None` if `offset` is not in the log.
-    ///
-    /// # Errors
-    /// The message for the user.
-    pub async fn read(
-        &mut self,
-        cluster: &mut ClusterClient,
-        partition: i32,
-        offset: i64,
-        max_bytes: i32,
-    ) -> Result<Option<FetchedBatches>, String> {
-        let wanted = FetchPartition::new(TopicRef::Id(self.topic.id), partition, Offset(offset), max_bytes);
-        self.retry(cluster, async |reader, cluster| reader.read_once(cluster, &wanted).await).await
-    }
-
-    async fn retry<T>(
-        &mut self,
-        cluster: &mut ClusterClient,
-        attempt: impl AsyncFn(&Self, &mut ClusterClient) -> Result<T, AttemptError>,
-    ) -> Result<T, String> {
-        let mut is_retry = false;
-        let result = cluster.retry(async |cluster| {
-            if std::mem::replace(&mut is_retry, true) {
-                self.topic = describe_again(cluster, &self.topic).await?;
-            }
-            attempt(self, cluster).await
-        });
-        result.await
-    }
-
-    async fn read_once(
-        &self,
-        cluster: &mut ClusterClient,
-        wanted: &FetchPartition,
-    ) -> Result<Option<FetchedBatches>, AttemptError> {
-        let name = &self.topic.name;
-        let subject = format!("partition {} of topic '{name}'", wanted.index);
-        let partition = self.topic.select(Some(wanted.index)).map_err(AttemptError::Fatal)?.first();
-        let leader = partition.map_or(Err(ErrorCode::LEADER_NOT_AVAILABLE), |found| found.reachable_leader());
-        let leader = leader.map_err(|error| AttemptError::new(error, &subject, None))?;
-        // Only the first level lists aborted transactions, and only the second reads beyond an open one.
-        for isolation in [Isolation::ReadCommitted, Isolation::ReadUncommitted] {
-            let partitions = vec![wanted.clone()];
-            let request = FetchRequest { isolation: isolation as i8, partitions, ..FetchRequest::default() };
-            let Some(fetched) = fetch_from_any_tier(cluster, leader, name, &request).await? else { break };
-            if fetched.error == ErrorCode::OFFSET_OUT_OF_RANGE
-                || (fetched.error.is_none() && wanted.offset >= fetched.high_watermark)
-            {
-                return Ok(None);
-            }
-            if !fetched.error.is_none() {
-                return Err(read_error(cluster, name, fetched.error, &subject).await);
-            }
-            let bytes =
-                fetched.records.to_bytes().map_err(|error| AttemptError::Retriable(error.to_string()))?;
-            let batches: Vec<_> = whole_batches(&bytes)
-                .collect::<Result<_, _>>()
-                .map_err(|error| AttemptError::Fatal(format!("{subject}: invalid records: {error}")))?;
-            let outcomes = match isolation {
-                _ if batches.is_empty() => continue,
-                Isolation::ReadCommitted => {
-                    let mut aborted = AbortedTransactions::new(fetched.aborted.unwrap_or_default());
-                    batches.iter().map(|batch| aborted.outcome(batch)).collect()
-                }
-                Isolation::ReadUncommitted => {
-                    unstable_outcomes(cluster, name, wanted.index, leader, &batches).await?
-                }
-            };
-            return Ok(Some(FetchedBatches { bytes, outcomes }));
+    pub(crate) fn new(bytes: Bytes, aborted: Vec<AbortedTransaction>) -> Self {
+        let mut aborted = AbortedTransactions::new(aborted);
+        Self {
+            outcomes: whole_batches(&bytes)
+                .map_while(Result::ok)
+                .map(|batch| aborted.outcome(&batch))
+                .collect(),
+            bytes,
         }
-        Err(AttemptError::Retriable(format!(
-            "{subject}: the leader returns no records; 'quorate quota list' shows whether a quota applies"
-        )))
-    }
-}
-
-/// Fetches one partition, and repeats that while the leader loads the records from its bucket.
-async fn fetch_from_any_tier(
-    cluster: &mut ClusterClient,
-    leader: i32,
-    topic: &str,
-    request: &FetchRequest,
-) -> Result<Option<FetchedPartition>, AttemptError> {
-    let lacks_records = |fetched: &FetchedPartition| {
-        let is_committed = request.isolation == Isolation::ReadCommitted as i8;
-        let end = if is_committed { fetched.last_stable_offset } else { fetched.high_watermark };
-        let exist = request.partitions.iter().any(|wanted| wanted.offset < end);
-        exist && fetched.error.is_none() && fetched.records.is_empty()
-    };
-    let deadline = cluster.runtime.clock.now().plus(REMOTE_READ_TIMEOUT);
-    loop {
-        let fetched = fetch(cluster, leader, topic, request).await?.pop();
-        if !fetched.as_ref().is_some_and(lacks_records) || !is_tiered(cluster, topic).await {
-            return Ok(fetched);
-        }
-        if cluster.runtime.clock.now() >= deadline {
-            return Err(AttemptError::Retriable(format!(
-                "topic '{topic}': the leader has not read the records from its bucket within {} s; see 'quorate doctor'",
-                REMOTE_READ_TIMEOUT.as_secs()
-            )));
-        }
-        cluster.runtime.clock.sleep(REMOTE_READ_BACKOFF).await;
     }
 }
 
 /// Describes the error of a partition of `topic` in a response to Fetch.
-pub(crate) async fn read_error(
+async fn read_error(
     cluster: &mut ClusterClient,
     topic: &str,
     error: ErrorCode,
@@ -192,54 +211,6 @@ pub(crate) async fn read_error(
     AttemptError::new(error, subject, None)
 }
 
-/// The outcomes of batches above the last stable offset.
-async fn unstable_outcomes(
-    cluster: &mut ClusterClient,
-    topic: &str,
-    partition: i32,
-    leader: i32,
-    batches: &[Batch<'_>],
-) -> Result<Vec<Outcome>, AttemptError> {
-    let mut outcomes = by_markers(batches);
-    if outcomes.contains(&Outcome::Unknown) {
-        let open = open_at(cluster, topic, [(leader, vec![partition])].into()).await?;
-        for (header, outcome) in batches.iter().map(Batch::header).zip(&mut outcomes) {
-            let own = open.iter().find(|open| open.producer_id == header.producer_id.0);
-            if own.is_some_and(|open| open.first_offset <= header.base_offset.0) {
-                *outcome = Outcome::Open;
-            }
-        }
-    }
-    Ok(outcomes)
-}
-
-/// Returns the current leaders of a topic. Fails for another topic of that name, whose offsets mean other records.
-pub(crate) async fn describe_again(
-    cluster: &mut ClusterClient,
-    topic: &TopicDescription,
-) -> Result<TopicDescription, AttemptError> {
-    let current = cluster.topic(&topic.name, false).await?;
-    if current.id != topic.id {
-        return Err(AttemptError::Fatal(format!("topic '{}' was deleted and created again", topic.name)));
-    }
-    Ok(current)
-}
-
-/// Sends a request for partitions of `topic` to their leader, by name if that lacks topic ids.
-pub(crate) async fn fetch(
-    cluster: &mut ClusterClient,
-    leader: i32,
-    topic: &str,
-    request: &FetchRequest,
-) -> Result<Vec<FetchedPartition>, AttemptError> {
-    let client = cluster.broker(leader).await?;
-    let mut request = request.clone();
-    for partition in &mut request.partitions {
-        if let TopicRef::Id(id) = partition.topic {
-            partition.topic = client.topic_ref(ApiKey::FETCH, topic, id);
-        }
-    }
-    let response = cluster.call(leader, &client, client.fetch(&request, REQUEST_TIMEOUT)).await?;
-    AttemptError::check(response.error, &format!("topic '{topic}'"), None)?;
-    Ok(response.partitions)
+pub(crate) fn invalid_records(topic: &str, index: i32, error: impl std::fmt::Display) -> String {
+    format!("{}: invalid records: {error}", subject(topic, index))
 }

@@ -1,19 +1,23 @@
 //! Reads and writes records, without a group.
 
+pub(crate) mod append;
 mod batches;
 mod fetch;
 mod outcome;
 pub(crate) mod partitioner;
 pub(crate) mod producer;
+pub(crate) mod rotation;
+mod topic_reader;
 
-pub(crate) use self::{
-    batches::whole_batches,
-    fetch::{describe_again, fetch, read_error},
-    outcome::AbortedTransactions,
-};
 pub use self::{
     batches::{StoredRecord, decompress, records_of},
-    fetch::{FetchedBatches, TopicReader},
+    fetch::{Chunk, FetchedBatches},
     outcome::Outcome,
     producer::{Header, Producer, Written, parse_header},
+    topic_reader::{OpenTransactions, TopicReader},
+};
+pub(crate) use self::{
+    batches::{visible_records, whole_batches},
+    fetch::{Fetch, InFlight, invalid_records},
+    topic_reader::describe_again,
 };

@@ -1,44 +1,28 @@
 //! Writes records to one topic. As in Kafka, the producer is idempotent only with `acks=all`.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    slice,
+};
 
-use bytes::Bytes;
 use quorate_consensus::ids::ProducerId;
-use quorate_metadata::{configs::keys, security::Operation};
 use quorate_protocol::{
-    apis::ApiKey,
     batch::{patch_producer, sequence_plus},
     bodies::InitProducerIdRequest,
     builder::{BatchBuilder, NewRecord},
-    client::Client,
     compression::Compression,
     errors::ErrorCode,
-    produce::{ProducePartition, ProduceRequest},
 };
 
-use super::partitioner::partition_of;
-use crate::{
-    brokers::broker_configs,
-    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription, error_text},
+pub(crate) use super::append::{REQUEST_LIMIT, default_request_limit};
+use super::{
+    append::{Append, Appended, append, request_limit},
+    partitioner::partition_of,
 };
-
-/// A broker closes the connection of a larger request.
-pub(crate) const REQUEST_LIMIT: &str = keys::SOCKET_REQUEST_MAX_BYTES.key.name;
-/// An upper bound of the size of a request without its batch.
-const REQUEST_OVERHEAD_BYTES: u64 = 128;
+use crate::cluster::{AttemptError, ClusterClient, TopicDescription};
 
 /// The name and the value of a record header.
 pub type Header = (Vec<u8>, Option<Vec<u8>>);
-
-/// The result of sending a batch.
-enum Appended {
-    /// With the offset of the first record.
-    At(i64),
-    /// With the message for the user.
-    TooLarge(String),
-    /// A record of the batch is invalid, for example without a key in a compacted topic.
-    Invalid(String),
-}
 
 /// Parses `name=value`.
 pub fn parse_header(text: &str) -> Option<Header> {
@@ -75,7 +59,7 @@ pub(crate) struct WriteReport {
     pub(crate) partitions: usize,
 }
 
-/// Sends one batch at a time.
+/// Sends one batch of a partition at a time.
 pub struct Producer<'a> {
     pub(crate) cluster: &'a mut ClusterClient,
     topic: String,
@@ -93,6 +77,8 @@ pub struct Producer<'a> {
     /// Producer id and epoch, so that a batch that is sent again is not appended twice.
     producer: Option<(ProducerId, i16)>,
     sequences: BTreeMap<i32, i32>,
+    /// The partitions whose last batch may have been appended despite an error.
+    in_doubt: BTreeSet<i32>,
     /// The number of writes, which selects the partition of records without a key.
     writes: usize,
     /// [`REQUEST_LIMIT`] by broker.
@@ -115,6 +101,7 @@ impl<'a> Producer<'a> {
             was_invalid: false,
             producer: None,
             sequences: BTreeMap::new(),
+            in_doubt: BTreeSet::new(),
             writes: 0,
             request_limits: BTreeMap::new(),
             written: BTreeMap::new(),
@@ -167,7 +154,7 @@ impl<'a> Producer<'a> {
         };
         let partitions = if self.partition.is_none() && key.is_none() { count } else { 1 };
         self.writes = self.writes.wrapping_add(1);
-        Ok(WriteReport { was_split: self.write_to(&topic, partition, encoded).await?, partitions })
+        Ok(WriteReport { was_split: self.write_to(&topic, vec![(partition, encoded)]).await?, partitions })
     }
 
     /// Prepares a write: describes the topic, and allocates a producer id if it needs one.
@@ -183,8 +170,42 @@ impl<'a> Producer<'a> {
         Ok(topic)
     }
 
-    /// Writes records to a partition of the result of [`Producer::describe`]. Returns whether they were split.
+    /// Writes to distinct partitions of the result of [`Producer::describe`]: first concurrently, and then one after the other
+    /// where that has failed. Returns whether records were split.
     pub(crate) async fn write_to(
+        &mut self,
+        topic: &TopicDescription,
+        mut batches: Vec<(i32, EncodedRecords)>,
+    ) -> Result<bool, String> {
+        self.in_doubt.clear();
+        if batches.len() > 1 {
+            let prepared =
+                batches.iter().map(|(partition, encoded)| self.prepare(*partition, encoded.batch.clone()));
+            let mut prepared = prepared.collect::<Result<Vec<_>, _>>()?;
+            let results =
+                append(self.cluster, &mut self.request_limits, (topic, self.acks), &mut prepared).await;
+            self.in_doubt.extend(prepared.iter().filter(|one| one.is_in_doubt).map(|one| one.partition));
+            let mut results = results.into_iter().flatten();
+            batches.retain(|(partition, encoded)| {
+                let Some(Ok(Appended::At(base))) = results.next() else { return true };
+                self.record(*partition, base, encoded.records.len());
+                false
+            });
+        }
+        let mut was_split = false;
+        for (partition, encoded) in batches {
+            was_split |= match self.write_in_parts(topic, partition, encoded).await {
+                Err(problem) if !self.in_doubt.is_empty() => {
+                    return Err(format!("{problem}; unacknowledged records may have been written"));
+                }
+                written => written?,
+            };
+        }
+        Ok(was_split)
+    }
+
+    /// Halves a rejected batch. Returns whether it had to.
+    async fn write_in_parts(
         &mut self,
         topic: &TopicDescription,
         partition: i32,
@@ -242,34 +263,41 @@ impl<'a> Producer<'a> {
     async fn write_batch(
         &mut self,
         partition: i32,
-        mut batch: Vec<u8>,
+        batch: Vec<u8>,
         count: usize,
         mut described: Option<&TopicDescription>,
     ) -> Result<Appended, String> {
-        let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
-        if let Some((id, epoch)) = self.producer {
-            patch_producer(&mut batch, id, epoch, sequence).map_err(|error| error.to_string())?;
-        }
-        let batch = Bytes::from(batch);
-        let (name, acks) = (self.topic.clone(), self.acks);
-        let mut is_in_doubt = false;
-        let limits = &mut self.request_limits;
+        let mut prepared = self.prepare(partition, batch)?;
         let appended = self.cluster.retry(async |cluster| {
             let topic = match described.take() {
                 Some(topic) => topic,
-                None => &cluster.topic(&name, false).await?,
+                None => &cluster.topic(&self.topic, false).await?,
             };
-            append(cluster, limits, (topic, partition), acks, &batch, &mut is_in_doubt).await
+            let mut results =
+                append(cluster, &mut self.request_limits, (topic, self.acks), slice::from_mut(&mut prepared))
+                    .await?;
+            results.pop().expect("each batch has a result")
         });
-        let appended = match appended.await {
-            Err(problem) if is_in_doubt => {
-                return Err(format!("{problem}; unacknowledged records may have been written"));
-            }
-            other => other?,
-        };
-        let Appended::At(base) = appended else { return Ok(appended) };
-        let count = i32::try_from(count).unwrap_or(i32::MAX);
-        self.sequences.insert(partition, sequence_plus(sequence, count));
+        let appended = appended.await;
+        self.in_doubt.extend((prepared.is_in_doubt && appended.is_err()).then_some(partition));
+        if let Ok(Appended::At(base)) = appended {
+            self.record(partition, base, count);
+        }
+        appended
+    }
+
+    fn prepare(&mut self, partition: i32, mut batch: Vec<u8>) -> Result<Append, String> {
+        if let Some((id, epoch)) = self.producer {
+            let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
+            patch_producer(&mut batch, id, epoch, sequence).map_err(|error| error.to_string())?;
+        }
+        Ok(Append { partition, batch: batch.into(), is_in_doubt: self.in_doubt.remove(&partition) })
+    }
+
+    fn record(&mut self, partition: i32, base: i64, count: usize) {
+        let (count, sequence) =
+            (i32::try_from(count).unwrap_or(i32::MAX), self.sequences.entry(partition).or_default());
+        *sequence = sequence_plus(*sequence, count);
         let last = base.saturating_add(i64::from(count) - 1);
         let written = self.written.entry(partition).or_insert(Written {
             first_offset: base,
@@ -278,87 +306,5 @@ impl<'a> Producer<'a> {
         });
         written.last_offset = last;
         written.count += u64::from(count.unsigned_abs());
-        Ok(appended)
-    }
-}
-
-/// Returns [`REQUEST_LIMIT`] of a broker, which is requested once.
-async fn request_limit(
-    cluster: &ClusterClient,
-    known: &mut BTreeMap<i32, u64>,
-    client: &Client,
-    node: i32,
-) -> u64 {
-    if let Some(limit) = known.get(&node) {
-        return *limit;
-    }
-    let configs = match cluster.pool.may_try(client, Operation::DescribeConfigs).await {
-        Ok(true) => broker_configs(client, node, [REQUEST_LIMIT]).await.unwrap_or_default(),
-        _ => BTreeMap::new(),
-    };
-    let limit = keys::SOCKET_REQUEST_MAX_BYTES.set_in(&configs).and_then(|bytes| bytes.try_into().ok());
-    *known.entry(node).or_insert(limit.unwrap_or_else(default_request_limit))
-}
-
-/// The limit that is assumed if a broker does not describe its configs.
-pub(crate) fn default_request_limit() -> u64 {
-    keys::SOCKET_REQUEST_MAX_BYTES.default_value().unsigned_abs()
-}
-
-/// Sends one batch to the partition's leader. Sets `is_in_doubt` if the leader may have appended it despite an error.
-async fn append(
-    cluster: &mut ClusterClient,
-    request_limits: &mut BTreeMap<i32, u64>,
-    (topic, partition): (&TopicDescription, i32),
-    acks: i16,
-    batch: &Bytes,
-    is_in_doubt: &mut bool,
-) -> Result<Appended, AttemptError> {
-    let subject = format!("partition {partition} of topic '{}'", topic.name);
-    let found = topic.partitions.iter().find(|found| found.index == partition);
-    let found = found.ok_or_else(|| AttemptError::Fatal(format!("{subject} was deleted")))?;
-    let node = found.reachable_leader().map_err(|error| AttemptError::new(error, &subject, None))?;
-    let leader = cluster.broker(node).await?;
-    let limit = request_limit(cluster, request_limits, &leader, node).await;
-    if batch.len() as u64 + REQUEST_OVERHEAD_BYTES > limit {
-        return Ok(Appended::TooLarge(format!(
-            "{subject}: a record exceeds {REQUEST_LIMIT}, which is {limit}"
-        )));
-    }
-    let timeout_ms = i32::try_from(REQUEST_TIMEOUT.as_millis()).unwrap_or(i32::MAX);
-    let records = Some(batch.clone());
-    let partitions = [ProducePartition {
-        topic: leader.topic_ref(ApiKey::PRODUCE, &topic.name, topic.id),
-        index: partition,
-        records,
-    }];
-    let request = ProduceRequest {
-        transactional_id: None,
-        acks,
-        timeout_ms,
-        partitions: partitions.into_iter().collect(),
-    };
-    let response = leader.produce(&request, REQUEST_TIMEOUT).await;
-    let response = cluster.check_result(&leader, response).inspect_err(|_| *is_in_doubt = true)?;
-    let produced = response
-        .partitions
-        .first()
-        .ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
-    let invalid = produced.record_errors.first().and_then(|record| record.message.as_deref());
-    let message = invalid.or(produced.message.as_deref());
-    match produced.error {
-        ErrorCode::NONE => Ok(Appended::At(produced.base_offset.0)),
-        error @ (ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE) => {
-            Ok(Appended::TooLarge(error_text(error, &subject, message)))
-        }
-        error @ (ErrorCode::INVALID_RECORD | ErrorCode::INVALID_TIMESTAMP) if !*is_in_doubt => {
-            Ok(Appended::Invalid(error_text(error, &subject, message)))
-        }
-        error => {
-            let failed = AttemptError::new(error, &subject, message);
-            *is_in_doubt |=
-                matches!(failed, AttemptError::Retriable(_)) && error != ErrorCode::NOT_ENOUGH_REPLICAS;
-            Err(failed)
-        }
     }
 }

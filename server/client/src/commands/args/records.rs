@@ -55,6 +55,12 @@ pub struct ProduceArgs {
     /// With --input jsonl, give the records the current time instead of the timestamps of the lines
     #[arg(long)]
     pub(crate) new_timestamps: bool,
+    /// With --input jsonl, also write the records of aborted and unfinished transactions, as ordinary ones
+    #[arg(long)]
+    pub(crate) keep_uncommitted: bool,
+    /// The JSON for an Avro schema has Avro's own encoding: unions are wrapped, and bytes and decimals are characters
+    #[arg(long)]
+    pub(crate) avro_json: bool,
     #[command(flatten)]
     pub(crate) formats: FormatArgs,
     #[command(flatten)]
@@ -200,7 +206,7 @@ pub(crate) struct FormatArgs {
     #[arg(long, value_name = "URL")]
     pub(crate) schema_registry: Option<String>,
     /// The format of values: auto, text, json, hex, base64, int16, int32, int64, float, double, uuid, registry,
-    /// subject:NAME, subject:NAME@VERSION, id:N, FILE.avsc or FILE.proto; a Protobuf message is selected with #MESSAGE
+    /// subject:NAME, subject:NAME@VERSION, id:N, FILE.avsc, plain:FILE, framed:FILE or FILE.proto; a Protobuf message is selected with #MESSAGE
     #[arg(long, value_name = "FORMAT")]
     pub(crate) value_format: Option<Format>,
     /// The format of keys, as for --value-format

@@ -2,26 +2,20 @@
 
 use std::{
     borrow::Cow,
-    collections::BTreeSet,
     io::{IsTerminal as _, stdout},
     ops::RangeInclusive,
 };
 
-use quorate_schemas::{
-    DecodedRecord, Field, Filter, Format, RecordDecoder, RecordInput, Schemas, TextSearch,
-};
+use quorate_schemas::{DecodedRecord, Field, Format, RecordDecoder, RecordInput, Schemas};
 
-use super::output::{append_details, append_plain_line};
+use super::{
+    output::{append_details, append_plain_line},
+    selection::Selection,
+};
 use crate::{
     commands::args::{Layout, PrintArgs},
-    records::StoredRecord,
-    terminal::escape::escaped_bytes,
+    records::{Outcome, StoredRecord},
 };
-
-/// The number of different reasons that are reported for records on which the filter fails.
-const REASONS_MAX: usize = 10;
-/// The bytes of such a record in the report.
-const EXCERPT_BYTES: usize = 80;
 
 pub(in crate::commands) struct Formatter {
     layout: Layout,
@@ -32,6 +26,8 @@ pub(in crate::commands) struct Formatter {
     key_format: Format,
     value_format: Format,
     selection: Selection,
+    /// A line shows that its transaction is not committed.
+    pub(super) marks: bool,
 }
 
 impl Formatter {
@@ -46,7 +42,6 @@ impl Formatter {
             return Err("--since must be earlier than --until".to_owned());
         }
         let (key_format, value_format) = (args.formats.key(), args.formats.value());
-        let filter = args.filter.as_deref().map(Filter::parse).transpose();
         Ok(Self {
             layout,
             is_terminal: stdout().is_terminal(),
@@ -54,20 +49,20 @@ impl Formatter {
             decoder: schemas.map(|schemas| schemas.decoder(topic, &key_format, &value_format)).transpose()?,
             key_format,
             value_format,
-            selection: Selection {
-                filter: filter.map_err(|problem| format!("--filter: {problem}"))?,
-                search: args.contains.as_deref().map(TextSearch::new),
-                keeps_undecided: false,
-                reported: BTreeSet::new(),
-            },
+            selection: Selection::new(args)?,
+            marks: true,
         })
     }
 
     /// A group does not read a skipped record again. So its member prints those on which the filter fails, and neither an
     /// outage of the registry nor a wrong type in the expression loses any.
     pub(super) fn for_member(mut self) -> Self {
-        self.selection.keeps_undecided = true;
+        self.selection.keeps_unreadable = true;
         self
+    }
+
+    pub(super) fn is_jsonl(&self) -> bool {
+        self.layout == Layout::Jsonl
     }
 
     /// Returns whether [`Formatter::append`] would append the record.
@@ -76,7 +71,7 @@ impl Formatter {
             return false;
         }
         match &mut self.decoder {
-            Some(decoder) if self.selection.filter.is_some() || self.selection.search.is_some() => {
+            Some(decoder) if self.selection.is_set => {
                 self.selection.matches(&decoder.decode(input(partition, stored)).await)
             }
             _ => true,
@@ -89,6 +84,7 @@ impl Formatter {
         lines: &mut Vec<u8>,
         partition: i32,
         stored: &StoredRecord<'_>,
+        outcome: Outcome,
     ) -> bool {
         if let Some(matches) = self.append_undecoded(lines, partition, stored) {
             return matches;
@@ -98,6 +94,7 @@ impl Formatter {
         let matches = self.selection.matches(&decoded);
         if matches {
             self.append_decoded(lines, stored, &decoded);
+            self.mark(lines, outcome);
         }
         matches
     }
@@ -124,7 +121,12 @@ impl Formatter {
     }
 
     /// Adds the outcome of its transaction to the last line, unless that has only a value.
-    pub(in crate::commands) fn mark(&self, lines: &mut Vec<u8>, outcome: &str) {
+    fn mark(&self, lines: &mut Vec<u8>, outcome: Outcome) {
+        let outcome = match outcome {
+            Outcome::Aborted if self.marks => "aborted",
+            Outcome::Open | Outcome::Unknown if self.marks => "unfinished",
+            _ => return,
+        };
         match self.layout {
             Layout::Value => {}
             Layout::Details => append_column(lines, &format!("transaction {outcome}")),
@@ -139,7 +141,7 @@ impl Formatter {
         let DecodedRecord { partition, offset, key, value, .. } = decoded;
         match self.layout {
             Layout::Value => {
-                if let Some(problem) = problem("value", value) {
+                if let Some(problem) = remark("value", value) {
                     errorln!("quorate: partition {partition}, offset {offset}: {problem}");
                 }
                 // Bytes that should have been JSON must not break the lines of a pipe.
@@ -150,7 +152,7 @@ impl Formatter {
                 let texts = (shown(key, &self.key_format), shown(value, &self.value_format));
                 append_details(lines, *partition, stored, (texts.0.as_deref(), texts.1.as_deref()));
                 for (name, field) in [("key", key), ("value", value)] {
-                    if let Some(problem) = problem(name, field) {
+                    if let Some(problem) = remark(name, field) {
                         append_column(lines, &problem);
                     }
                 }
@@ -160,61 +162,16 @@ impl Formatter {
     }
 }
 
-/// `--filter` and `--contains`.
-struct Selection {
-    filter: Option<Filter>,
-    search: Option<TextSearch>,
-    keeps_undecided: bool,
-    reported: BTreeSet<String>,
-}
-
-impl Selection {
-    fn matches(&mut self, record: &DecodedRecord<'_>) -> bool {
-        let lacks_text = self.search.as_ref().is_some_and(|search| !search.matches(record));
-        // The text may be in a field that is not decoded.
-        if lacks_text && record.value.problem().is_none() && record.key.problem().is_none() {
-            return false;
-        }
-        match self.filter.as_ref().map_or(Ok(true), |filter| filter.matches(record)) {
-            Ok(true) if lacks_text => self.handle_failure(record, "--contains", ""),
-            Ok(matches) => matches,
-            Err(failure) => self.handle_failure(record, "--filter", &failure),
-        }
-    }
-
-    /// Returns whether a record on which `flag` has failed is printed.
-    fn handle_failure(&mut self, record: &DecodedRecord<'_>, flag: &str, failure: &str) -> bool {
-        let mut fields = [("value", &record.value), ("key", &record.key)].into_iter();
-        let undecoded = fields.find_map(|(name, field)| Some((problem(name, field)?, field.bytes()?)));
-        let (reason, bytes) = match undecoded {
-            Some((problem, bytes)) => {
-                let excerpt = escaped_bytes(bytes.get(..EXCERPT_BYTES).unwrap_or(bytes));
-                (problem, format!("; it begins with {excerpt}"))
-            }
-            None => (failure.to_owned(), String::new()),
-        };
-        // The rest of a reason often quotes the record.
-        let kind = reason.split(": ").take(2).collect();
-        if self.reported.len() < REASONS_MAX && self.reported.insert(kind) {
-            let DecodedRecord { partition, offset, .. } = record;
-            let action = if self.keeps_undecided { "printed" } else { "skipped" };
-            errorln!(
-                "quorate: records on which {flag} fails are {action}, as offset {offset} of partition {partition}: {reason}{bytes}"
-            );
-            if self.reported.len() == REASONS_MAX {
-                errorln!("quorate: further failures of {flag} are not reported");
-            }
-        }
-        self.keeps_undecided
-    }
-}
-
 fn input<'a>(partition: i32, stored: &StoredRecord<'a>) -> RecordInput<'a> {
     RecordInput::new(partition, stored.offset, stored.timestamp, stored.record)
 }
 
+fn remark(name: &str, field: &Field<'_>) -> Option<String> {
+    problem(name, field).or_else(|| Some(format!("{name} decoded, but {}", field.warning()?)))
+}
+
 /// The reason why a key or a value is not decoded, with the id of its schema.
-fn problem(name: &str, field: &Field<'_>) -> Option<String> {
+pub(super) fn problem(name: &str, field: &Field<'_>) -> Option<String> {
     let problem = field.problem()?;
     let id = field.schema_id().map(|id| format!(" with schema id {id}")).unwrap_or_default();
     Some(format!("{name}{id} not decoded: {problem}"))

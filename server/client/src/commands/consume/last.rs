@@ -8,12 +8,8 @@ use std::{
     ops::Range,
 };
 
-use quorate_consensus::ids::{LeaderEpoch, Offset};
-use quorate_protocol::{
-    batch::Batch,
-    builder::{BatchBuilder, NewRecord},
-    compression::{Codec, STORED_BYTES_MAX},
-};
+use quorate_protocol::records::Records;
+use quorate_schemas::encode_record;
 
 use super::{
     formatter::Formatter,
@@ -22,7 +18,9 @@ use super::{
 use crate::{
     cluster::ClusterClient,
     offsets::{EARLIEST, Isolation},
-    records::{Outcome, StoredRecord, TopicReader, decompress, records_of},
+    records::{
+        OpenTransactions, Outcome, StoredRecord, TopicReader, invalid_records, records_of, visible_records,
+    },
 };
 
 const FETCH_BYTES: i32 = 1 << 20;
@@ -45,6 +43,7 @@ pub(super) struct Place {
 pub(super) struct Search<'a> {
     pub(super) cluster: &'a mut ClusterClient,
     pub(super) topic: TopicReader,
+    pub(super) open: &'a OpenTransactions,
     pub(super) isolation: Isolation,
 }
 
@@ -106,10 +105,13 @@ impl Search<'_> {
             (chunk, places) = places.split_at(fitting.count().max(1));
             let copies = self.read_again(chunk).await?;
             for place in chunk {
-                let copy = copies.get(&(place.partition, place.offset));
-                let Some((batch, _)) = copy.and_then(|copy| Batch::split_first(copy).ok()) else { continue };
-                for stored in records_of(batch.header(), batch.payload()).flatten() {
-                    printed += u64::from(formatter.append(&mut lines, place.partition, &stored).await);
+                let Some((timestamp, outcome, copy)) = copies.get(&(place.partition, place.offset)) else {
+                    continue;
+                };
+                for record in Records::of(copy, 1).flatten() {
+                    let stored = StoredRecord { offset: place.offset, timestamp: *timestamp, record };
+                    printed +=
+                        u64::from(formatter.append(&mut lines, place.partition, &stored, *outcome).await);
                 }
                 if lines.len() >= FULL_BYTES {
                     print_lines(&mut lines)?;
@@ -132,7 +134,7 @@ impl Search<'_> {
             let from = unread.end.saturating_sub(*step).max(unread.start);
             let (mut at, mut searched_from) = (from, from);
             while at < unread.end {
-                let visit = async |stored: &StoredRecord<'_>| {
+                let visit = async |stored: &StoredRecord<'_>, _| {
                     if formatter.matches(*partition, stored).await {
                         let place =
                             Place { partition: *partition, offset: stored.offset, bytes: weight(stored) };
@@ -150,8 +152,11 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Returns a batch with only its record for each place.
-    async fn read_again(&mut self, places: &[Place]) -> Result<BTreeMap<(i32, i64), Vec<u8>>, String> {
+    /// Returns the timestamp, the outcome and the encoded record for each place.
+    async fn read_again(
+        &mut self,
+        places: &[Place],
+    ) -> Result<BTreeMap<(i32, i64), (i64, Outcome, Vec<u8>)>, String> {
         let mut offsets = BTreeMap::<i32, Vec<i64>>::new();
         for place in places {
             offsets.entry(place.partition).or_default().push(place.offset);
@@ -160,9 +165,11 @@ impl Search<'_> {
         for (partition, offsets) in offsets {
             let mut wanted = offsets.as_slice();
             while let (Some(first), Some(last)) = (wanted.first(), wanted.last()) {
-                let visit = async |stored: &StoredRecord<'_>| {
+                let visit = async |stored: &StoredRecord<'_>, outcome| {
                     if wanted.binary_search(&stored.offset).is_ok() {
-                        copies.insert((partition, stored.offset), copy(stored));
+                        let mut copy = Vec::new();
+                        encode_record(&mut copy, &stored.record, usize::MAX, usize::MAX);
+                        copies.insert((partition, stored.offset), (stored.timestamp, outcome, copy));
                     }
                 };
                 let reached = self.read(partition, *first..last + 1, visit).await?;
@@ -177,33 +184,27 @@ impl Search<'_> {
         &mut self,
         partition: i32,
         range: Range<i64>,
-        mut visit: impl AsyncFnMut(&StoredRecord<'_>),
+        mut visit: impl AsyncFnMut(&StoredRecord<'_>, Outcome),
     ) -> Result<i64, String> {
         let Some(fetched) = self.topic.read(self.cluster, partition, range.start, FETCH_BYTES).await? else {
             // Retention has moved the start of the log, or a truncation its end.
             let starts = self.topic.offsets(self.cluster, &[partition], EARLIEST).await?;
             return Ok(starts.into_values().find(|start| *start > range.start).unwrap_or(range.end));
         };
-        let name = &self.topic.topic.name;
-        let invalid =
-            |error: String| format!("partition {partition} of topic '{name}': invalid records: {error}");
+        let invalid = |error| invalid_records(&self.topic.topic.name, partition, error);
         let mut next = range.start + 1;
-        for (batch, outcome) in fetched.to_vec() {
+        for (batch, outcome) in self.open.batches(partition, &fetched) {
             let header = batch.header();
             if header.base_offset.0 >= range.end {
                 return Ok(range.end);
             }
             next = next.max(header.next_offset().0);
-            batch.check_crc().map_err(|error| invalid(error.to_string()))?;
             let is_hidden = self.isolation == Isolation::ReadCommitted && outcome != Outcome::Committed;
-            if is_hidden || header.attributes.is_control() {
-                continue;
-            }
-            let payload = decompress(&batch, STORED_BYTES_MAX).await.map_err(invalid)?;
+            let Some(payload) = visible_records(&batch, is_hidden).await.map_err(invalid)? else { continue };
             for stored in records_of(header, &payload) {
                 let stored = stored.map_err(|error| invalid(error.to_string()))?;
                 if range.contains(&stored.offset) {
-                    visit(&stored).await;
+                    visit(&stored, outcome).await;
                 }
             }
         }
@@ -217,14 +218,4 @@ fn weight(stored: &StoredRecord<'_>) -> u32 {
     let headers = record.headers.map(|header| OVERHEAD_BYTES + header.name.len() + length(header.value));
     let bytes = OVERHEAD_BYTES + length(record.key) + length(record.value) + headers.sum::<usize>();
     u32::try_from(bytes).unwrap_or(u32::MAX)
-}
-
-fn copy(stored: &StoredRecord<'_>) -> Vec<u8> {
-    let StoredRecord { offset, timestamp, record } = *stored;
-    let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
-    let headers = record.headers.map(|header| (header.name.to_vec(), owned(header.value))).collect();
-    BatchBuilder::new(Codec::None.into())
-        .position(Offset(offset), LeaderEpoch::NONE)
-        .record(&NewRecord { timestamp, key: owned(record.key), value: owned(record.value), headers })
-        .build_uncompressed()
 }

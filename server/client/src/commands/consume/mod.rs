@@ -6,6 +6,7 @@ mod last;
 mod line_buffer;
 pub(super) mod output;
 mod reader;
+mod selection;
 mod share;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,7 +61,9 @@ fn formatter(args: &ConsumeArgs) -> Result<Formatter, String> {
     let (print, layout) = (&args.print, args.print.layout(args.cluster.json).unwrap_or(Layout::Value));
     let decodes = layout == Layout::Jsonl || print.has_filter() || print.formats.is_given();
     let schemas = decodes.then(|| print.formats.schemas_of(&args.cluster)).transpose()?;
-    Formatter::new(print, layout, &args.topic, schemas.as_ref())
+    let mut formatter = Formatter::new(print, layout, &args.topic, schemas.as_ref())?;
+    formatter.marks = layout == Layout::Jsonl && args.isolation == Isolation::ReadUncommitted;
+    Ok(formatter)
 }
 
 /// Reads all partitions, or the one of `--partition`.
@@ -72,7 +75,10 @@ async fn read_selected(
 ) -> Result<(), String> {
     let selected: BTreeSet<i32> =
         reader.topic.select(args.partition)?.iter().map(|partition| partition.index).collect();
-    let name = &args.topic;
+    let (name, mut topic) = (&args.topic, TopicReader { topic: reader.topic.clone() });
+    let exported =
+        Vec::from_iter(selected.iter().copied().filter(|_| reader.formatter.is_jsonl() && !args.follow));
+    reader.open.add(&mut cluster, &mut topic, &exported).await?;
     let mut find = async |timestamp, isolation| {
         cluster.retry(async |cluster| offsets(cluster, name, &selected, timestamp, isolation).await).await
     };
@@ -100,10 +106,11 @@ async fn read_selected(
         positions = ends.clone();
         positions.extend(firsts);
     }
+    reader.open.add(&mut cluster, &mut topic, &exported).await?;
     if let Some(count) = args.last {
         let ranges = ends.iter().map(|(index, end)| (*index, *positions.get(index).unwrap_or(end)..*end));
-        let topic = TopicReader { topic: reader.topic.clone() };
-        let mut search = Search { cluster: &mut cluster, topic, isolation: args.isolation };
+        let mut search =
+            Search { cluster: &mut cluster, topic, open: &reader.open, isolation: args.isolation };
         let mut places = search.find(ranges.collect(), count as usize, &mut reader.formatter).await?;
         places.truncate(usize::try_from(reader.remaining).unwrap_or(usize::MAX));
         reader.remaining -= search.print(&places, &mut reader.formatter).await?;

@@ -3,10 +3,8 @@
 use std::{collections::BTreeMap, slice};
 
 use bytes::Bytes;
-use quorate_consensus::ids::Offset;
 use quorate_metadata::configs::keys;
 use quorate_protocol::{
-    apis::ApiKey,
     batch::Batch,
     bodies::{
         BrokerId, CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest, GroupId,
@@ -18,8 +16,6 @@ use quorate_protocol::{
     client::Client,
     compression::Compression,
     errors::ErrorCode,
-    fetch::{FetchPartition, FetchRequest},
-    produce::{ProducePartition, ProduceRequest},
     records::Records,
 };
 
@@ -29,10 +25,12 @@ use super::{
     report::{Checked, Passed, Problem},
 };
 use crate::{
-    cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
+    cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, TopicDescription},
     commands::access::DOCTOR_PREFIX,
     groups::{call_coordinator, commit_offsets, committed_offsets, coordinator, member::Member},
+    offsets::Isolation,
     reassign::requests,
+    records::{Fetch, append::send_batch},
     terminal::plural::plural,
 };
 
@@ -281,18 +279,10 @@ async fn produce(
 ) -> Result<(i32, i64), AttemptError> {
     let (node, client) = leader(cluster, topic, index).await?;
     let subject = format!("the partition on broker {node}");
-    let partition = ProducePartition {
-        topic: client.topic_ref(ApiKey::PRODUCE, &topic.name, topic.id),
-        index,
-        records: Some(batch.clone()),
-    };
-    let partitions = [partition].into_iter().collect();
-    let request =
-        ProduceRequest { transactional_id: None, acks: -1, timeout_ms: ACKS_TIMEOUT_MS, partitions };
     let sent = cluster.runtime.clock.wall_ms();
-    let response = client.produce(&request, REQUEST_TIMEOUT).await;
+    let response = send_batch(&client, (topic, index), (-1, ACKS_TIMEOUT_MS), batch.clone()).await;
     let received = cluster.runtime.clock.wall_ms().max(sent);
-    let produced = cluster.check_result(&client, response)?.partitions.pop();
+    let produced = cluster.check_result(&client, response)?;
     let produced =
         produced.ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
     AttemptError::check(produced.error, &subject, produced.message.as_deref())?;
@@ -305,25 +295,15 @@ async fn fetch(
     topic: &TopicDescription,
     index: i32,
 ) -> Result<(), AttemptError> {
-    let (node, client) = leader(cluster, topic, index).await?;
-    let subject = format!("the partition on broker {node}");
-    let partitions = vec![FetchPartition::new(
-        client.topic_ref(ApiKey::FETCH, &topic.name, topic.id),
-        index,
-        Offset(0),
-        FETCH_BYTES,
-    )];
-    let request = FetchRequest { max_bytes: FETCH_BYTES, partitions, ..FetchRequest::default() };
-    let response = client.fetch(&request, REQUEST_TIMEOUT).await;
-    let response = cluster.check_result(&client, response)?;
-    AttemptError::check(response.error, &subject, None)?;
-    for partition in response.partitions {
-        AttemptError::check(partition.error, &subject, None)?;
-        if partition.records.to_bytes().is_ok_and(|bytes| first_value(&bytes) == Some(VALUE)) {
-            return Ok(());
-        }
+    let topic = describe(cluster, &topic.name).await?;
+    let (node, wanted) = (topic.leader(index)?, [((topic.name.clone(), index), 0)]);
+    let chunks = Fetch::new(Isolation::ReadUncommitted, FETCH_BYTES).run(cluster, &[topic], &wanted).await?;
+    if chunks.iter().flatten().any(|chunk| first_value(&chunk.fetched.bytes) == Some(VALUE)) {
+        return Ok(());
     }
-    Err(AttemptError::Retriable(format!("{subject} does not return the acknowledged record")))
+    Err(AttemptError::Retriable(format!(
+        "the partition on broker {node} does not return the acknowledged record"
+    )))
 }
 
 fn first_value(bytes: &[u8]) -> Option<&[u8]> {

@@ -135,12 +135,8 @@ impl Dump<'_> {
         batch: &Batch<'_>,
         outcome: Outcome,
     ) -> Result<Result<(), String>, String> {
-        let (skipped, mark) = match outcome {
-            Outcome::Committed => (None, None),
-            Outcome::Aborted => (Some(&mut self.aborted), Some("aborted")),
-            Outcome::Open | Outcome::Unknown => (Some(&mut self.unfinished), Some("unfinished")),
-        };
-        if let Some(skipped) = skipped.filter(|_| self.args.isolation == Isolation::ReadCommitted) {
+        if outcome != Outcome::Committed && self.args.isolation == Isolation::ReadCommitted {
+            let skipped = if outcome == Outcome::Aborted { &mut self.aborted } else { &mut self.unfinished };
             *skipped += u64::try_from(batch.header().count).unwrap_or(0);
             return Ok(Ok(()));
         }
@@ -154,9 +150,8 @@ impl Dump<'_> {
                 Err(error) => return Ok(Err(error.to_string())),
             };
             let is_wanted = self.remaining > 0 && stored.offset >= self.args.offset;
-            if is_wanted && formatter.append(&mut self.lines, partition, &stored).await {
+            if is_wanted && formatter.append(&mut self.lines, partition, &stored, outcome).await {
                 self.remaining -= 1;
-                mark.inspect(|mark| formatter.mark(&mut self.lines, mark));
             }
             if self.lines.len() >= FULL_BYTES {
                 print_lines(&mut self.lines)?;

@@ -44,6 +44,7 @@ pub(crate) async fn run(args: &ProduceArgs, mut cluster: ClusterClient) -> Resul
     }
     let encodes = is_jsonl || args.formats.is_given();
     let schemas = encodes.then(|| args.formats.schemas_of(&args.cluster)).transpose()?;
+    let schemas = schemas.map(|schemas| if args.avro_json { schemas.with_avro_json() } else { schemas });
     let mut router = (encodes || has_separator).then(Router::default);
     let parse =
         |text: &String| parse_header(text).ok_or_else(|| format!("--header '{text}' is not name=value"));
@@ -102,7 +103,12 @@ async fn write_input(
         let limit = SizeLimit { bytes: limit.bytes.max(default_request_limit()), key: "the limit of a line" };
         let mut batcher = ParsingBatcher { lines: start(limit)?, parser, clock, problem: None };
         let write = async |lines| router.write(producer, lines).await;
-        return write_batches(async |limit| batcher.next(limit).await, write).await;
+        let outcome = write_batches(async |limit| batcher.next(limit).await, write).await;
+        if batcher.parser.aborted > 0 {
+            let records = plural(batcher.parser.aborted, "record");
+            errorln!("quorate: skipped {records} of aborted transactions; --keep-uncommitted writes them");
+        }
+        return outcome;
     }
     let mut batcher =
         Batcher { lines: start(limit)?, template, compression: producer.compression, clock: clock.clone() };

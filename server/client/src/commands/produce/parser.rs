@@ -11,6 +11,9 @@ use crate::{
 /// Editors on Windows begin a file with it.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
+const UNFINISHED: &str = "the transaction of the record was unfinished when it was read: read with --isolation read_committed, \
+                          or pass --keep-uncommitted";
+
 /// The record of a line.
 pub(super) struct ParsedLine {
     /// From 1.
@@ -26,11 +29,13 @@ pub(super) struct LineParser {
     template: NewRecord,
     /// The number of lines so far.
     count: u64,
+    /// The number of skipped records of aborted transactions.
+    pub(super) aborted: u64,
 }
 
 enum Syntax {
     Separated { separators: Separators, key: Encoder, value: Encoder },
-    Json { reader: Box<LineReader>, keeps_partitions: bool, keeps_timestamps: bool },
+    Json { reader: Box<LineReader>, keeps_partitions: bool, keeps_timestamps: bool, keeps_uncommitted: bool },
 }
 
 impl LineParser {
@@ -54,10 +59,11 @@ impl LineParser {
                     reader: Box::new(reader.with_default_value_format(value_format(args))),
                     keeps_partitions: !args.repartition && args.partition.is_none(),
                     keeps_timestamps: !args.new_timestamps,
+                    keeps_uncommitted: args.keep_uncommitted,
                 }
             }
         };
-        Ok(Self { syntax, template, count: 0 })
+        Ok(Self { syntax, template, count: 0, aborted: 0 })
     }
 
     /// Parses the next line. Returns `None` for a blank one that is no record.
@@ -84,8 +90,16 @@ impl LineParser {
                 };
                 (None, record, fields.key.is_some())
             }
-            Syntax::Json { reader, keeps_partitions, keeps_timestamps } => {
+            Syntax::Json { reader, keeps_partitions, keeps_timestamps, keeps_uncommitted } => {
                 let Some(mut read) = reader.read(line).await? else { return Ok(None) };
+                match read.transaction.as_deref().filter(|_| !*keeps_uncommitted) {
+                    Some("aborted") => {
+                        self.aborted += 1;
+                        return Ok(None);
+                    }
+                    Some("unfinished") => return Err(UNFINISHED.to_owned()),
+                    _ => {}
+                }
                 if !(read.has_timestamp && *keeps_timestamps) {
                     read.record.timestamp = now_ms;
                 }
@@ -112,7 +126,13 @@ pub(super) async fn encode_argument(
 }
 
 async fn encoder(args: &ProduceArgs, schemas: &Schemas, part: Part) -> Result<Encoder, String> {
-    let format = if matches!(part, Part::Key) { args.formats.key() } else { value_format(args) };
+    let has_key = args.key.is_some() || args.key_separator.is_some();
+    let uses_registry = args.formats.schema_registry.is_some() || args.formats.value().needs_registry();
+    let format = match (part, &args.formats.key_format) {
+        (Part::Key, None) if has_key && uses_registry => schemas.implied_key_format(&args.topic).await?,
+        (Part::Key, _) => args.formats.key(),
+        _ => value_format(args),
+    };
     schemas.encoder(&args.topic, part, &format).await
 }
 

@@ -3,7 +3,7 @@
 //! A batch has the lines of one partition, so a rejected batch can follow later lines in other partitions. To make that rare,
 //! a record that a broker may reject although it has accepted all earlier ones is written before any later line.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, mem, time::Duration};
 
 use quorate_protocol::builder::NewRecord;
 
@@ -27,6 +27,30 @@ pub(super) struct Progress {
 }
 
 impl Progress {
+    /// Takes the numbers of acknowledged records by partition, before and after `batches` have failed. Returns the first line that
+    /// has failed.
+    fn stop(
+        &mut self,
+        batches: &[RoutedBatch],
+        mut before: BTreeMap<i32, u64>,
+        after: &BTreeMap<i32, u64>,
+    ) -> u64 {
+        let (mut acknowledged, mut unwritten) = (Vec::new(), Vec::new());
+        for RoutedBatch { partition, numbers, .. } in batches {
+            let (count, end) =
+                (before.entry(*partition).or_default(), after.get(partition).copied().unwrap_or(0));
+            let (done, rest) = numbers.split_at(numbers.len().min((end - *count) as usize));
+            *count += done.len() as u64;
+            acknowledged.extend_from_slice(done);
+            unwritten.extend(rest.first().copied());
+        }
+        self.line = unwritten.iter().min().map_or(self.line, |first| first - 1);
+        acknowledged.retain(|number| *number > self.line);
+        acknowledged.sort_unstable();
+        self.later_lines = acknowledged;
+        unwritten.first().copied().unwrap_or(self.line)
+    }
+
     pub(super) fn describe(&self) -> String {
         let runs = self.later_lines.chunk_by(|one, next| one + 1 == *next).map(|run| match run {
             [first, .., last] => format!("{first}-{last}"),
@@ -43,6 +67,8 @@ struct RoutedBatch {
     partition: i32,
     numbers: Vec<u64>,
     records: Vec<NewRecord>,
+    /// It is sent together with the batch before it.
+    is_concurrent: bool,
 }
 
 #[derive(Default)]
@@ -78,28 +104,19 @@ impl Router {
         {
             report.partitions = topic.partitions.len();
         }
-        let mut batches = self.route(lines, producer.partition, topic.partitions.len()).into_iter();
-        let (clock, mut slowest) = (producer.cluster.runtime.clock.clone(), Duration::ZERO);
-        let mut acknowledged = Vec::new();
-        while let Some(RoutedBatch { partition, mut numbers, records }) = batches.next() {
-            let count = |producer: &Producer<'_>| {
-                producer.written().get(&partition).map_or(0, |written| written.count)
-            };
-            let (begun, before) = (clock.now(), count(producer));
-            let written = match EncodedRecords::new(records, producer.compression) {
-                Ok(encoded) => producer.write_to(&topic, partition, encoded).await,
-                Err(problem) => Err(problem),
-            };
-            let done = usize::try_from(count(producer) - before).unwrap_or(usize::MAX);
-            acknowledged.extend(numbers.drain(..done.min(numbers.len())));
-            match written {
+        let mut batches = self.route(lines, producer.partition, topic.partitions.len());
+        let (clock, mut slowest, before) =
+            (producer.cluster.runtime.clock.clone(), Duration::ZERO, counts(producer));
+        for round in batches.chunk_by_mut(|_, next| next.is_concurrent) {
+            let encoded = round.iter_mut().map(|batch| {
+                EncodedRecords::new(mem::take(&mut batch.records), producer.compression)
+                    .map(|encoded| (batch.partition, encoded))
+            });
+            let (encoded, begun) = (encoded.collect::<Result<_, _>>(), clock.now());
+            match async { producer.write_to(&topic, encoded?).await }.await {
                 Ok(was_split) => report.was_split |= was_split,
                 Err(problem) => {
-                    let failed = numbers.first().copied().unwrap_or(end);
-                    let unwritten = batches.flat_map(|batch| batch.numbers).fold(failed, u64::min);
-                    acknowledged.retain(|number| *number > unwritten);
-                    acknowledged.sort_unstable();
-                    self.progress = Progress { line: unwritten - 1, later_lines: acknowledged };
+                    let failed = self.progress.stop(&batches, before, &counts(producer));
                     let is_rejected = producer.was_too_large || producer.was_invalid;
                     return Err(if is_rejected { format!("line {failed}: {problem}") } else { problem });
                 }
@@ -115,7 +132,7 @@ impl Router {
         let round_robin = self.writes.checked_rem(partitions).unwrap_or(0);
         self.writes = self.writes.wrapping_add(1);
         // The index of the batch that takes further lines of each partition.
-        let (mut batches, mut open) = (Vec::new(), BTreeMap::new());
+        let (mut batches, mut open, mut is_first_alone) = (Vec::new(), BTreeMap::new(), false);
         for ParsedLine { number, partition, record } in lines {
             let partition = fixed.or(partition).unwrap_or_else(|| {
                 let index = record.key.as_ref().map_or(round_robin, |key| partition_of(key, partitions));
@@ -129,8 +146,16 @@ impl Router {
             if is_unprecedented && !(open.len() == 1 && open.contains_key(&partition)) {
                 open.clear();
             }
+            // The first of the open batches has the unprecedented records.
+            is_first_alone |= is_unprecedented;
+            let is_concurrent = open.len() > usize::from(is_first_alone);
             let index = *open.entry(partition).or_insert_with(|| {
-                batches.push(RoutedBatch { partition, numbers: Vec::new(), records: Vec::new() });
+                batches.push(RoutedBatch {
+                    partition,
+                    numbers: Vec::new(),
+                    records: Vec::new(),
+                    is_concurrent,
+                });
                 batches.len() - 1
             });
             if let Some(batch) = batches.get_mut(index) {
@@ -140,6 +165,10 @@ impl Router {
         }
         batches
     }
+}
+
+fn counts(producer: &Producer<'_>) -> BTreeMap<i32, u64> {
+    producer.written().iter().map(|(partition, written)| (*partition, written.count)).collect()
 }
 
 /// Returns index, number and problem of the first line that names a partition which the topic lacks.
@@ -167,6 +196,13 @@ mod tests {
             let order = Vec::from_iter(batches.iter().flat_map(|batch| batch.numbers.iter().copied()));
             assert!(order.len() == 50 && batches.len() < 40, "{order:?}");
             for limit in 0..100 {
+                let is_rejected = |batch: &RoutedBatch| {
+                    batch.numbers.iter().any(|number| sizes[*number as usize - 1] > limit)
+                };
+                let rejected = batches
+                    .chunk_by(|_, next| next.is_concurrent)
+                    .find(|round| round.iter().any(is_rejected));
+                assert!(rejected.is_none_or(|round| round.len() == 1), "{sizes:?}");
                 let accepted =
                     order.iter().copied().take_while(|number| sizes[*number as usize - 1] <= limit);
                 let mut accepted = Vec::from_iter(accepted);

@@ -28,22 +28,19 @@ const PROPERTY_FLAGS: &str = "command-property producer-property consumer-proper
 
 /// The beginnings of the keys that have an effect.
 const HONOURED_KEYS: &str = "security.protocol ssl. sasl. config.providers client.id default.api.timeout.ms acks max.block.ms \
-    group.id auto.offset.reset enable.auto.commit isolation.level allow.auto.create.topics exclude.internal.topics";
+    group.id auto.offset.reset enable.auto.commit isolation.level allow.auto.create.topics exclude.internal.topics \
+    group.instance.id group.protocol group.remote.assignor session.timeout.ms";
 /// The beginnings of the keys that only tune Java's client, or that Kafka's scripts override.
 const TUNING_KEYS: &str = "bootstrap.servers linger.ms batch.size buffer.memory retries retry. reconnect. request.timeout.ms \
     delivery.timeout.ms max.request.size max.in.flight. enable.idempotence compression. metadata. connections. socket. \
-    send.buffer. receive.buffer. fetch. max.partition.fetch.bytes max.poll. session.timeout.ms heartbeat.interval.ms \
+    send.buffer. receive.buffer. fetch. max.partition.fetch.bytes max.poll. heartbeat.interval.ms \
     auto.commit.interval.ms client.dns.lookup client.rack enable.metrics.push key.serializer value.serializer \
     key.deserializer value.deserializer";
 /// Keys that would change the result, each with a part of the only value that is served.
-type RestrictedKeys = [(&'static str, Option<&'static str>); 4];
-pub(super) const CONSUMER_KEYS: RestrictedKeys = [
-    ("group.protocol", Some("classic")),
-    ("partition.assignment.strategy", Some("rangeassignor")),
-    ("group.instance.id", None),
-    ("interceptor.classes", None),
-];
-pub(super) const PRODUCER_KEYS: RestrictedKeys = [
+type RestrictedKeys = &'static [(&'static str, Option<&'static str>)];
+pub(super) const CONSUMER_KEYS: RestrictedKeys =
+    &[("partition.assignment.strategy", Some("rangeassignor")), ("interceptor.classes", None)];
+pub(super) const PRODUCER_KEYS: RestrictedKeys = &[
     ("partitioner.ignore.keys", Some("false")),
     ("partitioner.class", Some("org.apache.kafka.clients.producer.roundrobinpartitioner")),
     ("transactional.id", None),
@@ -61,7 +58,7 @@ pub(super) fn new_client(
     let is_known = |key: &str| {
         let mut starts = HONOURED_KEYS.split(' ').chain(TUNING_KEYS.split(' '));
         starts.any(|start| key.starts_with(start))
-            || CONSUMER_KEYS.iter().chain(&PRODUCER_KEYS).any(|(name, _)| *name == key)
+            || CONSUMER_KEYS.iter().chain(PRODUCER_KEYS).any(|(name, _)| *name == key)
     };
     if let Some((key, _)) = overrides.iter().find(|(key, _)| !is_known(key)) {
         return usage(format!("the client property '{key}' is not supported"));

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_protocol::{batch::Batch, compression::STORED_BYTES_MAX, fetch_response::FetchedPartition, re2};
+use quorate_protocol::{batch::Batch, bodies::text, re2};
 
 use super::{
     client::{
@@ -15,13 +15,14 @@ use super::{
     },
     consumer::{Consumer, Settings, Topics},
     line_format::Formatter,
-    options::{Failure, Options, Outcome, Rule, is_true, usage},
+    options::{Failure, Options, Outcome, Rule, is_true, number, usage},
     tool::{Tool, report_on_stderr},
 };
 use crate::{
     cluster::{AttemptError, ClusterClient},
+    groups::member::{Member, ServerAssignment},
     offsets::{EARLIEST, Isolation, LATEST, TopicPartition},
-    records::{self, AbortedTransactions, decompress, records_of, whole_batches},
+    records::{self, FetchedBatches, invalid_records, records_of, visible_records},
     terminal::signals::Signals,
 };
 
@@ -160,8 +161,24 @@ fn settings(options: &Options, cluster: &ClusterClient) -> Outcome<Settings> {
         },
     };
     let partition = options.number("partition")?.map(|index| (index, start));
-    let (group, commits) = (groups.pop_first().map(str::to_owned), is_enabled("enable.auto.commit"));
-    Ok(Settings { topics, partition, group, commits, reset, isolation })
+    let is_consumer_protocol = match property(cluster, "group.protocol").map(str::to_lowercase).as_deref() {
+        None | Some("" | "classic") => false,
+        Some("consumer") => true,
+        Some(other) => return usage(format!("group.protocol is classic or consumer, not '{other}'")),
+    };
+    let member = groups.pop_first().map(|group| member(cluster, group, is_consumer_protocol)).transpose()?;
+    Ok(Settings { topics, partition, member, commits: is_enabled("enable.auto.commit"), reset, isolation })
+}
+
+fn member(cluster: &ClusterClient, group: &str, is_consumer_protocol: bool) -> Outcome<Member> {
+    let mut member = Member::new(group, "");
+    member.instance = property(cluster, "group.instance.id").filter(|id| !id.is_empty()).map(text);
+    if is_consumer_protocol {
+        member.server_assignment = Some(ServerAssignment::new(property(cluster, "group.remote.assignor")));
+    } else if let Some(timeout) = property(cluster, "session.timeout.ms") {
+        member.session_timeout_ms = number("session.timeout.ms", timeout)?;
+    }
+    Ok(member)
 }
 
 struct Printer {
@@ -234,19 +251,11 @@ impl Printer {
         &mut self,
         consumer: &mut Consumer,
         partition: &TopicPartition,
-        fetched: FetchedPartition,
+        fetched: FetchedBatches,
     ) -> Outcome {
         let Some(position) = consumer.positions.get_mut(partition) else { return Ok(()) };
-        let bytes = fetched.records.to_bytes().map_err(|error| error.to_string())?;
-        let mut aborted = AbortedTransactions::new(fetched.aborted.unwrap_or_default());
-        for batch in whole_batches(&bytes) {
-            let batch = batch.map_err(|error| invalid_records(partition, &error))?;
-            batch.check_crc().map_err(|error| invalid_records(partition, &error))?;
-            if aborted.outcome(&batch) == records::Outcome::Committed
-                && !batch.header().attributes.is_control()
-            {
-                self.print_batch(partition, &batch, position).await?;
-            }
+        for (batch, outcome) in fetched.to_vec() {
+            self.print_batch(partition, &batch, outcome, position).await?;
             if self.count == self.count_max {
                 break;
             }
@@ -260,13 +269,17 @@ impl Printer {
         &mut self,
         partition: &TopicPartition,
         batch: &Batch<'_>,
+        outcome: records::Outcome,
         position: &mut i64,
     ) -> Outcome {
-        let payload =
-            decompress(batch, STORED_BYTES_MAX).await.map_err(|error| invalid_records(partition, &error))?;
+        let payload = visible_records(batch, outcome != records::Outcome::Committed).await;
+        let Some(payload) = payload.map_err(|error| invalid_records(&partition.0, partition.1, error))?
+        else {
+            return Ok(());
+        };
         let (mut lines, mut next, mut outcome) = (Vec::new(), *position, Ok(()));
         for stored in records_of(batch.header(), &payload) {
-            let stored = stored.map_err(|error| invalid_records(partition, &error))?;
+            let stored = stored.map_err(|error| invalid_records(&partition.0, partition.1, error))?;
             if stored.offset < next || self.count == self.count_max || outcome.is_err() {
                 continue;
             }
@@ -290,8 +303,4 @@ impl Printer {
         *position = next;
         outcome
     }
-}
-
-fn invalid_records((topic, index): &TopicPartition, error: &dyn std::fmt::Display) -> String {
-    format!("partition {index} of topic '{topic}': invalid records: {error}")
 }

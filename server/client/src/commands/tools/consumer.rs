@@ -5,32 +5,20 @@ use std::{
     time::Duration,
 };
 
-use quorate_consensus::{
-    ids::{Offset, TopicId},
-    runtime::Moment,
-};
+use quorate_consensus::{ids::TopicId, runtime::Moment};
 use quorate_metadata::internal_topics::is_internal;
-use quorate_protocol::{
-    errors::ErrorCode,
-    fetch::{FetchPartition, FetchRequest},
-    fetch_response::FetchedPartition,
-    topics::TopicRef,
-};
+use quorate_protocol::errors::ErrorCode;
 use regex::bytes::Regex;
 
 use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription, topics_request},
     groups::{commit_offsets, coordinator, fetch_offsets, member::Member},
     offsets::{EARLIEST, Isolation, TopicPartition, list_visible_offsets},
-    records::fetch,
+    records::{FetchedBatches, rotation::Rotation},
 };
 
 /// The interval of Metadata requests, commits and heartbeats.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-/// The time that one round over all leaders waits for new records.
-const MAX_WAIT_MS: usize = 500;
-/// The limit of a response, and of each partition in it. A larger first batch is returned whole.
-const MAX_BYTES: i32 = 4 << 20;
 
 pub(super) enum Topics {
     Named { name: String, auto_create: bool },
@@ -41,7 +29,7 @@ pub(super) struct Settings {
     pub(super) topics: Topics,
     /// The only partition, with an offset or a timestamp of ListOffsets to start at.
     pub(super) partition: Option<(i32, i64)>,
-    pub(super) group: Option<String>,
+    pub(super) member: Option<Member>,
     pub(super) commits: bool,
     /// `auto.offset.reset`, as a timestamp of ListOffsets.
     pub(super) reset: Option<i64>,
@@ -62,16 +50,13 @@ pub(super) struct Consumer {
     out_of_range: BTreeSet<TopicPartition>,
     committed: BTreeMap<TopicPartition, i64>,
     next_refresh: Moment,
-    /// The number of fetches, which selects the next leader and partition.
-    fetches: usize,
-    /// The number of fetches since one has returned records.
-    empty_fetches: usize,
+    rotation: Rotation,
 }
 
 impl Consumer {
-    pub(super) fn new(settings: Settings, now: Moment) -> Self {
+    pub(super) fn new(mut settings: Settings, now: Moment) -> Self {
         Self {
-            member: settings.group.as_ref().map(|group| Member::new(group, "")),
+            member: settings.member.take(),
             settings,
             is_joined: false,
             topics: Vec::new(),
@@ -81,8 +66,7 @@ impl Consumer {
             out_of_range: BTreeSet::new(),
             committed: BTreeMap::new(),
             next_refresh: now,
-            fetches: 0,
-            empty_fetches: 0,
+            rotation: Rotation::starting_at(0),
         }
     }
 
@@ -90,7 +74,7 @@ impl Consumer {
     pub(super) async fn poll(
         &mut self,
         cluster: &mut ClusterClient,
-    ) -> Result<Vec<(TopicPartition, FetchedPartition)>, AttemptError> {
+    ) -> Result<Vec<(TopicPartition, FetchedBatches)>, AttemptError> {
         let clock = cluster.runtime.clock.clone();
         if clock.now() >= self.next_refresh {
             self.refresh_topics(cluster).await?;
@@ -100,35 +84,22 @@ impl Consumer {
             self.next_refresh =
                 clock.now().plus(REFRESH_INTERVAL / if self.positions.is_empty() { 5 } else { 1 });
         }
-        let Some((topic, leader, request)) = self.next_request() else {
+        let position = |partition: &TopicPartition| self.positions.get(partition).copied();
+        let fetched = self.rotation.fetch(cluster, &self.topics, self.settings.isolation, position).await;
+        let fetched = fetched.inspect_err(|_| self.next_refresh = clock.now())?;
+        if fetched.is_empty() {
             clock.sleep_until(self.next_refresh).await;
-            return Ok(Vec::new());
-        };
-        let fetched = fetch(cluster, leader, &topic, &request)
-            .await
-            .inspect_err(|_| self.next_refresh = clock.now())?;
-        let mut results = Vec::new();
-        for found in fetched {
-            let partition = (topic.clone(), found.index);
-            match found.error {
-                ErrorCode::NONE => results.push((partition, found)),
-                ErrorCode::OFFSET_OUT_OF_RANGE => {
-                    self.positions.remove(&partition);
-                    self.out_of_range.insert(partition);
-                    self.next_refresh = clock.now();
-                }
-                error => {
-                    self.next_refresh = clock.now();
-                    return Err(AttemptError::new(
-                        error,
-                        &format!("partition {} of topic '{topic}'", found.index),
-                        None,
-                    ));
-                }
-            }
         }
-        let has_records = results.iter().any(|(_, found)| !found.records.is_empty());
-        self.empty_fetches = if has_records { 0 } else { self.empty_fetches.saturating_add(1) };
+        let mut results = Vec::new();
+        for (partition, chunk) in fetched {
+            let Some(chunk) = chunk else {
+                self.positions.remove(&partition);
+                self.out_of_range.insert(partition);
+                self.next_refresh = clock.now();
+                continue;
+            };
+            results.push((partition, chunk.fetched));
+        }
         Ok(results)
     }
 
@@ -196,9 +167,10 @@ impl Consumer {
         {
             return Ok(());
         }
+        self.is_joined = false;
         // Returns the reason for a missing coordinator, which the retries of a join would hide.
         coordinator(cluster, &member.group).await?;
-        (self.is_joined, member.topics) = (false, names);
+        member.topics = names;
         // The partitions may belong to other members from now on. Without commits, those that return keep their positions.
         let kept = std::mem::take(&mut self.positions).into_iter().filter(|_| !self.settings.commits);
         let kept = Vec::from_iter(kept);
@@ -252,35 +224,6 @@ impl Consumer {
             self.positions.extend(found);
         }
         Ok(())
-    }
-
-    /// Returns a request for the next topic and leader in turn.
-    fn next_request(&mut self) -> Option<(String, i32, FetchRequest)> {
-        let mut led = BTreeMap::<(&String, i32), Vec<FetchPartition>>::new();
-        for topic in &self.topics {
-            for partition in topic.partitions.iter().filter(|partition| partition.leader >= 0) {
-                let Some(at) = self.positions.get(&(topic.name.clone(), partition.index)) else { continue };
-                let wanted =
-                    FetchPartition::new(TopicRef::Id(topic.id), partition.index, Offset(*at), MAX_BYTES);
-                led.entry((&topic.name, partition.leader)).or_default().push(wanted);
-            }
-        }
-        let (count, turn) = (led.len(), self.fetches);
-        self.fetches = turn.wrapping_add(1);
-        let ((topic, leader), mut partitions) = led.into_iter().nth(turn.checked_rem(count)?)?;
-        // The first partition may fill the response, so each round starts with another one.
-        let first = turn / count % partitions.len();
-        partitions.rotate_left(first);
-        let max_wait_ms = if self.empty_fetches < count { 0 } else { MAX_WAIT_MS.div_ceil(count) };
-        let request = FetchRequest {
-            max_wait_ms: i32::try_from(max_wait_ms).unwrap_or(0),
-            min_bytes: 1,
-            isolation: self.settings.isolation as i8,
-            max_bytes: MAX_BYTES,
-            partitions,
-            ..FetchRequest::default()
-        };
-        Some((topic.clone(), leader, request))
     }
 
     /// Commits the positions that have changed.

@@ -142,7 +142,9 @@ async fn a_property_that_cannot_be_honoured_is_an_error() {
         ["linger.ms=5", "group.protocol=CLASSIC", "transactional.id=t"].map(check),
         [Ok(()), Ok(()), Ok(())]
     );
-    for property in ["group.protocol=consumer", "group.instance.id=i", "print.key=true"] {
+    for property in
+        ["partition.assignment.strategy=StickyAssignor", "interceptor.classes=i", "print.key=true"]
+    {
         assert!(usage_error(check(property)).contains("is not supported"), "{property}");
     }
     assert!(Formatter::new(properties("parse.key=true"), false).is_ok());

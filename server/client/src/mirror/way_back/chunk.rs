@@ -9,12 +9,11 @@ use quorate_protocol::{
     batch::{Attributes, Batch, BatchHeader, HEADER_BYTES, rewrite},
     builder::{BatchBuilder, NewRecord},
     compression::{Codec, Decompressor, decompressed_bytes_max},
-    fetch_response::AbortedTransaction,
     transaction::MarkerRecord,
 };
 
 use super::producer::{RECORDS_PRODUCER, is_in_place};
-use crate::records::{AbortedTransactions, Outcome, records_of, whole_batches};
+use crate::records::{FetchedBatches, Outcome, records_of};
 
 /// A part of a log. Compaction or retention has removed the records of the offsets below `end` that no span has.
 #[derive(Debug)]
@@ -53,17 +52,16 @@ impl Chunk {
     }
 
     /// Converts the records of a `read_committed` response, from the offset `from` on.
-    pub(super) fn new(bytes: &Bytes, aborted: Vec<AbortedTransaction>, from: i64) -> Result<Self, String> {
-        let (mut chunk, mut aborted) = (Self::empty(from), AbortedTransactions::new(aborted));
-        for batch in whole_batches(bytes) {
+    pub(super) fn new(fetched: &FetchedBatches, from: i64) -> Result<Self, String> {
+        let mut chunk = Self::empty(from);
+        for (batch, outcome) in fetched.to_vec() {
             let invalid = |error: String| format!("invalid batch after offset {}: {error}", chunk.end - 1);
-            let batch = batch.map_err(|error| invalid(error.to_string()))?;
             // The new checksum would hide a damage.
             batch.check_crc().map_err(|error| invalid(error.to_string()))?;
-            let is_committed = aborted.outcome(&batch) == Outcome::Committed;
             let end = batch.header().next_offset().0;
             if end > chunk.end {
-                let spans = spans_of(bytes, &batch, is_committed, chunk.end).map_err(invalid)?;
+                let spans = spans_of(&fetched.bytes, &batch, outcome == Outcome::Committed, chunk.end)
+                    .map_err(invalid)?;
                 chunk.spans.extend(spans);
                 chunk.end = end;
             }

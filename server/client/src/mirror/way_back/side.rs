@@ -29,7 +29,7 @@ impl<'a> Side<'a> {
     }
 
     pub(super) fn topic(&self, name: &str) -> Option<&TopicDescription> {
-        self.topics.get(self.topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).ok()?)
+        TopicDescription::find(self.topics, name)
     }
 
     /// Describes those of the topics that exist. Fails for one that was created again since an earlier call.
@@ -103,6 +103,14 @@ impl<'a> Side<'a> {
             }
         }
         reader::offsets(self.cluster, &topics, Bound::LogEnd).await
+    }
+
+    /// Adds the cluster to the message.
+    pub(super) fn locate(&self, mut error: AttemptError) -> AttemptError {
+        let (AttemptError::Retriable(text) | AttemptError::Fatal(text) | AttemptError::Denied(text)) =
+            &mut error;
+        *text = format!("{}: {text}", self.place);
+        error
     }
 
     pub(super) fn subject(&self, (topic, index): &TopicPartition) -> String {

@@ -31,6 +31,7 @@ use crate::mirror::{
     stop::unsettled,
     testing::{mirror, topic},
 };
+use crate::records::FetchedBatches;
 
 const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 /// The offsets of a log pass the one at which markers get another producer id.
@@ -108,7 +109,7 @@ impl Log {
     }
 
     fn read(&self, from: i64) -> Chunk {
-        Chunk::new(&Bytes::from(self.bytes.clone()), self.aborted.clone(), from).unwrap()
+        Chunk::new(&FetchedBatches::new(Bytes::from(self.bytes.clone()), self.aborted.clone()), from).unwrap()
     }
 
     /// Returns the source after a return from `from` on.
@@ -187,7 +188,7 @@ proptest! {
         let at = at.index(log.bytes.len());
         log.bytes[at] ^= 1_u8 << bit;
         // The checksum does not cover the offset.
-        for span in Chunk::new(&log.bytes.into(), Vec::new(), START).into_iter().flat_map(|chunk| chunk.spans) {
+        for span in Chunk::new(&FetchedBatches::new(log.bytes.into(), Vec::new()), START).into_iter().flat_map(|chunk| chunk.spans) {
             prop_assert!(!matches!(span.content, Content::Records(batch) if batch.records().is_err()));
         }
     }
@@ -201,10 +202,12 @@ fn plain(count: usize) -> Log {
 fn a_whole_batch_is_not_compressed_again_and_a_damaged_one_is_not_sealed() {
     let mut ours = plain(1);
     let bytes = Bytes::from(ours.bytes.clone());
-    let chunk = Chunk::new(&bytes, Vec::new(), START).unwrap();
+    let chunk = Chunk::new(&FetchedBatches::new(bytes.clone(), Vec::new()), START).unwrap();
     assert!(!bytes.is_unique() && chunk.spans.len() == 1);
     *ours.bytes.last_mut().unwrap() ^= 1;
-    assert!(Chunk::new(&ours.bytes.into(), Vec::new(), START).unwrap_err().contains("CRC"));
+    assert!(
+        Chunk::new(&FetchedBatches::new(ours.bytes.into(), Vec::new()), START).unwrap_err().contains("CRC")
+    );
 }
 
 #[test]

@@ -9,16 +9,14 @@ use std::{
 };
 
 use quorate_consensus::runtime::TaskScope;
-use quorate_protocol::{
-    batch::Batch, bodies::share_fetch_response::PartitionData, compression::STORED_BYTES_MAX,
-};
+use quorate_protocol::{batch::Batch, bodies::share_fetch_response::PartitionData};
 
 use crate::{
     commands::{
         args::ConsumeArgs,
         consume::{formatter::Formatter, line_buffer::LineBuffer, output::unbuffered_stdout},
     },
-    records::{decompress, records_of, whole_batches},
+    records::{Outcome, invalid_records, records_of, visible_records, whole_batches},
     terminal::output::record_error,
 };
 
@@ -60,9 +58,7 @@ impl Printer {
             };
             // The records before an invalid one are printed.
             self.write(lines, position.clone()).await?;
-            decoded.map_err(|error| {
-                format!("partition {index} of topic '{}': invalid records: {error}", self.topic)
-            })?;
+            decoded.map_err(|error| invalid_records(&self.topic, index, error))?;
         }
         if self.remaining > 0 {
             // The other acquired offsets have markers or records that do not match, or the cleaner has removed their records.
@@ -77,11 +73,7 @@ impl Printer {
         batch: &Batch<'_>,
         lines: &mut LineBuffer,
     ) -> Result<(), String> {
-        batch.check_crc().map_err(|error| error.to_string())?;
-        if batch.header().attributes.is_control() {
-            return Ok(());
-        }
-        let payload = decompress(batch, STORED_BYTES_MAX).await?;
+        let Some(payload) = visible_records(batch, false).await? else { return Ok(()) };
         for stored in records_of(batch.header(), &payload) {
             let stored = stored.map_err(|error| error.to_string())?;
             let offset = stored.offset;
@@ -89,7 +81,10 @@ impl Printer {
             let mut acquired = data.acquired_records.iter();
             if self.remaining == 0
                 || !acquired.any(|own| (own.first_offset..=own.last_offset).contains(&offset))
-                || !self.formatter.append(&mut lines.bytes, data.partition_index, &stored).await
+                || !self
+                    .formatter
+                    .append(&mut lines.bytes, data.partition_index, &stored, Outcome::Committed)
+                    .await
             {
                 continue;
             }

@@ -1,0 +1,150 @@
+//! Sends a batch to the leader of its partition, once.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use quorate_metadata::{configs::keys, security::Operation};
+use quorate_protocol::{
+    apis::ApiKey,
+    client::{Client, ClientError},
+    errors::ErrorCode,
+    produce::{ProducePartition, ProduceRequest, ProducedPartition},
+};
+
+use crate::{
+    brokers::broker_configs,
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription, error_text, subject},
+};
+
+/// A broker closes the connection of a larger request.
+pub(crate) const REQUEST_LIMIT: &str = keys::SOCKET_REQUEST_MAX_BYTES.key.name;
+/// An upper bound of the size of a request without its batch.
+const REQUEST_OVERHEAD_BYTES: u64 = 128;
+
+/// The result of sending a batch.
+pub(super) enum Appended {
+    /// With the offset of the first record.
+    At(i64),
+    /// With the message for the user.
+    TooLarge(String),
+    /// A record of the batch is invalid, for example without a key in a compacted topic.
+    Invalid(String),
+}
+
+/// Returns [`REQUEST_LIMIT`] of a broker, which is requested once.
+pub(super) async fn request_limit(
+    cluster: &ClusterClient,
+    known: &mut BTreeMap<i32, u64>,
+    client: &Client,
+    node: i32,
+) -> u64 {
+    if let Some(limit) = known.get(&node) {
+        return *limit;
+    }
+    let configs = match cluster.pool.may_try(client, Operation::DescribeConfigs).await {
+        Ok(true) => broker_configs(client, node, [REQUEST_LIMIT]).await.unwrap_or_default(),
+        _ => BTreeMap::new(),
+    };
+    let limit = keys::SOCKET_REQUEST_MAX_BYTES.set_in(&configs).and_then(|bytes| bytes.try_into().ok());
+    *known.entry(node).or_insert(limit.unwrap_or_else(default_request_limit))
+}
+
+/// The limit that is assumed if a broker does not describe its configs.
+pub(crate) fn default_request_limit() -> u64 {
+    keys::SOCKET_REQUEST_MAX_BYTES.default_value().unsigned_abs()
+}
+
+/// A batch with its producer id and sequence.
+pub(super) struct Append {
+    pub(super) partition: i32,
+    pub(super) batch: Bytes,
+    /// The leader may have appended it despite an error.
+    pub(super) is_in_doubt: bool,
+}
+
+pub(crate) async fn send_batch(
+    leader: &Client,
+    (topic, index): (&TopicDescription, i32),
+    (acks, timeout_ms): (i16, i32),
+    batch: Bytes,
+) -> Result<Option<ProducedPartition>, ClientError> {
+    let partition = ProducePartition {
+        topic: leader.topic_ref(ApiKey::PRODUCE, &topic.name, topic.id),
+        index,
+        records: Some(batch),
+    };
+    let request = ProduceRequest {
+        transactional_id: None,
+        acks,
+        timeout_ms,
+        partitions: [partition].into_iter().collect(),
+    };
+    Ok(leader.produce(&request, REQUEST_TIMEOUT).await?.partitions.pop())
+}
+
+/// Sends batches of distinct partitions concurrently. After the outer error none was sent.
+pub(super) async fn append(
+    cluster: &mut ClusterClient,
+    request_limits: &mut BTreeMap<i32, u64>,
+    (topic, acks): (&TopicDescription, i16),
+    appends: &mut [Append],
+) -> Result<Vec<Result<Appended, AttemptError>>, AttemptError> {
+    let (mut requests, options) =
+        (Vec::new(), (acks, i32::try_from(REQUEST_TIMEOUT.as_millis()).unwrap_or(i32::MAX)));
+    for append in appends {
+        let subject = subject(&topic.name, append.partition);
+        topic
+            .partition(append.partition)
+            .ok_or_else(|| AttemptError::Fatal(format!("{subject} was deleted")))?;
+        let node = topic.leader(append.partition)?;
+        let leader = cluster.broker(node).await?;
+        let limit = request_limit(cluster, request_limits, &leader, node).await;
+        requests.push(async move {
+            if append.batch.len() as u64 + REQUEST_OVERHEAD_BYTES > limit {
+                return Err(format!("{subject}: a record exceeds {REQUEST_LIMIT}, which is {limit}"));
+            }
+            Ok((
+                send_batch(&leader, (topic, append.partition), options, append.batch.clone()).await,
+                leader,
+                subject,
+                append,
+            ))
+        });
+    }
+    let results = join_all(requests).await.into_iter().map(|sent| match sent {
+        Ok((response, leader, subject, append)) => {
+            let produced =
+                cluster.check_result(&leader, response).inspect_err(|_| append.is_in_doubt = true)?;
+            classify(produced, &subject, &mut append.is_in_doubt)
+        }
+        Err(problem) => Ok(Appended::TooLarge(problem)),
+    });
+    Ok(results.collect())
+}
+
+fn classify(
+    produced: Option<ProducedPartition>,
+    subject: &str,
+    is_in_doubt: &mut bool,
+) -> Result<Appended, AttemptError> {
+    let produced =
+        produced.ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
+    let invalid = produced.record_errors.first().and_then(|record| record.message.as_deref());
+    let message = invalid.or(produced.message.as_deref());
+    match produced.error {
+        ErrorCode::NONE => Ok(Appended::At(produced.base_offset.0)),
+        error @ (ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE) => {
+            Ok(Appended::TooLarge(error_text(error, subject, message)))
+        }
+        error @ (ErrorCode::INVALID_RECORD | ErrorCode::INVALID_TIMESTAMP) if !*is_in_doubt => {
+            Ok(Appended::Invalid(error_text(error, subject, message)))
+        }
+        error => {
+            let failed = AttemptError::new(error, subject, message);
+            *is_in_doubt |=
+                matches!(failed, AttemptError::Retriable(_)) && error != ErrorCode::NOT_ENOUGH_REPLICAS;
+            Err(failed)
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Reads one partition of a topic at a time, with the outcome of each transaction.
+
+use std::{collections::BTreeMap, slice, time::Duration};
+
+use quorate_protocol::batch::Batch;
+
+use super::{
+    fetch::{Chunk, Fetch, FetchedBatches},
+    outcome::{Outcome, by_markers},
+};
+use crate::{
+    cluster::{AttemptError, ClusterClient, TopicDescription, subject},
+    offsets::{Isolation, list_offsets},
+    status::is_tiered,
+    transactions::open_at,
+};
+
+/// Limits the wait for records that a leader loads from its bucket.
+const REMOTE_READ_TIMEOUT: Duration = Duration::from_secs(20);
+const REMOTE_READ_BACKOFF: Duration = Duration::from_millis(20);
+
+/// Reads at any offset of a topic, up to the high watermark.
+pub struct TopicReader {
+    /// Described again only after an error, as a topic may have thousands of partitions.
+    pub topic: TopicDescription,
+}
+
+/// The transactions that were open when an export took its ends. They count as open for all of it: one that is committed meanwhile
+/// may have further records beyond an end, or in a partition that is already read.
+#[derive(Default)]
+pub struct OpenTransactions {
+    /// By partition and producer.
+    first_offsets: BTreeMap<(i32, i64), i64>,
+}
+
+impl TopicReader {
+    /// Describes an existing topic.
+    ///
+    /// # Errors
+    /// The message for the user.
+    pub async fn open(cluster: &mut ClusterClient, name: &str) -> Result<Self, String> {
+        Ok(Self { topic: cluster.retry(async |cluster| cluster.topic(name, false).await).await? })
+    }
+
+    /// As [`list_offsets`], by partition.
+    ///
+    /// # Errors
+    /// The message for the user.
+    pub async fn offsets(
+        &mut self,
+        cluster: &mut ClusterClient,
+        partitions: &[i32],
+        timestamp: i64,
+    ) -> Result<BTreeMap<i32, i64>, String> {
+        let partitions = partitions.iter().map(|index| (self.topic.name.clone(), *index)).collect();
+        let found = self.retry(cluster, async |reader, cluster| {
+            list_offsets(cluster, slice::from_ref(&reader.topic), &partitions, timestamp).await
+        });
+        Ok(found.await?.into_iter().map(|((_, index), offset)| (index, offset)).collect())
+    }
+
+    /// Reads `max_bytes`, or one larger batch. Returns `None` if `offset` is not in the log.
+    ///
+    /// # Errors
+    /// The message for the user.
+    pub async fn read(
+        &mut self,
+        cluster: &mut ClusterClient,
+        partition: i32,
+        offset: i64,
+        max_bytes: i32,
+    ) -> Result<Option<FetchedBatches>, String> {
+        self.retry(cluster, async |reader, cluster| {
+            reader.read_once(cluster, partition, offset, max_bytes).await
+        })
+        .await
+    }
+
+    async fn retry<T>(
+        &mut self,
+        cluster: &mut ClusterClient,
+        attempt: impl AsyncFn(&Self, &mut ClusterClient) -> Result<T, AttemptError>,
+    ) -> Result<T, String> {
+        let mut is_retry = false;
+        let result = cluster.retry(async |cluster| {
+            if std::mem::replace(&mut is_retry, true) {
+                self.topic = describe_again(cluster, &self.topic).await?;
+            }
+            attempt(self, cluster).await
+        });
+        result.await
+    }
+
+    async fn read_once(
+        &self,
+        cluster: &mut ClusterClient,
+        partition: i32,
+        offset: i64,
+        max_bytes: i32,
+    ) -> Result<Option<FetchedBatches>, AttemptError> {
+        self.topic.select(Some(partition)).map_err(AttemptError::Fatal)?;
+        // Only the first level lists aborted transactions, and only the second reads beyond an open one.
+        for isolation in [Isolation::ReadCommitted, Isolation::ReadUncommitted] {
+            let chunk = self
+                .fetch_from_any_tier(cluster, Fetch::new(isolation, max_bytes), partition, offset)
+                .await?;
+            let Some(mut chunk) = chunk.filter(|chunk| !(0..=offset).contains(&chunk.high_watermark)) else {
+                return Ok(None);
+            };
+            if isolation == Isolation::ReadUncommitted {
+                chunk.fetched.outcomes = by_markers(&Vec::from_iter(chunk.batches()));
+            }
+            if chunk.fetched.outcomes.contains(&Outcome::Unknown) {
+                let open = self.open_transactions(cluster, &[partition]).await?;
+                chunk.fetched.outcomes =
+                    open.batches(partition, &chunk.fetched).iter().map(|(_, outcome)| *outcome).collect();
+            }
+            if !chunk.fetched.outcomes.is_empty() {
+                return Ok(Some(chunk.fetched));
+            }
+        }
+        Err(AttemptError::Retriable(format!(
+            "{}: the leader returns no records; 'quorate quota list' shows whether a quota applies",
+            subject(&self.topic.name, partition)
+        )))
+    }
+
+    /// Repeats the fetch while the leader loads the records from its bucket.
+    async fn fetch_from_any_tier(
+        &self,
+        cluster: &mut ClusterClient,
+        fetch: Fetch,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Option<Chunk>, AttemptError> {
+        let lacks_records = |chunk: &Chunk| {
+            let end = if fetch.isolation == Isolation::ReadCommitted {
+                chunk.last_stable_offset
+            } else {
+                chunk.high_watermark
+            };
+            offset < end && chunk.fetched.bytes.is_empty()
+        };
+        let (topic, deadline) = (&self.topic.name, cluster.runtime.clock.now().plus(REMOTE_READ_TIMEOUT));
+        loop {
+            let fetched = fetch
+                .run(cluster, slice::from_ref(&self.topic), &[((topic.clone(), partition), offset)])
+                .await?
+                .pop()
+                .flatten();
+            if !fetched.as_ref().is_some_and(lacks_records) || !is_tiered(cluster, topic).await {
+                return Ok(fetched);
+            }
+            if cluster.runtime.clock.now() >= deadline {
+                return Err(AttemptError::Retriable(format!(
+                    "topic '{topic}': the leader has not read the records from its bucket within {} s; see 'quorate doctor'",
+                    REMOTE_READ_TIMEOUT.as_secs()
+                )));
+            }
+            cluster.runtime.clock.sleep(REMOTE_READ_BACKOFF).await;
+        }
+    }
+
+    async fn open_transactions(
+        &self,
+        cluster: &mut ClusterClient,
+        partitions: &[i32],
+    ) -> Result<OpenTransactions, AttemptError> {
+        let mut led = BTreeMap::<i32, Vec<i32>>::new();
+        for &index in partitions {
+            led.entry(self.topic.leader(index)?).or_default().push(index);
+        }
+        let open = match open_at(cluster, &self.topic.name, led).await {
+            // Kafka before 2.8 lacks DescribeProducers. The fetch reports a denial.
+            Err(AttemptError::Fatal(_) | AttemptError::Denied(_)) => Vec::new(),
+            open => open?,
+        };
+        let first_offsets = open.iter().map(|open| ((open.partition, open.producer_id), open.first_offset));
+        Ok(OpenTransactions { first_offsets: first_offsets.collect() })
+    }
+}
+
+impl OpenTransactions {
+    /// Adds those that are open now. Call it before and after taking the ends.
+    pub async fn add(
+        &mut self,
+        cluster: &mut ClusterClient,
+        reader: &mut TopicReader,
+        partitions: &[i32],
+    ) -> Result<(), String> {
+        let mut now = reader
+            .retry(cluster, async |reader, cluster| reader.open_transactions(cluster, partitions).await)
+            .await?;
+        now.first_offsets.append(&mut self.first_offsets);
+        *self = now;
+        Ok(())
+    }
+
+    /// As [`FetchedBatches::to_vec`]. The later transactions of their producers count as open too.
+    pub fn batches<'a>(&self, partition: i32, fetched: &'a FetchedBatches) -> Vec<(Batch<'a>, Outcome)> {
+        let mut batches = fetched.to_vec();
+        for (batch, outcome) in &mut batches {
+            let first = self.first_offsets.get(&(partition, batch.header().producer_id.0));
+            if *outcome != Outcome::Aborted
+                && first.is_some_and(|first| *first <= batch.header().base_offset.0)
+            {
+                *outcome = Outcome::Open;
+            }
+        }
+        batches
+    }
+}
+
+/// Returns the current leaders of a topic. Fails for another topic of that name, whose offsets mean other records.
+pub(crate) async fn describe_again(
+    cluster: &mut ClusterClient,
+    topic: &TopicDescription,
+) -> Result<TopicDescription, AttemptError> {
+    let current = cluster.topic(&topic.name, false).await?;
+    if current.id != topic.id {
+        return Err(AttemptError::Fatal(format!("topic '{}' was deleted and created again", topic.name)));
+    }
+    Ok(current)
+}
