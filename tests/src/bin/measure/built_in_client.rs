@@ -39,6 +39,7 @@ pub(crate) struct ClientComparison {
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Times {
     pub(crate) nodes: u32,
+    pub(crate) partitions: u32,
     pub(crate) command: String,
     pub(crate) kcat_args: String,
     pub(crate) quorate: Vec<f64>,
@@ -62,17 +63,21 @@ pub(crate) fn run(options: &Options) -> ClientComparison {
     let (lines, rounds) = if options.is_smoke { (LINES / 100, 1) } else { (LINES, REPEATS) };
     println!("{lines} lines of {LINE_BYTES} bytes, seconds");
     let input = Input::new(lines);
-    let commands = [1, 3].into_iter().flat_map(|nodes| measure(nodes, rounds, &input)).collect();
+    let commands = [(1, 1), (3, 1), (1, 12), (3, 12)]
+        .into_iter()
+        .flat_map(|shape| measure(shape, rounds, &input))
+        .collect();
     ClientComparison { machine: machine::describe(), kcat_version: kcat_version(), commands }
 }
 
-fn measure(nodes: u32, rounds: usize, input: &Input) -> [Times; 2] {
+fn measure((nodes, partitions): (u32, u32), rounds: usize, input: &Input) -> [Times; 2] {
     let mut cluster = Cluster::start_with(nodes, &Backend::Raftrs, "log.segment.delete.delay.ms=100\n");
     cluster.wait_ready();
     let (bootstrap, mut order) = (cluster.bootstrap(), [Tool::Quorate, Tool::Kcat]);
     let [mut produced, mut consumed] =
         [("produce", KCAT_PRODUCE), ("consume", KCAT_CONSUME)].map(|(command, args)| Times {
             nodes,
+            partitions,
             command: command.into(),
             kcat_args: args.into(),
             ..Times::default()
@@ -80,16 +85,16 @@ fn measure(nodes: u32, rounds: usize, input: &Input) -> [Times; 2] {
     for round in 0..rounds {
         let topic = |writer: Tool| format!("{writer:?}-{round}");
         for tool in order {
-            cluster.create_topic(&topic(tool), 1, nodes);
+            cluster.create_topic(&topic(tool), partitions, nodes);
             machine::touch_memory(input.text.len() as u64 * u64::from(nodes));
             produced.add(tool, tool.produce(&bootstrap, &topic(tool), input));
         }
         // Both read the same batches.
         for tool in order {
-            consumed.add(tool, tool.consume(&bootstrap, &topic(Tool::Kcat), input));
+            consumed.add(tool, tool.consume(&bootstrap, &topic(Tool::Kcat), partitions, input));
         }
         // This read only checks what `quorate produce` has written.
-        Tool::Quorate.consume(&bootstrap, &topic(Tool::Quorate), input);
+        Tool::Quorate.consume(&bootstrap, &topic(Tool::Quorate), partitions, input);
         for tool in order {
             let deleted = cluster.quorate(&["topic", "delete", &topic(tool)], "");
             assert!(deleted.ok, "{deleted:?}");
@@ -130,7 +135,7 @@ impl Tool {
         seconds(command.args(["-b", bootstrap]).stdin(File::open(&input.file).expect("the input")))
     }
 
-    fn consume(self, bootstrap: &str, topic: &str, input: &Input) -> f64 {
+    fn consume(self, bootstrap: &str, topic: &str, partitions: u32, input: &Input) -> f64 {
         let lines = input.text.len() / LINE_BYTES;
         let mut command = match self {
             Self::Quorate => with_timeout(binary(), &format!("consume {topic}")),
@@ -140,7 +145,12 @@ impl Tool {
         let printed = NamedTempFile::new().expect("a temporary file");
         machine::touch_memory(input.text.len() as u64);
         let seconds = seconds(command.args(["-b", bootstrap]).stdout(printed.reopen().expect("the output")));
-        let is_equal = fs::read(&printed).expect("the output") == input.text.as_bytes();
+        let printed = fs::read(&printed).expect("the output");
+        let mut lines = Vec::from_iter(printed.chunks(LINE_BYTES));
+        if partitions > 1 {
+            lines.sort();
+        }
+        let is_equal = lines.into_iter().eq(input.text.as_bytes().chunks(LINE_BYTES));
         assert!(is_equal, "the output of {command:?} differs from the input");
         seconds
     }

@@ -139,7 +139,14 @@ pub(crate) fn built_in_client(comparison: &ClientComparison) -> String {
             format!("{} ({fastest} to {slowest})", number(median(sorted)))
         };
         let ratio = number(median(&kcat) / median(&ours));
-        vec![code([times.command.as_str()]), times.nodes.to_string(), cell(&ours), cell(&kcat), ratio]
+        vec![
+            code([times.command.as_str()]),
+            times.nodes.to_string(),
+            times.partitions.to_string(),
+            cell(&ours),
+            cell(&kcat),
+            ratio,
+        ]
     };
     let args: BTreeMap<_, _> =
         comparison.commands.iter().map(|times| (&times.command, &times.kcat_args)).collect();
@@ -148,7 +155,7 @@ pub(crate) fn built_in_client(comparison: &ClientComparison) -> String {
     format!(
         "{}{}; {}.\n\n{}",
         table(
-            "command | nodes | `quorate`, s | kcat, s | ratio",
+            "command | nodes | partitions | `quorate`, s | kcat, s | ratio",
             1,
             &comparison.commands.iter().map(line).collect::<Vec<_>>()
         ),
