@@ -49,6 +49,8 @@ test.describe(() => {
   test("JSON is written by the subject, decoded and filtered", { tag: ["@main", "@open"] }, async ({ page, cluster, registry }) => {
     await Promise.all([cluster.createTopic("notes"), registry.register("notes-value", NOTE)]);
     await page.goto("/records/produce?topic=notes");
+    await expect(field(page, "Value")).toHaveValue(JSON.stringify({ n: 0, text: "" }, null, 2));
+    await expect(page.locator(".schema-text")).toContainText('"name": "Note"');
     await field(page, "Value").fill('{"n": "one", "text": ""}');
     await press(page, "Produce");
     await expect(page.locator("form [role=alert]")).toContainText("field n");
@@ -59,7 +61,13 @@ test.describe(() => {
     await expect(page.locator(".record")).toContainText("Avro, schema id 1");
     await expect(page.locator(".json")).toContainText("<script>alert(1)</script>");
     await page.goto(`/records?topic=notes&text=ONERROR&filter=${encodeURIComponent("value.n == 1")}`);
-    await expect(values(page)).toHaveText([/^{"n":1,"text":.*<script>.*Avro #1$/, /Avro #1$/]);
+    await expect(values(page)).toHaveText([/^{"n":1,"text":.*<script>/, /^{"n":1/]);
+    await expect(page.locator("#rows .schema")).toHaveText(["Avro #1", "Avro #1"]);
+    await field(page, "Columns").fill("value.n, text");
+    await field(page, "Filter").fill("value.m == 1 || offset == 0");
+    await press(page, "Search");
+    await expect(page.locator("#rows .cells > span")).toHaveText(["1", /<script>/]);
+    await expect(page.locator("#notices")).toContainText("no record that the filter has checked has value.m");
   });
 
   test("the records of Confluent's serializers are decoded and edited", { tag: "@open" }, async ({ page, cluster, registry }) => {
@@ -102,7 +110,8 @@ test.describe(() => {
     const id = await registry.register("notes-value", NOTE);
     await cluster.produce("notes", [note(id, 1, "first"), note(id, 2, "cut").slice(0, -1), note(99, 3, "x"), note(id, 4, "LAST")]);
     await page.goto("/records?topic=notes&from=oldest");
-    await expect(values(page)).toHaveText([/first/, /^not decoded00 00 00 00 01 04/, /^not decoded.*schema #99/, /LAST/]);
+    await expect(values(page)).toHaveText([/first/, /^not decoded00 00 00 00 01 04/, /^not decoded/, /LAST/]);
+    await expect(page.locator("#rows .schema").nth(2)).toHaveText("schema #99");
     await expect(page.locator("#notices")).toContainText("offset 1 of partition 0 is not decoded: the bytes do not fit");
     await field(page, "Filter").fill("value.n = 4");
     await press(page, "Search");
@@ -224,7 +233,7 @@ test("without a registry the id is shown, and internal topics are decoded", asyn
   await cluster.createTopic("schemas-none");
   await cluster.produce("schemas-none", [note(7, 1, "Some Text")]);
   await page.goto("/records?topic=schemas-none&text=sOME");
-  await expect(values(page)).toContainText(["schema #7"]);
+  await expect(page.locator("#rows .schema")).toHaveText(["schema #7"]);
   await expect(page.locator("#notices")).toContainText("set quorate.console.schema.registry.url");
   await cluster.quorate(["consume", "schemas-none", "--group=schemas-<b>group", "--max=1"]);
   await page.goto("/records?topic=__consumer_offsets&text=SCHEMAS-NONE");

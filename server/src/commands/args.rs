@@ -62,6 +62,11 @@ pub(crate) enum Command {
     },
     /// Run one of Kafka's scripts, with its flags, output and exit codes.
     Tool(ToolArgs),
+    /// Print the script that completes the commands and flags in a shell: source <(quorate completion bash)
+    Completion {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
     /// Print the versions of this build, its protocols and its on-disk format.
     Version(VersionArgs),
     /// Test a consensus backend: run the conformance suite on it, with a process for each node. Exit codes: 0 all cases
@@ -75,6 +80,9 @@ pub(crate) enum Command {
     /// Execute a program that is killed when the parent process ends. `dev` starts etcd with it.
     #[command(hide = true)]
     ExecChild(ExecChildArgs),
+    /// Decode records for the console of the parent process.
+    #[command(hide = true)]
+    DecodeRecords { parent: u32 },
 }
 
 #[derive(Args, Clone, Debug)]

@@ -5,6 +5,7 @@ mod bucket;
 #[cfg(feature = "conformance")]
 mod conformance;
 mod consensus;
+pub(crate) mod decode_records;
 mod dev;
 mod exec_child;
 mod health;
@@ -14,7 +15,7 @@ mod server;
 mod tool;
 mod version;
 
-use clap::Parser as _;
+use clap::{CommandFactory as _, Parser as _};
 use quorate_client::terminal::{output::with_json, signals};
 
 use self::args::{Cli, Command};
@@ -49,5 +50,19 @@ pub(crate) fn run() -> Result<(), Failure> {
         #[cfg(feature = "conformance")]
         Command::ConformanceNode(args) => conformance::run_node(&args),
         Command::ExecChild(args) => Err(exec_child::run(&args)),
+        Command::DecodeRecords { parent } => decode_records::run(parent),
+        Command::Completion { shell } => {
+            // The generators offer hidden commands too.
+            let (all, mut script) = (Cli::command(), Vec::new());
+            let shown = all.get_subcommands().filter(|command| !command.is_hide_set());
+            clap_complete::generate(
+                shell,
+                &mut clap::Command::new("quorate").subcommands(shown),
+                "quorate",
+                &mut script,
+            );
+            quorate_client::terminal::output::write_unescaped(String::from_utf8_lossy(&script));
+            Ok(())
+        }
     }
 }

@@ -23,6 +23,7 @@ use quorate_core::{
 use quorate_schemas::{RegistryConfig, Schemas};
 
 use crate::{
+    commands::decode_records,
     config::{
         ListenerConfig, ServerConfig, container,
         endpoints::{is_loopback, items},
@@ -80,7 +81,7 @@ impl ConsoleConfig {
     }
 
     /// `connections_max` is the limit of the HTTP listener.
-    pub(super) fn start(self, listeners: &[Bound], connections_max: usize) -> io::Result<Console> {
+    pub(super) fn start(mut self, listeners: &[Bound], connections_max: usize) -> io::Result<Console> {
         let own =
             listeners.iter().find(|bound| bound.name == self.listener).ok_or(io::ErrorKind::NotFound)?;
         // The inter-broker listener may be out of reach of the user's shell.
@@ -92,6 +93,7 @@ impl ConsoleConfig {
             connections_max,
             ..self.settings
         };
+        self.options.schemas = decode_records::isolate(self.options.schemas)?;
         Console::start_with(settings, self.options, Arc::new(ConsoleNetwork::new(own)))
     }
 }

@@ -10,6 +10,7 @@ mod compaction;
 mod configs;
 mod consensus_commands;
 mod console;
+mod console_decoder;
 mod console_guards;
 mod console_outages;
 mod controller_tools;

@@ -1,9 +1,6 @@
 //! The bytes of a key, a value or a header as JSON, text or hex.
 
-use std::borrow::Cow;
-
 use maud::{Markup, Render, html};
-use quorate_schemas::Field;
 
 use super::json;
 use crate::ui;
@@ -33,6 +30,11 @@ impl Excerpt {
         let is_boundary = |end: &usize| field.get(*end).is_none_or(|byte| byte & 0xc0 != 0x80);
         let end = (0..=bytes_max).rev().take(4).find(is_boundary).unwrap_or(bytes_max);
         Self { bytes: field.get(..end).unwrap_or(field).to_vec(), total: field.len() }
+    }
+
+    /// For the beginning of a decoded text, with its whole length.
+    pub(super) fn decoded((text, total): &(String, usize), bytes_max: usize) -> Self {
+        Self { total: *total, ..Self::new(text.as_bytes(), bytes_max) }
     }
 
     /// As much as the page of a record shows.
@@ -83,20 +85,6 @@ impl Render for Excerpt {
             }
             @if self.bytes.len() < self.total { span.cut { "cut, " (ui::size(self.total)) } }
         }
-    }
-}
-
-/// The text of a field, unless it is shown as its bytes.
-pub(super) fn decoded_text<'a>(field: &'a Field<'_>) -> Option<Cow<'a, str>> {
-    if matches!(field.format(), "text" | "json") { None } else { field.text() }
-}
-
-pub(super) fn schema_kind(field: &Field<'_>) -> Option<&'static str> {
-    match field.format() {
-        "avro" => Some("Avro"),
-        "protobuf" => Some("Protobuf"),
-        "json-schema" => Some("JSON Schema"),
-        _ => None,
     }
 }
 

@@ -1,7 +1,8 @@
 //! A record that outlives its batch.
 
 use quorate_client::records::StoredRecord;
-use quorate_protocol::records::{RecordHeader, Records};
+use quorate_protocol::records::Records;
+use quorate_schemas::encode_record;
 
 /// Keeps the encoding of a batch, which takes no memory for each of a million headers.
 pub(super) struct RecordCopy {
@@ -33,35 +34,10 @@ impl RecordCopy {
 
     fn new(partition: i32, stored: &StoredRecord<'_>, field_bytes_max: usize, headers_max: usize) -> Self {
         let StoredRecord { offset, timestamp, record } = *stored;
-        let write = |body: &mut Vec<u8>, field: Option<&[u8]>| {
-            let field = field.map(|bytes| bytes.get(..field_bytes_max).unwrap_or(bytes));
-            write_length(body, field.map(<[u8]>::len));
-            body.extend_from_slice(field.unwrap_or_default());
-        };
-        // The attributes, and the deltas of timestamp and offset.
-        let mut body = vec![0; 3];
-        write(&mut body, record.key);
-        write(&mut body, record.value);
-        write_length(&mut body, Some(record.headers.len().min(headers_max)));
-        for RecordHeader { name, value } in record.headers.take(headers_max) {
-            write(&mut body, Some(name));
-            write(&mut body, value);
-        }
         let mut encoded = Vec::new();
-        write_length(&mut encoded, Some(body.len()));
-        encoded.append(&mut body);
+        encode_record(&mut encoded, &record, field_bytes_max, headers_max);
         Self { partition, offset, timestamp, encoded }
     }
-}
-
-/// A zigzag varint, with -1 for null.
-fn write_length(into: &mut Vec<u8>, length: Option<usize>) {
-    let mut rest = length.map_or(1, |length| 2 * length);
-    while rest >= 0x80 {
-        into.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    into.push(rest as u8);
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use quorate_client::records::{StoredRecord, decompress, records_of};
 use quorate_protocol::batch::Batch;
+use quorate_schemas::RecordInput;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// A batch of 1 MiB may decompress to 164 MiB.
@@ -65,4 +66,8 @@ impl Decoder {
         self.steps += steps;
         self.steps % STEPS_PER_YIELD < steps
     }
+}
+
+pub(super) fn input<'a>(partition: i32, stored: &StoredRecord<'a>) -> RecordInput<'a> {
+    RecordInput::new(partition, stored.offset, stored.timestamp, stored.record)
 }

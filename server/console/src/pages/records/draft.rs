@@ -11,7 +11,7 @@ use quorate_protocol::{
     builder::NewRecord,
     errors::ErrorCode,
 };
-use quorate_schemas::{Format, Part};
+use quorate_schemas::{Format, IsolatedEncoder, Part};
 
 use super::{
     formats::{self, Formats},
@@ -64,12 +64,14 @@ pub(super) fn command(params: &Params, quorate: Command, topic: &str, partition:
         |part, text: &Option<String>| text.as_ref().map(|_| format_name(params, part)).unwrap_or_default();
     let formats = [format(Part::Key, &key), format(Part::Value, &value)];
     let mut command = quorate.words("produce").operand(topic).option("--partition", partition.trim());
-    let [key_format, mut value_format] = formats.clone();
+    let [mut key_format, mut value_format] = formats.clone();
     if formats.iter().any(|name| name.parse().is_ok_and(|format: Format| format.needs_registry())) {
         command = command.schema_registry();
         // With a registry, the command's default is the subject.
-        if value_format.is_empty() && value.is_some() {
-            value_format = Format::Text.to_string();
+        for (format, text) in [(&mut key_format, &key), (&mut value_format, &value)] {
+            if format.is_empty() && text.is_some() {
+                *format = Format::Text.to_string();
+            }
         }
     }
     let command = command.option("--key-format", key_format).option("--value-format", value_format);
@@ -98,12 +100,13 @@ pub(super) fn format_name(params: &Params, part: Part) -> String {
     }
 }
 
-/// The bytes of the typed key or value.
+/// The bytes of the typed key or value. See [`IsolatedEncoder::encode`] for `original`.
 pub(super) async fn encode(
     context: &mut Context,
     topic: &str,
     part: Part,
     format: &Format,
+    original: Option<(&[u8], usize)>,
 ) -> Result<Option<Vec<u8>>, Error> {
     let Some(text) = text(&context.params, part) else { return Ok(None) };
     if *format == Format::Auto {
@@ -112,7 +115,7 @@ pub(super) async fn encode(
     // The errors of an encoder reveal its schema.
     check_write(context, topic).await?;
     let failed = |problem| format!("nothing was written: the {} is not encoded: {problem}", part.name());
-    let encoder = match context.schemas.encoder(topic, part, format).await {
+    let encoder = match IsolatedEncoder::new(&context.schemas, topic, part, format).await {
         Ok(encoder) => encoder,
         // After an outage, the next query fails at once.
         Err(problem)
@@ -122,7 +125,7 @@ pub(super) async fn encode(
         }
         Err(problem) => return Err(Error::invalid(failed(problem))),
     };
-    encoder.encode(text.as_bytes()).map(Some).map_err(|problem| Error::invalid(failed(problem)))
+    encoder.encode(text, original).await.map(Some).map_err(|problem| Error::invalid(failed(problem)))
 }
 
 /// Fails unless the visitor may write to the topic (KIP-430).

@@ -6,7 +6,7 @@ use quorate_protocol::{
     builder::NewRecord,
     records::{Record, RecordHeader},
 };
-use quorate_schemas::{Field, Format, Part, SchemaId};
+use quorate_schemas::{FieldView, Format, Part, View};
 
 use super::{
     content, draft, formats,
@@ -56,23 +56,18 @@ impl Editable {
     }
 
     /// `None` if the field is not decoded, or cannot be encoded in the same way.
-    fn of_decoded(field: &Field<'_>, part: Part, read_as: &Format) -> Option<Self> {
-        let text = content::decoded_text(field)?;
-        let format = match (field.schema_id(), read_as) {
+    fn of_decoded(field: &FieldView, read_as: &Format) -> Option<Self> {
+        let format = match (&field.schema_id, read_as) {
             (_, format) if format.file().is_some() => format.clone(),
-            // An id in a header would remain there.
-            (Some(SchemaId::Number(id)), _) if field.bytes()?.get(1..5) == Some(&id.to_be_bytes()) => {
-                let message = field.message().map(|name| format!("#{name}")).unwrap_or_default();
+            // The equivalent command could not write an id into a header.
+            (Some(id), _) if field.prefix_bytes > 0 => {
+                let message = field.message.as_ref().map(|name| format!("#{name}")).unwrap_or_default();
                 format!("id:{id}{message}").parse().ok()?
             }
             (_, Format::Auto | Format::Schema { .. }) => return None,
             (_, format) => format.clone(),
         };
-        let indented = field
-            .datum()
-            .filter(|_| field.is_json() && part == Part::Value)
-            .map(|datum| format!("{datum:#}"));
-        Some(Self { text: indented.unwrap_or_else(|| text.into_owned()), format })
+        Some(Self { text: field.text.clone()?.0, format })
     }
 }
 
@@ -83,6 +78,8 @@ struct Original {
     fields: Params,
     /// With their lines in the form.
     headers: Vec<(String, Header)>,
+    /// The bytes before the payload, for a key and a value that are edited as decoded.
+    prefixes: [Option<usize>; 2],
     /// The reason why a field is shown as hex.
     problem: Option<String>,
 }
@@ -102,20 +99,22 @@ impl Original {
         if record.headers.len() > draft::HEADERS_MAX || found.copy.bytes() > TEXT_BYTES_MAX {
             return Err(too_large());
         }
-        let formats = address.formats.clone();
-        let decoded = found.decoded(&mut decoder, move |record| {
-            let problem = record.value.problem().or(record.key.problem()).map(str::to_owned);
-            let key = Editable::of_decoded(&record.key, Part::Key, &formats.key);
-            (key, Editable::of_decoded(&record.value, Part::Value, &formats.value), problem)
-        });
-        let (key, value, problem) =
-            decoded.await.map_or_else(|problem| (None, None, Some(problem)), Option::unwrap_or_default);
+        // A text that is cut is too large.
+        let mut view = View::up_to(TEXT_BYTES_MAX + size_of::<char>());
+        view.indents_value = true;
+        let decoded = found.decoded(&mut decoder, &view).await;
+        let (late, decoded) = (decoded.as_ref().err().cloned(), decoded.ok().flatten().unwrap_or_default());
+        let problem = late.or(decoded.value.problem.clone()).or(decoded.key.problem.clone());
+        let key = Editable::of_decoded(&decoded.key, &address.formats.key);
+        let value = Editable::of_decoded(&decoded.value, &address.formats.value);
+        let prefixes = [(&key, &decoded.key), (&value, &decoded.value)]
+            .map(|(shown, field)| shown.as_ref().map(|_| field.prefix_bytes));
         let headers = Vec::from_iter(record.headers.map(header_line));
         let fields = unchanged_fields(&record, key, value, &headers);
         if fields.pairs().map(|(_, text)| text.len()).sum::<usize>() > TEXT_BYTES_MAX {
             return Err(too_large());
         }
-        Ok(Self { found, fields, headers, problem })
+        Ok(Self { found, fields, headers, prefixes, problem })
     }
 
     /// The bytes of the submitted key or value, and its format.
@@ -136,10 +135,15 @@ impl Original {
             }
             (format, _) => format?,
         };
+        let [of_key, of_value] = self.prefixes;
+        let (bytes, prefix) = if part == Part::Key { (record.key, of_key) } else { (record.value, of_value) };
         if is_own_format && draft::text(params, part) == draft::text(&self.fields, part) {
-            return Ok((if part == Part::Key { record.key } else { record.value }.map(Vec::from), format));
+            return Ok((bytes.map(Vec::from), format));
         }
-        Ok((draft::encode(context, topic, part, &format).await?, format))
+        Ok((
+            draft::encode(context, topic, part, &format, bytes.zip(prefix).filter(|_| is_own_format)).await?,
+            format,
+        ))
     }
 }
 

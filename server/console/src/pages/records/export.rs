@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
-use quorate_client::records::Outcome;
+use quorate_client::records::{OpenTransactions, Outcome};
 use quorate_protocol::batch::Batch;
-use quorate_schemas::DecodedRecord;
+use quorate_schemas::{RecordView, Verdict};
 
 use super::{
     cursor::Cursor,
@@ -38,9 +38,13 @@ struct Export<'a> {
 
 async fn write(context: &mut Context, download: &mut Download) -> Result<(), Error> {
     let mut query = Query::parse(&context.params, context.clock.wall_ms())?;
-    let selector = query.selector(context)?;
+    let mut selector = query.selector(&context.schemas).await?;
+    selector.view.is_line = true;
     let mut source = Source::open(context, &mut query).await?;
+    let mut open = OpenTransactions::default();
+    open.add(&mut context.cluster, &mut source.reader, &source.online).await?;
     let ranges = ranges(context, &query, &mut source).await?;
+    open.add(&mut context.cluster, &mut source.reader, &source.online).await?;
     let skips_unchecked = context.params.has("skip");
     let mut export = Export { selector, download, skips_unchecked, fetched_bytes: 0, written_bytes: 0 };
     for (partition, mut unread) in ranges {
@@ -50,7 +54,11 @@ async fn write(context: &mut Context, download: &mut Download) -> Result<(), Err
             let start = unread.start;
             let fetched = source.reader.read(&mut context.cluster, partition, start, FETCH_BYTES_MAX).await?;
             export
-                .write_batches(partition, &fetched.ok_or_else(|| deleted(partition))?.to_vec(), &mut unread)
+                .write_batches(
+                    partition,
+                    &open.batches(partition, &fetched.ok_or_else(|| deleted(partition))?),
+                    &mut unread,
+                )
                 .await?;
             export.download.flush_if_due().await;
             if unread.start > start {
@@ -137,9 +145,10 @@ impl Export<'_> {
         batch: &Batch<'_>,
         mut unread: Range<i64>,
     ) -> Result<(), Error> {
-        let place = |offset: i64| format!("offset {offset} of partition {partition}");
-        let unreadable =
-            |reason| format!("the batch at {} cannot be read: {reason}", place(batch.header().base_offset.0));
+        let offset = batch.header().base_offset.0;
+        let unreadable = |reason| {
+            format!("the batch at offset {offset} of partition {partition} cannot be read: {reason}")
+        };
         let payload = self.selector.batches.payload(batch).await.map_err(unreadable)?;
         loop {
             let found = self.selector.candidates(
@@ -149,30 +158,39 @@ impl Export<'_> {
                 CANDIDATES_MAX,
             );
             let candidates = found.await.map_err(unreadable)?;
-            for candidate in &candidates {
-                unread.start = candidate.stored.offset + 1;
-                match self
-                    .selector
-                    .select(partition, candidate, |record: &DecodedRecord<'_>| record.json_line())
-                    .await
-                {
-                    Ok(Some(line)) => {
-                        self.written_bytes += line.len() + 1;
-                        self.check_limit()?;
-                        self.download.write_line(&line).await;
-                    }
-                    Err(reason) if !self.skips_unchecked => {
-                        let place = place(candidate.stored.offset);
-                        return Err(Error::invalid(format!(
-                            "the search cannot check {place}: {reason}; the export has an option to leave out such records"
-                        )));
-                    }
-                    Ok(None) | Err(_) => self.download.flush_if_due().await,
+            let mut rest = candidates.iter();
+            while rest.len() > 0 {
+                let verdicts = self.selector.select(partition, rest.as_slice(), usize::MAX).await;
+                for (verdict, candidate) in verdicts.into_iter().zip(&mut rest) {
+                    unread.start = candidate.stored.offset + 1;
+                    self.write_record(verdict, partition, candidate.stored.offset).await?;
                 }
+                self.download.flush_if_due().await;
             }
             if candidates.len() < CANDIDATES_MAX {
                 return Ok(());
             }
+        }
+    }
+
+    async fn write_record(
+        &mut self,
+        verdict: Verdict<Box<RecordView>>,
+        partition: i32,
+        offset: i64,
+    ) -> Result<(), Error> {
+        match verdict {
+            Verdict::Match(view) => {
+                self.written_bytes += view.line.len() + 1;
+                self.check_limit()?;
+                self.download.write_line(&view.line).await;
+                Ok(())
+            }
+            Verdict::Unreadable(reason) if !self.skips_unchecked => Err(Error::invalid(format!(
+                "the search cannot check offset {offset} of partition {partition}: {reason}; the export has an option to leave \
+                 out such records"
+            ))),
+            _ => Ok(()),
         }
     }
 
@@ -189,8 +207,6 @@ impl Export<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use quorate_consensus::{
         ids::{LeaderEpoch, Offset},
         runtime::Clock,
@@ -198,11 +214,7 @@ mod tests {
     use quorate_protocol::{batch::Batches, builder::BatchBuilder, compression::Codec};
     use quorate_schemas::Schemas;
 
-    use super::{
-        super::{fields::FieldDecoder, filter::Filter, formats::Formats},
-        Outcome::*,
-        *,
-    };
+    use super::{Outcome::*, *};
     use crate::download::Chunk;
 
     /// Exports a compressed record of 10 kB for each outcome, after the given numbers of fetched and written bytes. Returns
@@ -218,9 +230,9 @@ mod tests {
             batch.simple(0, None, Some(&[b'x'; 10_000])).build().unwrap()
         }));
         let batches = Vec::from_iter(Batches::of(&log).flatten().zip(outcomes.iter().copied()));
-        let fields = FieldDecoder::new(&Schemas::default(), "t", &Formats::default(), &clock).unwrap();
-        let selector =
-            Selector::new(Arc::new(Filter::parse(&Params::of(&[("text", text)])).unwrap()), fields);
+        let query = Query::parse(&Params::of(&[("topic", "t"), ("text", text)]), 0).unwrap();
+        let mut selector = query.selector(&Schemas::default()).await.unwrap();
+        selector.view.is_line = true;
         let (mut download, mut chunks) = Download::open(clock);
         let write = async {
             let mut export = Export {

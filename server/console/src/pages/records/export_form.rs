@@ -19,7 +19,7 @@ use crate::{
 pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
     let params = &context.params;
     let query = Query::parse(params, context.clock.wall_ms())?;
-    query.selector(context)?;
+    query.selector(&context.schemas).await?;
     let listed = params.number("listed")?.map(|count| format!("The listed {}", row::count(count)));
     let mut choices = vec![(
         "all",

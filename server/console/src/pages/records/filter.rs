@@ -1,22 +1,20 @@
-//! Selects records by key, header, text and expression. It decodes only the records whose bytes do not decide.
+//! Selects records by their bytes, so that only those have to be decoded whose bytes do not decide.
 
 use quorate_client::records::{Header, parse_header};
 use quorate_protocol::records::Record;
-use quorate_schemas::{DecodedRecord, Field, TextSearch};
+use quorate_schemas::{Conditions, TextSearch};
 
 use crate::params::Params;
 
 /// A record must meet all conditions that are set.
 pub(super) struct Filter {
-    /// The whole key, as stored or as decoded.
-    key: Option<String>,
+    pub(super) conditions: Conditions,
     /// Without a value, any header of that name.
     header: Option<Header>,
     /// A part of the key, of the value or of a header, in any case.
     text: Option<TextSearch>,
     /// The text has characters that some writers of JSON escape.
     may_be_escaped: bool,
-    expression: Option<quorate_schemas::Filter>,
 }
 
 /// The relation between the bytes of a record and its decoded text.
@@ -30,23 +28,23 @@ pub(super) enum Encoding {
 }
 
 impl Filter {
-    /// Fails for an invalid expression.
-    pub(super) fn parse(params: &Params) -> Result<Self, String> {
+    pub(super) fn new(params: &Params) -> Self {
         let is_never_escaped = |c: char| c.is_ascii_alphanumeric() || " _-.,:@".contains(c);
-        let expression = Some(params.text("filter").trim()).filter(|text| !text.is_empty());
-        Ok(Self {
-            key: params.get("key").map(str::to_owned),
+        let mut conditions = Conditions::default();
+        [conditions.key, conditions.text] = ["key", "text"].map(|name| params.get(name).map(str::to_owned));
+        conditions.expression = Some(params.text("filter").trim().to_owned()).filter(|text| !text.is_empty());
+        Self {
+            conditions,
             header: params
                 .get("header")
                 .map(|text| parse_header(text).unwrap_or_else(|| (text.into(), None))),
             text: params.get("text").map(TextSearch::new),
             may_be_escaped: !params.text("text").chars().all(is_never_escaped),
-            expression: expression.map(quorate_schemas::Filter::parse).transpose()?,
-        })
+        }
     }
 
     pub(super) fn is_set(&self) -> bool {
-        self.key.is_some() || self.header.is_some() || self.text.is_some() || self.expression.is_some()
+        self.header.is_some() || self.conditions != Conditions::default()
     }
 
     /// Returns false if none of the encoded records has the header, which takes far less time than parsing them.
@@ -56,7 +54,7 @@ impl Filter {
 
     /// Returns false if none of the encoded records has the key and the text in its bytes.
     pub(super) fn may_match_literally(&self, payload: &[u8]) -> bool {
-        self.key.as_ref().is_none_or(|key| contains(payload, key.as_bytes()))
+        self.conditions.key.as_ref().is_none_or(|key| contains(payload, key.as_bytes()))
             && self.text.as_ref().is_none_or(|text| text.is_in(payload) || self.has_escape(payload))
     }
 
@@ -69,9 +67,9 @@ impl Filter {
         if encoding == Encoding::LiteralMismatch || !self.header.as_ref().is_none_or(has_header) {
             return Some(false);
         }
-        let has_key = self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()));
+        let has_key = self.conditions.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()));
         if encoding == Encoding::Decoded {
-            return (has_key && self.text.is_none() && self.expression.is_none()).then_some(true);
+            return (has_key && self.text.is_none() && self.conditions.expression.is_none()).then_some(true);
         }
         if !has_key {
             return Some(false);
@@ -83,28 +81,7 @@ impl Filter {
         if !has_text && !fields().any(|bytes| self.has_escape(bytes)) {
             return Some(false);
         }
-        (has_text && self.expression.is_none()).then_some(true)
-    }
-
-    /// For a record that [`Filter::matches_bytes`] has left open. The error is the reason why it cannot be checked.
-    pub(super) fn matches_decoded(&self, record: &DecodedRecord<'_>) -> Result<bool, String> {
-        let problem = |field: &Field<'_>| field.problem().map(str::to_owned);
-        let mut unchecked = None;
-        if let Some(key) = &self.key
-            && record.key.bytes() != Some(key.as_bytes())
-            && record.key.text().is_none_or(|text| text != key.as_str())
-        {
-            let Some(problem) = problem(&record.key) else { return Ok(false) };
-            unchecked = Some(problem);
-        }
-        if self.text.as_ref().is_some_and(|text| !text.matches(record)) {
-            let Some(problem) = problem(&record.value).or_else(|| problem(&record.key)) else {
-                return Ok(false);
-            };
-            unchecked = Some(problem);
-        }
-        let is_match = self.expression.as_ref().map_or(Ok(true), |expression| expression.matches(record))?;
-        unchecked.filter(|_| is_match).map_or(Ok(is_match), Err)
+        (has_text && self.conditions.expression.is_none()).then_some(true)
     }
 
     fn has_escape(&self, bytes: &[u8]) -> bool {
@@ -135,7 +112,7 @@ mod tests {
         let batch = BatchBuilder::new(Codec::None.into()).record(&record).build_uncompressed();
         let payload = &batch[HEADER_BYTES..];
         let record = Records::of(payload, 1).next().unwrap().unwrap();
-        let filter = |query: &str| Filter::parse(&Params::parse(query.as_bytes()).unwrap()).unwrap();
+        let filter = |query: &str| Filter::new(&Params::parse(query.as_bytes()).unwrap());
         for query in "key= key=k-10 header=via header=via=b=c header=empty= text=zÜR text=-1 text=MPT text=b="
             .split(' ')
         {

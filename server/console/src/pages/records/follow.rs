@@ -59,7 +59,7 @@ pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(),
     let tails = TAILS.with(Rc::clone);
     let share = || WORK_PER_SECOND / (Rc::strong_count(&tails) - 1);
     let mut query = Query::parse(&context.params, context.clock.wall_ms())?;
-    let (mut selector, mut problems) = (query.selector(context)?, Problems::default());
+    let (mut selector, mut problems) = (query.selector(&context.schemas).await?, Problems::default());
     let mut skipped: i64 = context.params.number("skipped")?.unwrap_or(0);
     for round in 0.. {
         let mut source = Source::open(context, &mut query).await?;

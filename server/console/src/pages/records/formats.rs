@@ -4,7 +4,7 @@
 //! uses only the schemas that a topic's records refer to, and the subjects of that topic.
 
 use maud::{Markup, Render as _};
-use quorate_schemas::{Format, Part, RecordDecoder, SchemaSource, Schemas};
+use quorate_schemas::{Conditions, Format, IsolatedDecoder, Part, SchemaSource, Schemas};
 
 use crate::{
     command::Command,
@@ -44,8 +44,13 @@ impl Formats {
         })
     }
 
-    pub(super) fn decoder(&self, schemas: &Schemas, topic: &str) -> Result<RecordDecoder, String> {
-        schemas.decoder(topic, &self.key, &self.value)
+    pub(super) fn decoder(
+        &self,
+        schemas: &Schemas,
+        topic: &str,
+        conditions: Conditions,
+    ) -> Result<IsolatedDecoder, Error> {
+        IsolatedDecoder::new(schemas, topic, [&self.key, &self.value], conditions).map_err(Error::invalid)
     }
 
     /// A URL that keeps the formats.
@@ -73,8 +78,8 @@ pub(super) fn name(format: &Format) -> String {
 pub(super) fn parse(part: Part, text: &str) -> Result<Format, Error> {
     let invalid = |problem: String| Error::invalid(format!("invalid {} format: {problem}", part.name()));
     match if text.is_empty() { Format::Auto } else { text.parse().map_err(invalid)? } {
-        format @ Format::Schema { source: SchemaSource::Registry | SchemaSource::File(_), .. } => Ok(format),
-        Format::Schema { .. } => {
+        format @ Format::Schema { source: SchemaSource::Registry, .. } => Ok(format),
+        format if format.needs_registry() => {
             Err(invalid("the console uses only the schemas of a topic's own records and subjects".to_owned()))
         }
         format => Ok(format),
@@ -97,12 +102,19 @@ pub(super) fn menu(
     first: &[(&str, &str)],
     schemas: &Schemas,
 ) -> Markup {
-    let files = Vec::from_iter(schemas.file_formats().iter().map(Format::to_string));
+    let current = params.text(name);
+    let mut files = Vec::from_iter(schemas.file_formats().iter().map(Format::to_string));
+    // Only Avro may fit both with and without a schema id.
+    if [KEY_FORMAT, VALUE_FORMAT].contains(&name)
+        && !current.contains(".proto")
+        && files.iter().any(|file| file == current)
+    {
+        files.extend(["plain", "framed"].map(|framing| format!("{framing}:{current}")));
+    }
     let plain = PLAIN.into_iter().filter(|(_, label)| first.iter().all(|(_, other)| other != label));
     let mut options = Vec::from_iter(first.iter().copied().chain(plain));
     options.extend(files.iter().map(|file| (file.as_str(), file.as_str())));
     // A link may have a format that the menu lacks.
-    let current = params.text(name);
     if options.iter().all(|(value, _)| *value != current) {
         options.push((current, current));
     }
@@ -118,7 +130,10 @@ mod tests {
         let decoder = |format| {
             let formats =
                 Formats::parse(&Params::of(&[(VALUE_FORMAT, format)])).map_err(|error| error.message)?;
-            formats.decoder(&Schemas::default(), "t").map(drop)
+            formats
+                .decoder(&Schemas::default(), "t", Conditions::default())
+                .map(drop)
+                .map_err(|error| error.message)
         };
         for (format, _) in PLAIN {
             assert_eq!(decoder(format), Ok(()));

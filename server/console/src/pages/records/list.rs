@@ -3,7 +3,6 @@
 use maud::{Markup, html};
 
 use super::{
-    filter::Filter,
     formats,
     query::{BUDGET_MIB_MAX, PARTITIONS_MAX, Query, Start, url},
     source::Source,
@@ -27,22 +26,21 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
     let page = topic_heading::page(name, Tab::Records).asset("records.css");
     let query = Query::parse(params, context.clock.wall_ms()).and_then(|query| {
         topic.select(Some(*query.chosen.start()))?;
-        query.selector(context)?;
-        Ok(query)
+        Ok((query.formats.decoder(&context.schemas, name, query.filter.conditions.clone())?, query))
     });
-    Ok(match query {
-        Ok(query) => page
-            .asset("records.js")
-            .fixed(form(context, last, None))
-            .fixed(further_partitions(params, &query, last))
-            .fixed(list(params, &query)),
-        Err(error) => match Filter::parse(params) {
-            Err(problem) => page.fixed(form(context, last, Some(&problem))),
-            Ok(_) => page
+    let (decoder, query) = match query {
+        Ok(valid) => valid,
+        Err(error) => {
+            return Ok(page
                 .fixed(form(context, last, None))
-                .fixed(ui::notice(Tone::Danger, ui::message(&error.message))),
-        },
-    })
+                .fixed(ui::notice(Tone::Danger, ui::message(&error.message))));
+        }
+    };
+    if let Err(problem) = decoder.check_conditions().await {
+        return Ok(page.fixed(form(context, last, Some(&problem))));
+    }
+    let page = page.asset("records.js").fixed(form(context, last, None));
+    Ok(page.fixed(further_partitions(params, &query, last)).fixed(list(params, &query)))
 }
 
 pub(super) fn outages(source: &Source) -> Markup {
@@ -71,6 +69,7 @@ fn form(context: &Context, last_partition: i32, filter_error: Option<&str>) -> M
         (Field::select("budget", "Read up to", params.text("budget"), &budgets))
         div.break {}
         (formats::fields(params, &context.schemas))
+        (text("columns", "Columns").placeholder("value.id, headers.via"))
         (filter_field(params.text("filter"), filter_error))
     };
     ui::filters("/records", "Search", fields)
@@ -124,7 +123,11 @@ fn list(params: &Params, query: &Query) -> Markup {
             div #notices.stack {}
             div.record-list {
                 header aria-hidden="true" {
-                    span.numeric { "Partition" } span.numeric { "Offset" } span { "Time" } span { "Key" } span { "Value" }
+                    span.numeric { "Partition" } span.numeric { "Offset" } span { "Time" } span { "Key" }
+                    span.cells {
+                        @if query.columns.is_empty() { "Value" }
+                        @for path in &query.columns { span { (ui::text(path)) } }
+                    }
                 }
                 div #rows {}
             }

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use quorate_client::records::{Outcome, StoredRecord, TopicReader};
+use quorate_consensus::runtime::Clock;
 use quorate_protocol::batch::BatchHeader;
-use quorate_schemas::DecodedRecord;
+use quorate_schemas::{Conditions, IsolatedDecoder, RecordView, Verdict, View};
 
 use super::{
     copy::RecordCopy,
     decode::{self, Decoder},
-    fields::FieldDecoder,
     formats::Formats,
     row,
     scan::FETCH_BYTES_MAX,
@@ -17,7 +17,7 @@ use super::{
 use crate::{command::Command, context::Context, error::Error, params::Params, ui};
 
 /// The request has one of the few permits for pages.
-pub(super) const REGISTRY_TIMEOUT: Duration = Duration::from_secs(2);
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The place of a record, and the formats in which it is read.
 pub(super) struct Address {
@@ -62,9 +62,8 @@ impl Address {
         format!("Partition {}, offset {}", self.partition, self.offset)
     }
 
-    pub(super) fn decoder(&self, context: &Context) -> Result<FieldDecoder, Error> {
-        FieldDecoder::new(&context.schemas, &self.topic, &self.formats, &context.clock)
-            .map_err(Error::invalid)
+    pub(super) fn decoder(&self, context: &Context) -> Result<IsolatedDecoder, Error> {
+        self.formats.decoder(&context.schemas, &self.topic, Conditions::default())
     }
 
     pub(super) async fn read(
@@ -106,23 +105,25 @@ impl Address {
 
 impl Found {
     /// Returns `view` of the decoded record; `None` if there is nothing to decode.
-    pub(super) async fn decoded<T: Send + 'static>(
+    pub(super) async fn decoded(
         &self,
-        fields: &mut FieldDecoder,
-        view: impl FnOnce(&DecodedRecord<'_>) -> T + Send + 'static,
-    ) -> Result<Option<T>, String> {
-        let (partition, stored) = (self.copy.partition, self.copy.stored());
-        if fields.decoder.is_plain(&stored.record) {
+        fields: &mut IsolatedDecoder,
+        view: &View,
+    ) -> Result<Option<Box<RecordView>>, String> {
+        let input = decode::input(self.copy.partition, &self.copy.stored());
+        if fields.decoder.is_plain(&input.record) {
             return Ok(None);
         }
-        if !fields.load(partition, &stored, REGISTRY_TIMEOUT).await {
-            return Err(format!(
-                "the schema registry has not responded within {}",
-                ui::duration(REGISTRY_TIMEOUT)
-            ));
-        }
-        fields.inspect(partition, &stored, view).await.map(Some)
+        from_registry(fields.load(&input)).await?;
+        let verdict = fields.decode([(input, true)].into_iter(), view, 1).await.pop();
+        Ok(if let Some(Verdict::Match(view)) = verdict { Some(view) } else { None })
     }
+}
+
+/// Waits for the registry as long as a page can.
+pub(super) async fn from_registry<T>(query: impl Future<Output = T>) -> Result<T, String> {
+    let late = |_| format!("the schema registry has not responded within {}", ui::duration(REGISTRY_TIMEOUT));
+    Clock::system().timeout(REGISTRY_TIMEOUT, query).await.map_err(late)
 }
 
 /// The command that prints the record in `params`.

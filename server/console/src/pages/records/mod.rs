@@ -11,7 +11,6 @@ mod draft;
 mod edit;
 mod export;
 mod export_form;
-mod fields;
 mod filter;
 mod follow;
 mod formats;

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use quorate_metadata::configs::keys;
-use quorate_schemas::{Field, SchemaId};
+use quorate_schemas::FieldView;
 
 use super::{formats::Formats, row};
 use crate::ui::{self, Tone};
@@ -11,21 +11,21 @@ use crate::ui::{self, Tone};
 #[derive(Clone)]
 pub(super) struct Problem {
     pub(super) reason: String,
-    pub(super) schema_id: Option<SchemaId>,
+    pub(super) schema_id: Option<String>,
 }
 
 impl Problem {
-    pub(super) fn of(field: &Field<'_>) -> Option<Self> {
-        field.problem().map(|reason| Self { reason: reason.to_owned(), schema_id: field.schema_id() })
+    pub(super) fn of(field: &FieldView) -> Option<Self> {
+        field.problem.clone().map(|reason| Self { reason, schema_id: field.schema_id.clone() })
     }
 
     /// `subject` is the beginning of a sentence. A missing registry is no fault of the record.
     pub(super) fn notice(&self, subject: Markup, has_registry: bool) -> Markup {
-        match self.schema_id.filter(|_| !has_registry) {
+        match self.schema_id.as_ref().filter(|_| !has_registry) {
             Some(id) => ui::notice(
                 Tone::Info,
                 html! {
-                    (subject) " has schema id " (id.to_string()) ". To decode it, set "
+                    (subject) " has schema id " (id) ". To decode it, set "
                     code { (keys::QUORATE_CONSOLE_SCHEMA_REGISTRY_URL.name) } " on this node."
                 },
             ),
@@ -43,6 +43,7 @@ type Place = (i32, i64);
 pub(super) struct Problems {
     /// Of the first listed record that has one.
     pub(super) undecoded: Option<(Place, Problem)>,
+    pub(super) absent_fields: Option<String>,
     pub(super) unchecked: i64,
     first_unchecked: Option<(Place, String)>,
 }
@@ -55,6 +56,7 @@ impl Problems {
 
     /// Adds those of a later search, whose examples replace the earlier ones.
     pub(super) fn add(&mut self, later: Self) {
+        self.absent_fields = later.absent_fields;
         self.unchecked += later.unchecked;
         self.undecoded = later.undecoded.or(self.undecoded.take());
         self.first_unchecked = later.first_unchecked.or(self.first_unchecked.take());
@@ -67,6 +69,9 @@ impl Problems {
         html! {
             @if let Some((place, problem)) = &self.undecoded {
                 (problem.notice(html! { "The record at " (link(*place)) }, has_registry))
+            }
+            @if let Some(warning) = &self.absent_fields {
+                (ui::notice(Tone::Info, html! { "Check the filter: " (ui::message(warning)) }))
             }
             @if let Some((place, reason)) = &self.first_unchecked {
                 (ui::notice(Tone::Warning, html! {

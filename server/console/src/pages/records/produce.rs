@@ -2,9 +2,13 @@
 
 use maud::{Markup, html};
 use quorate_protocol::builder::NewRecord;
-use quorate_schemas::Part;
+use quorate_schemas::{Format, IsolatedEncoder, Part};
 
-use super::{draft, formats, lookup::REGISTRY_TIMEOUT};
+use super::{
+    content::{BLOCK_BYTES_MAX, Excerpt},
+    draft, formats,
+    lookup::from_registry,
+};
 use crate::{
     action::{Action, Done},
     command::Command,
@@ -23,17 +27,23 @@ pub(super) const ACTION: Action = Action {
 
 async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
     let topic = context.params.required("topic")?.to_owned();
-    let mut notice = Markup::default();
-    if context.schemas.has_registry()
-        && form.error.is_none()
-        && draft::check_write(context, &topic).await.is_ok()
-    {
-        notice = select_subjects(context, &topic).await;
+    let (mut notice, mut schemas) = (Markup::default(), Vec::new());
+    let has_format = [Part::Key, Part::Value]
+        .into_iter()
+        .any(|part| context.params.get(draft::format_field(part)).is_some());
+    if (has_format || context.schemas.has_registry()) && draft::check_write(context, &topic).await.is_ok() {
+        if form.error.is_none() {
+            notice = select_subjects(context, &topic).await;
+        }
+        for part in [Part::Key, Part::Value].into_iter().filter(|_| notice.0.is_empty()) {
+            schemas.extend(schema(context, &topic, part).await);
+        }
         form.command = command(&context.params, context.command());
     }
     let list = ui::url("/records", &[("topic", &topic)]);
     let fields = html! {
         (notice)
+        @for schema in schemas { (schema) }
         (draft::fields(context, ["", ""]))
         div.fields {
             (Field::number("partition", "Partition", context.params.text("partition"))
@@ -44,14 +54,34 @@ async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
     Ok(page.fixed(ui::form(&form, "Produce", &list, fields)))
 }
 
+/// Shows the schema of the selected format. Its template becomes the value of a new form.
+async fn schema(context: &mut Context, topic: &str, part: Part) -> Option<Markup> {
+    let format = formats::parse(part, &draft::format_name(&context.params, part)).ok()?;
+    let format = Some(format).filter(|format| matches!(format, Format::Schema { .. }))?;
+    let encoder =
+        from_registry(IsolatedEncoder::new(&context.schemas, topic, part, &format)).await.flatten().ok()?;
+    let (text, template) = encoder.describe().await.ok()?;
+    if part == Part::Value && !context.params.has("value") && template.len() <= BLOCK_BYTES_MAX {
+        context.params.merge(Params::of(&[("value", &template)]));
+    }
+    let [text, template] = [text, template].map(|text| Excerpt::long(text.as_bytes()));
+    Some(html! {
+        details.schema-text {
+            summary { "Schema of the " (part.name()) }
+            (ui::columns(html! {
+                (ui::card("Schema", text.block(text.best_format())))
+                (ui::card("Template", template.block(template.best_format())))
+            }))
+        }
+    })
+}
+
 /// Selects the subjects that the topic has. If that is unknown, the value's is selected: plain text would stop the consumers
 /// of a topic with a schema.
 async fn select_subjects(context: &mut Context, topic: &str) -> Markup {
     let has = |part| context.schemas.has_subject(topic, part);
     let both = futures_util::future::try_join(has(Part::Key), has(Part::Value));
-    let late =
-        |_| Err(format!("the schema registry has not responded within {}", ui::duration(REGISTRY_TIMEOUT)));
-    let found = context.clock.timeout(REGISTRY_TIMEOUT, both).await.unwrap_or_else(late);
+    let found = from_registry(both).await.flatten();
     let (has_key, has_value) = found.clone().unwrap_or((false, true));
     for (name, has_subject) in
         [(Part::Key, has_key), (Part::Value, has_value)].map(|(part, has)| (draft::format_field(part), has))
@@ -78,8 +108,8 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
     let (key, value) = (format(Part::Key)?, format(Part::Value)?);
     let record = NewRecord {
         headers: draft::headers(params, &[])?,
-        key: draft::encode(context, &topic, Part::Key, &key).await?,
-        value: draft::encode(context, &topic, Part::Value, &value).await?,
+        key: draft::encode(context, &topic, Part::Key, &key, None).await?,
+        value: draft::encode(context, &topic, Part::Value, &value, None).await?,
         timestamp: context.clock.wall_ms(),
     };
     draft::write(context, (&topic, partition), record, &draft::reading(key, value)).await

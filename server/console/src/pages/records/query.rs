@@ -3,22 +3,26 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use quorate_client::offsets::parse_time;
+use quorate_metadata::configs::items;
+use quorate_schemas::{Schemas, View};
 
 use super::{
     cursor::Cursor,
-    fields::FieldDecoder,
     filter::Filter,
     formats::{Formats, KEY_FORMAT, VALUE_FORMAT},
+    row,
     selector::Selector,
 };
-use crate::{context::Context, error::Error, params::Params, ui};
+use crate::{error::Error, params::Params, ui};
 
 /// A list sends a request for each partition, and its URL has an offset for each. Proxies accept URLs of 8 KB.
 pub(super) const PARTITIONS_MAX: i32 = 500;
 /// A few seconds of reading. A search of old records displaces as much of the page cache.
 pub(super) const BUDGET_MIB_MAX: usize = 1024;
+/// More would leave no room for their values.
+const COLUMNS_MAX: usize = 8;
 /// The fields of the form.
-pub(super) const FIELDS: [&str; 11] = [
+pub(super) const FIELDS: [&str; 12] = [
     "topic",
     "from",
     "at",
@@ -30,6 +34,7 @@ pub(super) const FIELDS: [&str; 11] = [
     KEY_FORMAT,
     VALUE_FORMAT,
     "budget",
+    "columns",
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -50,6 +55,8 @@ pub(super) struct Query {
     pub(super) chosen: RangeInclusive<i32>,
     pub(super) filter: Arc<Filter>,
     pub(super) formats: Formats,
+    /// The fields that a row shows instead of the value.
+    pub(super) columns: Vec<String>,
     pub(super) budget_bytes: usize,
     pub(super) cursor: Cursor,
 }
@@ -58,22 +65,30 @@ impl Query {
     pub(super) fn parse(params: &Params, now_ms: i64) -> Result<Self, Error> {
         let chosen = partitions(params.text("partition").trim());
         let cursor = params.get("cursor").map_or(Some(Cursor::default()), Cursor::parse);
+        let columns = Vec::from_iter(items(params.text("columns")).into_iter().map(str::to_owned));
+        if columns.len() > COLUMNS_MAX {
+            return Err(Error::invalid(format!("a list has at most {COLUMNS_MAX} columns")));
+        }
         Ok(Self {
             topic: params.required("topic")?.to_owned(),
             start: start(params.text("from"), params.text("at").trim(), now_ms).map_err(Error::invalid)?,
             chosen: chosen
                 .ok_or_else(|| Error::invalid("invalid partition: use a number, or a range such as 0-9"))?,
-            filter: Arc::new(Filter::parse(params).map_err(Error::invalid)?),
+            filter: Arc::new(Filter::new(params)),
             formats: Formats::parse(params)?,
+            columns,
             budget_bytes: params.number("budget")?.unwrap_or(BUDGET_MIB_MAX).clamp(1, BUDGET_MIB_MAX) << 20,
             cursor: cursor.ok_or_else(|| Error::invalid("the link has an invalid cursor: search again"))?,
         })
     }
 
-    /// Fails for a format whose schema is not configured.
-    pub(super) fn selector(&self, context: &Context) -> Result<Selector, Error> {
-        let fields = FieldDecoder::new(&context.schemas, &self.topic, &self.formats, &context.clock);
-        Ok(Selector::new(self.filter.clone(), fields.map_err(Error::invalid)?))
+    /// Fails for a format whose schema is not configured, and for an invalid expression.
+    pub(super) async fn selector(&self, schemas: &Schemas) -> Result<Selector, Error> {
+        let fields = self.formats.decoder(schemas, &self.topic, self.filter.conditions.clone())?;
+        fields.check_conditions().await.map_err(Error::invalid)?;
+        let mut view = View::up_to(row::VALUE_BYTES_MAX);
+        view.columns.clone_from(&self.columns);
+        Ok(Selector::new(self.filter.clone(), fields, view))
     }
 
     /// The chosen partitions that fit into one list.

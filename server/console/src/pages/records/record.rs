@@ -7,7 +7,7 @@ use quorate_client::{
 };
 use quorate_metadata::internal_topics::is_internal;
 use quorate_protocol::records::{Headers, Record};
-use quorate_schemas::Field;
+use quorate_schemas::{FieldView, RecordView, View};
 
 use super::{
     content::{self, Excerpt, Format},
@@ -29,26 +29,6 @@ const KEY_BYTES_MAX: usize = 4 << 10;
 const FORMATS: [(Format, &str, &str); 3] =
     [(Format::Json, "json", "JSON"), (Format::Text, "text", "Text"), (Format::Hex, "hex", "Hex")];
 
-/// The result of decoding a key or a value. The default is that of plain bytes.
-#[derive(Default)]
-struct Decoded {
-    text: Option<Excerpt>,
-    /// The type of the schema, its id and the message.
-    description: Option<String>,
-    problem: Option<Problem>,
-}
-
-impl Decoded {
-    fn new(field: &Field<'_>, bytes_max: usize) -> Self {
-        let text = content::decoded_text(field).map(|text| Excerpt::new(text.as_bytes(), bytes_max));
-        let kind = content::schema_kind(field).or(text.as_ref().map(|_| field.format()));
-        let id = field.schema_id().map(|id| format!("schema id {id}"));
-        let message = field.message().map(|name| format!("message {name}"));
-        let parts = Vec::from_iter([kind.map(str::to_owned), id, message].into_iter().flatten());
-        Self { text, description: (!parts.is_empty()).then(|| parts.join(", ")), problem: Problem::of(field) }
-    }
-}
-
 pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
     let address = Address::parse(&context.params)?;
     let mut fields = address.decoder(context)?;
@@ -56,13 +36,7 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
     let consume = lookup::consume(&context.params, context.command());
     let body = match address.read(context, &mut reader).await {
         Ok(Lookup::Found(found)) => {
-            let decoded = found.decoded(&mut fields, |record| {
-                [
-                    Decoded::new(&record.key, KEY_BYTES_MAX),
-                    Decoded::new(&record.value, content::BLOCK_BYTES_MAX),
-                ]
-            });
-            let decoded = decoded.await;
+            let decoded = found.decoded(&mut fields, &View::up_to(content::BLOCK_BYTES_MAX)).await;
             let consume =
                 if matches!(decoded, Ok(None)) { consume } else { address.formats.options(consume) };
             html! {
@@ -97,11 +71,17 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
         .fixed(html! { div.record.stack { (body) } }))
 }
 
-fn parts(context: &Context, address: &Address, found: &Found, [key, value]: &[Decoded; 2]) -> Markup {
+fn parts(
+    context: &Context,
+    address: &Address,
+    found: &Found,
+    RecordView { key, value, .. }: &RecordView,
+) -> Markup {
     let record = found.copy.stored().record;
     html! {
         @for (subject, decoded) in [("The key", key), ("The value", value)] {
-            @if let Some(problem) = &decoded.problem { (problem.notice(html! { (subject) }, context.schemas.has_registry())) }
+            @if let Some(problem) = Problem::of(decoded) { (problem.notice(html! { (subject) }, context.schemas.has_registry())) }
+            @if let Some(warning) = &decoded.warning { (ui::notice(Tone::Warning, html! { (subject) " is decoded, but " (ui::message(warning)) })) }
         }
         div.record-parts {
             (value_card(&record, value, &address.url("/record"), context.params.text("format")))
@@ -117,13 +97,13 @@ fn parts(context: &Context, address: &Address, found: &Found, [key, value]: &[De
 }
 
 /// The tabs after the decoded text have the stored bytes.
-fn value_card(record: &Record<'_>, decoded: &Decoded, url: &str, requested: &str) -> Markup {
+fn value_card(record: &Record<'_>, decoded: &FieldView, url: &str, requested: &str) -> Markup {
     let Some(bytes) = record.value.map(Excerpt::long) else {
         return ui::card("Value", ui::muted("Null. In a compacted topic, this record deletes its key."));
     };
     let best = bytes.best_format();
-    let mut views =
-        Vec::from_iter(decoded.text.iter().map(|text| (text, text.best_format(), "decoded", "Decoded")));
+    let text = decoded.text.as_ref().map(|text| Excerpt::decoded(text, content::BLOCK_BYTES_MAX));
+    let mut views = Vec::from_iter(text.iter().map(|text| (text, text.best_format(), "decoded", "Decoded")));
     let offered = FORMATS.into_iter().filter(|(format, ..)| *format != Format::Json || best == Format::Json);
     views.extend(offered.map(|(format, name, label)| (&bytes, format, name, label)));
     let default = views.iter().find(|(_, format, ..)| decoded.text.is_some() || *format == best);
@@ -135,17 +115,27 @@ fn value_card(record: &Record<'_>, decoded: &Decoded, url: &str, requested: &str
     ui::card_with("Value", ui::tabs(&Vec::from_iter(tabs)), block.unwrap_or_default())
 }
 
-fn details(address: &Address, found: &Found, [key, value]: [&Decoded; 2]) -> Markup {
+fn details(address: &Address, found: &Found, [key, value]: [&FieldView; 2]) -> Markup {
     let (stored, batch) = (found.copy.stored(), &found.batch);
     let clock = if batch.attributes.is_log_append_time() { "LogAppendTime" } else { "CreateTime" };
     let codec = format!("{:?}", batch.codec().unwrap_or_default()).to_lowercase();
     let key_bytes = field(stored.record.key, KEY_BYTES_MAX);
     let mut facts = match &key.text {
-        Some(text) => vec![("Key", html! { span.mono { (text) } }), ("Key bytes", key_bytes)],
+        Some(text) => vec![
+            ("Key", html! { span.mono { (Excerpt::decoded(text, KEY_BYTES_MAX)) } }),
+            ("Key bytes", key_bytes),
+        ],
         None => vec![("Key", key_bytes)],
     };
     for (label, decoded) in [("Key format", key), ("Value format", value)] {
-        facts.extend(decoded.description.as_ref().map(|description| (label, ui::text(description))));
+        let kind = decoded
+            .kind
+            .map(|kind| kind.to_string())
+            .or(decoded.text.as_ref().map(|_| decoded.format.clone()));
+        let id = decoded.schema_id.as_ref().map(|id| format!("schema id {id}"));
+        let message = decoded.message.as_ref().map(|name| format!("message {name}"));
+        let parts = Vec::from_iter([kind, id, message].into_iter().flatten());
+        facts.extend((!parts.is_empty()).then(|| (label, ui::text(&parts.join(", ")))));
     }
     facts.extend([
         ("Time", html! { (ui::time(stored.timestamp)) " " (ui::muted(clock)) }),

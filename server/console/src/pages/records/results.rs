@@ -35,7 +35,7 @@ enum State {
 
 pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(), Error> {
     let mut query = Query::parse(&context.params, context.clock.wall_ms())?;
-    let selector = query.selector(context)?;
+    let selector = query.selector(&context.schemas).await?;
     let mut source = Source::open(context, &mut query).await?;
     let scans = scans(context, &query, &mut source).await?;
     let mut search = Search::new(scans, selector, query.budget_bytes);

@@ -3,18 +3,14 @@
 use maud::{Markup, html};
 use quorate_client::records::{Outcome, StoredRecord};
 use quorate_protocol::{batch::BatchHeader, records::Record};
-use quorate_schemas::{DecodedRecord, Field, SchemaId};
+use quorate_schemas::{FieldView, RecordView};
 
-use super::{
-    content::{self, Excerpt},
-    formats::Formats,
-    problems::Problem,
-};
+use super::{content::Excerpt, formats::Formats, problems::Problem};
 use crate::ui::{self, Tone};
 
 const KEY_BYTES_MAX: usize = 64;
-/// A line of a wide screen.
-const VALUE_BYTES_MAX: usize = 160;
+/// Two lines of a wide screen.
+pub(super) const VALUE_BYTES_MAX: usize = 256;
 
 pub(super) struct Row {
     pub(super) partition: i32,
@@ -25,7 +21,7 @@ pub(super) struct Row {
 
 enum Content {
     Record {
-        cells: Cells,
+        cells: Box<Cells>,
         headers: usize,
         outcome: Outcome,
     },
@@ -34,49 +30,84 @@ enum Content {
 }
 
 /// The key and the value of a row.
-pub(super) struct Cells {
+struct Cells {
     key: Option<Excerpt>,
     value: Option<Excerpt>,
+    columns: Vec<Option<Excerpt>>,
     /// The type and the id of the value's schema.
     schema: Option<String>,
     problem: Option<Problem>,
+    warning: Option<String>,
 }
 
 impl Cells {
-    pub(super) fn of_bytes(record: &Record<'_>) -> Self {
-        let key = record.key.map(|key| Excerpt::new(key, KEY_BYTES_MAX));
-        let value = record.value.map(|value| Excerpt::new(value, VALUE_BYTES_MAX));
-        Self { key, value, schema: None, problem: None }
+    fn new(record: &Record<'_>, RecordView { key, value, columns, .. }: &RecordView) -> Self {
+        let excerpt = |field: &FieldView, bytes: Option<&[u8]>, bytes_max| match &field.text {
+            Some(text) => Some(Excerpt::decoded(text, bytes_max)),
+            None => bytes.map(|bytes| Excerpt::new(bytes, bytes_max)),
+        };
+        let kind = value.kind.map_or_else(|| "schema".to_owned(), |kind| kind.to_string());
+        Self {
+            key: excerpt(key, record.key, KEY_BYTES_MAX),
+            value: excerpt(value, record.value, VALUE_BYTES_MAX),
+            columns: columns
+                .iter()
+                .map(|text| Some(Excerpt::decoded(text.as_ref()?, VALUE_BYTES_MAX)))
+                .collect(),
+            // A GUID would leave no room for the value.
+            schema: value
+                .schema_id
+                .as_ref()
+                .map(|id| if id.contains('-') { kind } else { format!("{kind} #{id}") }),
+            problem: Problem::of(value).or_else(|| Problem::of(key)),
+            warning: value.warning.clone().or_else(|| key.warning.clone()),
+        }
     }
 
-    pub(super) fn of_decoded(record: &DecodedRecord<'_>) -> Self {
-        let excerpt = |field: &Field<'_>, bytes_max| match content::decoded_text(field) {
-            Some(text) => Some(Excerpt::new(text.as_bytes(), bytes_max)),
-            None => field.bytes().map(|bytes| Excerpt::new(bytes, bytes_max)),
-        };
-        let DecodedRecord { key, value, .. } = record;
-        let kind = content::schema_kind(value).unwrap_or("schema");
-        Self {
-            key: excerpt(key, KEY_BYTES_MAX),
-            value: excerpt(value, VALUE_BYTES_MAX),
-            // A GUID would leave no room for the value.
-            schema: value.schema_id().map(|id| match id {
-                SchemaId::Number(id) => format!("{kind} #{id}"),
-                _ => kind.to_owned(),
-            }),
-            problem: Problem::of(value).or_else(|| Problem::of(key)),
+    fn render(&self, headers: usize, outcome: Outcome) -> Markup {
+        let Self { key, value, columns, schema, problem, warning } = self;
+        let reasons = [
+            (problem.as_ref().map(|problem| &problem.reason), "not decoded"),
+            (warning.as_ref(), "breaks its schema"),
+        ];
+        html! {
+            span.key { @if let Some(key) = key { (key) } }
+            span.value {
+                (marks(value.is_none(), outcome))
+                @for (reason, label) in reasons {
+                    @if let Some(reason) = reason { span title=(ui::plain(reason)) { (ui::badge(Tone::Warning, label)) } }
+                }
+                @if columns.is_empty() {
+                    @if let Some(value) = value { (value) }
+                } @else {
+                    span.cells { @for cell in columns { span { @if let Some(cell) = cell { (cell) } @else { (ui::absent()) } } } }
+                }
+            }
+            span.about {
+                @if let Some(schema) = schema { span.schema { (schema) } }
+                @if headers > 0 { span.headers { (ui::number(headers)) " header" @if headers > 1 { "s" } } }
+            }
         }
     }
 }
 
 impl Row {
-    pub(super) fn new(partition: i32, stored: &StoredRecord<'_>, cells: Cells, outcome: Outcome) -> Self {
+    pub(super) fn new(
+        partition: i32,
+        stored: &StoredRecord<'_>,
+        view: &RecordView,
+        outcome: Outcome,
+    ) -> Self {
         let StoredRecord { offset, timestamp, record } = *stored;
         Self {
             partition,
             offset,
             timestamp,
-            content: Content::Record { cells, headers: record.headers.len(), outcome },
+            content: Content::Record {
+                cells: Cells::new(&record, view).into(),
+                headers: record.headers.len(),
+                outcome,
+            },
         }
     }
 
@@ -101,18 +132,7 @@ impl Row {
                     span.offset.numeric { (self.offset) }
                     span.time { (ui::time(self.timestamp)) }
                     @match &self.content {
-                        Content::Record { cells: Cells { key, value, schema, problem }, headers, outcome } => {
-                            span.key { @if let Some(key) = key { (key) } }
-                            span.value {
-                                (marks(value.is_none(), *outcome))
-                                @if let Some(problem) = problem {
-                                    span title=(ui::plain(&problem.reason)) { (ui::badge(Tone::Warning, "not decoded")) }
-                                }
-                                @if let Some(value) = value { (value) }
-                                @if let Some(schema) = schema { span.schema { (schema) } }
-                                @if *headers > 0 { span.headers { (ui::number(*headers)) " header" @if *headers > 1 { "s" } } }
-                            }
-                        }
+                        Content::Record { cells, headers, outcome } => (cells.render(*headers, *outcome)),
                         Content::Unreadable(text) => {
                             span.key {}
                             span.value { (ui::badge(Tone::Warning, "not read")) (ui::text(text)) }

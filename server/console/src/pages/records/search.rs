@@ -5,13 +5,16 @@
 
 use std::{mem, ops::Range, time::Duration};
 
-use quorate_client::records::Outcome;
+use quorate_client::records::{Outcome, StoredRecord};
+use quorate_consensus::runtime::Clock;
 use quorate_protocol::batch::Batch;
+use quorate_schemas::{RecordView, Verdict};
 
 use super::{
     copy::RecordCopy,
+    decode::input,
     problems::Problems,
-    row::{Cells, Row},
+    row::Row,
     scan::Scan,
     selector::{CANDIDATES_MAX, Candidate, Selector},
 };
@@ -63,6 +66,7 @@ impl Search {
 
     pub(super) fn problems(&self) -> Problems {
         let mut problems = self.problems.clone();
+        problems.absent_fields = self.selector.fields.presence.warning();
         problems.undecoded =
             self.rows().find_map(|row| Some(((row.partition, row.offset), row.problem()?.clone())));
         problems
@@ -117,7 +121,7 @@ impl Search {
     /// Loads the schemas at which [`Search::absorb`] has stopped. Returns false if there are none.
     pub(super) async fn await_schemas(&mut self) -> bool {
         let Some(record) = self.awaited.take() else { return false };
-        self.selector.fields.load(record.partition, &record.stored(), REGISTRY_TIMEOUT).await;
+        self.load(record.partition, &record.stored(), REGISTRY_TIMEOUT).await;
         self.has_awaited = true;
         true
     }
@@ -171,11 +175,23 @@ impl Search {
             let found =
                 self.selector.candidates((batch, &payload), scan.unread.clone(), scan.direction, count);
             let candidates = found.await?;
-            for candidate in &candidates {
-                if !self.absorb_candidate(index, candidate, outcome).await {
+            let (partition, mut rest) = (scan.partition, candidates.as_slice());
+            while let Some(first) = rest.first() {
+                if !mem::take(&mut self.has_awaited)
+                    && !self.load(partition, &first.stored, PERMIT_WAIT_MAX).await
+                {
+                    self.awaited = Some(RecordCopy::beginning(partition, &first.stored));
                     return Ok(false);
                 }
-                if !candidate.is_match && (is_late() || self.selector.fields.busy >= self.decoding_max) {
+                // On a full page, most partitions have only one further match that is looked at.
+                let room = PAGE_ROWS + 1 - self.page.len();
+                let (verdicts, decided) = (self.selector.select(partition, rest, room).await, rest);
+                rest = rest.get(verdicts.len()..).unwrap_or_default();
+                let absorb = |(candidate, verdict)| self.absorb_candidate(index, candidate, verdict, outcome);
+                if !decided.iter().zip(verdicts).all(absorb)
+                    || is_late()
+                    || (!first.is_match && self.selector.fields.busy >= self.decoding_max)
+                {
                     return Ok(false);
                 }
             }
@@ -187,24 +203,26 @@ impl Search {
         Ok(true)
     }
 
-    /// Returns false if the record remains unread: it does not fit on the page, or its schemas are awaited.
-    async fn absorb_candidate(&mut self, index: usize, candidate: &Candidate<'_>, outcome: Outcome) -> bool {
+    /// Returns false if the registry takes longer than `timeout` for the schemas of a record.
+    async fn load(&mut self, partition: i32, stored: &StoredRecord<'_>, timeout: Duration) -> bool {
+        Clock::system().timeout(timeout, self.selector.fields.load(&input(partition, stored))).await.is_ok()
+    }
+
+    /// Returns false if the record does not fit on the page, and remains unread.
+    fn absorb_candidate(
+        &mut self,
+        index: usize,
+        Candidate { stored, .. }: &Candidate<'_>,
+        verdict: Verdict<Box<RecordView>>,
+        outcome: Outcome,
+    ) -> bool {
         let Some(partition) = self.scans.get(index).map(|scan| scan.partition) else { return false };
-        let (stored, fields) = (&candidate.stored, &mut self.selector.fields);
-        let selected = if candidate.is_match && fields.decoder.is_plain(&stored.record) {
-            Ok(Some(Cells::of_bytes(&stored.record)))
-        } else if mem::take(&mut self.has_awaited) || fields.load(partition, stored, PERMIT_WAIT_MAX).await {
-            self.selector.select(partition, candidate, Cells::of_decoded).await
-        } else {
-            self.awaited = Some(RecordCopy::beginning(partition, stored));
-            return false;
-        };
-        let cells = selected.unwrap_or_else(|reason| {
-            self.problems.add_unchecked((partition, stored.offset), reason);
-            None
-        });
-        let is_read =
-            cells.is_none_or(|cells| self.offer(index, Row::new(partition, stored, cells, outcome)));
+        let mut is_read = true;
+        match verdict {
+            Verdict::Match(view) => is_read = self.offer(index, Row::new(partition, stored, &view, outcome)),
+            Verdict::Unreadable(reason) => self.problems.add_unchecked((partition, stored.offset), reason),
+            _ => {}
+        }
         if is_read && let Some(scan) = self.scans.get_mut(index) {
             scan.pass(&(stored.offset..stored.offset + 1));
         }

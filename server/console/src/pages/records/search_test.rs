@@ -1,22 +1,12 @@
-use std::{
-    pin::pin,
-    sync::Arc,
-    task::{Context, Waker},
-};
+use std::{future::poll_fn, pin::pin};
 
 use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
-use quorate_consensus::{
-    ids::{LeaderEpoch, Offset},
-    runtime::Clock,
-};
+use quorate_consensus::ids::{LeaderEpoch, Offset};
 use quorate_protocol::{batch::Batches, builder::BatchBuilder, compression::Codec};
 use quorate_schemas::Schemas;
 
 use super::{
-    super::{
-        decode::DECOMPRESSED_BYTES_MAX, fields::FieldDecoder, filter::Filter, formats::Formats,
-        scan::Direction,
-    },
+    super::{decode::DECOMPRESSED_BYTES_MAX, query::Query, scan::Direction},
     *,
 };
 use crate::params::Params;
@@ -74,26 +64,26 @@ fn read_filtered(
     fields: &[(&str, &str)],
     (budget_bytes, decoding_max): (usize, Duration),
 ) -> Pages {
-    // For the records that go to another thread on a busy machine.
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let _entered = runtime.enter();
-    let (filter, mut pages) = (Arc::new(Filter::parse(&Params::of(fields)).unwrap()), Pages::default());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let query = Query::parse(&Params::of(&[fields, &[("topic", "t")]].concat()), 0).unwrap();
+    let (schemas, mut pages) = (Schemas::default(), Pages::default());
     let mut unread: Vec<_> = logs.iter().map(|log| 0..log.end).collect();
     while unread.iter().any(|range| !range.is_empty()) {
         let scans =
             unread.iter().zip(0..).map(|(range, partition)| Scan::new(partition, range.clone(), direction));
-        let fields =
-            FieldDecoder::new(&Schemas::default(), "t", &Formats::default(), &Clock::system()).unwrap();
-        let mut search = Search::new(scans.collect(), Selector::new(filter.clone(), fields), budget_bytes);
+        let mut search =
+            Search::new(scans.collect(), runtime.block_on(query.selector(&schemas)).unwrap(), budget_bytes);
         search.decoding_max = decoding_max;
         while let Some(index) =
             search.next_scan().filter(|_| search.has_budget() && search.selector.fields.busy < decoding_max)
         {
             let batches = logs[index].fetch(&search.scans[index]);
             let mut absorb = pin!(search.absorb(index, batches, &|| false));
-            while absorb.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
-                pages.yields += 1;
-            }
+            runtime.block_on(poll_fn(|context| {
+                let polled = absorb.as_mut().poll(context);
+                pages.yields += usize::from(polled.is_pending());
+                polled
+            }));
             pages.fetches += 1;
             assert!(pages.fetches < 10_000, "the search makes no progress");
         }
@@ -172,14 +162,14 @@ fn a_batch_of_many_records_yields() {
 }
 
 #[test]
-fn an_expression_may_end_a_search_at_any_record_and_its_errors_are_counted() {
+fn an_expression_may_end_a_search_inside_a_batch_and_its_errors_are_counted() {
     let values = Vec::from_iter(
         (0..300).map(|n| if n % 100 == 1 { r#"{"n":"text"}"#.to_owned() } else { format!(r#"{{"n":{n}}}"#) }),
     );
     let mut logs = [Log::default()];
     logs[0].append(Codec::None, &Vec::from_iter(values.iter().map(|value| (0, value.as_bytes()))));
     for direction in [Direction::Forward, Direction::Backward] {
-        for (decoding_max, searches) in [(Duration::MAX, 2..3), (Duration::from_nanos(1), 290..302)] {
+        for (decoding_max, searches) in [(Duration::MAX, 2..3), (Duration::from_nanos(1), 6..302)] {
             let pages = read_filtered(
                 &logs,
                 direction,

@@ -4,11 +4,10 @@ use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 
 use quorate_client::records::StoredRecord;
 use quorate_protocol::batch::Batch;
-use quorate_schemas::DecodedRecord;
+use quorate_schemas::{IsolatedDecoder, RecordView, Verdict, View};
 
 use super::{
-    decode::Decoder,
-    fields::FieldDecoder,
+    decode::{Decoder, input},
     filter::{Encoding, Filter},
     scan::Direction,
 };
@@ -26,18 +25,19 @@ pub(super) struct Candidate<'a> {
 pub(super) struct Selector {
     filter: Arc<Filter>,
     pub(super) batches: Decoder,
-    pub(super) fields: FieldDecoder,
+    pub(super) fields: IsolatedDecoder,
+    pub(super) view: View,
 }
 
 impl Selector {
-    pub(super) fn new(filter: Arc<Filter>, fields: FieldDecoder) -> Self {
-        Self { filter, batches: Decoder::default(), fields }
+    pub(super) fn new(filter: Arc<Filter>, fields: IsolatedDecoder, view: View) -> Self {
+        Self { filter, batches: Decoder::default(), fields, view }
     }
 
     /// Keeps the schemas for another search, and counts its work from zero.
     pub(super) fn restarted(mut self) -> Self {
         self.fields.busy = Duration::ZERO;
-        Self::new(self.filter, self.fields)
+        Self::new(self.filter, self.fields, self.view)
     }
 
     /// The first `count` candidates with these offsets in `direction`.
@@ -47,13 +47,13 @@ impl Selector {
         Range { start, end }: Range<i64>,
         direction: Direction,
         count: usize,
-    ) -> Result<VecDeque<Candidate<'a>>, String> {
+    ) -> Result<Vec<Candidate<'a>>, String> {
         let (filter, decoder, mut found) = (&self.filter, &self.fields.decoder, VecDeque::new());
         let literal =
             if filter.may_match_literally(payload) { Encoding::Literal } else { Encoding::LiteralMismatch };
         let is_all_literal = decoder.is_literal(payload);
         if !filter.may_have_header(payload) || (is_all_literal && literal == Encoding::LiteralMismatch) {
-            return Ok(found);
+            return Ok(Vec::new());
         }
         let mut visit = |stored: StoredRecord<'a>| {
             if stored.offset < start || stored.offset >= end {
@@ -75,21 +75,24 @@ impl Selector {
             true
         };
         self.batches.visit(batch, payload, &mut visit).await?;
-        Ok(found)
+        Ok(found.into())
     }
 
-    /// Returns `view` of a candidate that matches. The error is the reason why the filter cannot check it.
-    pub(super) async fn select<T: Send + 'static>(
+    /// Returns the verdicts on the first candidates: at least one, and up to `matches_max` matches.
+    pub(super) async fn select(
         &mut self,
         partition: i32,
-        candidate: &Candidate<'_>,
-        view: fn(&DecodedRecord<'_>) -> T,
-    ) -> Result<Option<T>, String> {
-        let filter = (!candidate.is_match).then(|| self.filter.clone());
-        let select = move |record: &DecodedRecord<'_>| {
-            let is_match = filter.map_or(Ok(true), |filter| filter.matches_decoded(record))?;
-            Ok(is_match.then(|| view(record)))
-        };
-        self.fields.inspect(partition, &candidate.stored, select).await?
+        candidates: &[Candidate<'_>],
+        matches_max: usize,
+    ) -> Vec<Verdict<Box<RecordView>>> {
+        let shows_bytes = !self.view.is_line && self.view.columns.is_empty();
+        let is_plain =
+            |first: &Candidate<'_>| first.is_match && self.fields.decoder.is_plain(&first.stored.record);
+        if shows_bytes && candidates.first().is_some_and(is_plain) {
+            return vec![Verdict::Match(Box::default())];
+        }
+        let records =
+            candidates.iter().map(|candidate| (input(partition, &candidate.stored), candidate.is_match));
+        self.fields.decode(records, &self.view, matches_max).await
     }
 }

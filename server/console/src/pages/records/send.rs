@@ -27,6 +27,8 @@ pub(super) const ACTION: Action = Action {
 /// Each takes about 50 bytes of memory, and a record has room for millions.
 const HEADERS_MAX: usize = 100_000;
 
+/// The hidden field of a record whose transaction is not committed.
+const UNCOMMITTED: &str = "uncommitted";
 /// The hidden field with the key before an edit.
 pub(super) const ORIGINAL_KEY: &str = "original-key";
 
@@ -55,6 +57,7 @@ pub(super) fn form_page(
 ) -> Page {
     let fields = html! {
         @if found.outcome != Outcome::Committed {
+            (ui::hidden(UNCOMMITTED, "on"))
             (ui::notice(Tone::Warning, "The transaction of this record has not been committed. Every consumer will read the new record."))
         }
         div.fields {
@@ -71,9 +74,13 @@ pub(super) fn form_page(
         .fixed(ui::form(form, "Send", &address.url("/record"), fields))
 }
 
-async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
+async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
     let address = Address::parse(&context.params)?;
     let found = address.require(context).await?;
+    if found.outcome != Outcome::Committed {
+        context.params.merge(Params::of(&[(UNCOMMITTED, "on")]));
+        form.command = command(&context.params, context.command());
+    }
     let record = found.copy.stored().record;
     let size = |field: Option<&[u8]>| field.map_or_else(|| "null".to_owned(), |bytes| ui::size(bytes.len()));
     let fields = html! {
@@ -92,7 +99,9 @@ fn command(params: &Params, quorate: Command) -> String {
     let (topic, partition) = target(params);
     let produce = quorate.clone().words("produce").operand(topic).option("--input", "jsonl");
     let produce = produce.option("--partition", partition).flag("--repartition", partition.is_empty());
-    let produce = produce.flag("--new-timestamps", !params.has("timestamp"));
+    let produce = produce
+        .flag("--new-timestamps", !params.has("timestamp"))
+        .flag("--keep-uncommitted", params.has(UNCOMMITTED));
     format!("{} | {produce}", lookup::consume(params, quorate).flag("--json", true))
 }
 

@@ -18,7 +18,7 @@ use crate::context::Context;
 /// The partitions of a query.
 pub(super) struct Source {
     pub(super) reader: TopicReader,
-    online: Vec<i32>,
+    pub(super) online: Vec<i32>,
     /// Without a leader, or with one that does not respond.
     pub(super) offline: Vec<i32>,
     pub(super) is_controller_missing: bool,
