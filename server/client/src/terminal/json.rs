@@ -1,49 +1,27 @@
 //! The flag `--json`: standard output gets one object on one line when the command ends, and all other text goes to standard
 //! error. `docs/json.md` lists the fields.
 
-use std::{
-    fmt::Display,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
+pub use super::compat::{print, push};
 use super::escape::is_control;
 
-/// The fields of the running command's result, or none without `--json`.
-static RESULT: Mutex<Option<Map<String, Value>>> = Mutex::new(None);
+/// Belongs to the process, like the standard output that it reserves.
+static IS_ON: AtomicBool = AtomicBool::new(false);
 
 /// Returns whether the running command has `--json`.
 pub fn is_on() -> bool {
-    result().is_some()
+    IS_ON.load(Ordering::Relaxed)
 }
 
-/// Adds the fields of an object to the result, where they replace those of the same names. The result is printed when the
-/// command ends, also if it fails. Without `--json` nothing happens.
-pub fn print(object: Value) {
-    if let (Some(result), Value::Object(fields)) = (result().as_mut(), object) {
-        result.extend(fields);
-    }
-}
-
-/// Appends an item to a list of the result. To have the list also without items, [`print()`] an empty one first.
-pub fn push(list: &str, item: Value) {
-    let mut result = result();
-    let list = result.as_mut().map(|result| result.entry(list).or_insert_with(|| Value::Array(Vec::new())));
-    if let Some(Value::Array(items)) = list {
-        items.push(item);
-    }
-}
-
-/// Runs a command with `--json`. Returns its outcome, and the line of its result, with the field `error` after a failure.
-pub(super) fn collect<E: Display>(command: impl FnOnce() -> Result<(), E>) -> (Result<(), E>, String) {
-    *result() = Some(Map::new());
+/// Runs a command with standard output reserved for its object.
+pub(super) fn while_on<T>(command: impl FnOnce() -> T) -> T {
+    IS_ON.store(true, Ordering::Relaxed);
     let outcome = command();
-    let mut fields = result().take().unwrap_or_default();
-    if let Err(error) = &outcome {
-        fields.insert("error".to_owned(), error.to_string().into());
-    }
-    (outcome, line(&Value::Object(fields)))
+    IS_ON.store(false, Ordering::Relaxed);
+    outcome
 }
 
 /// Formats a value as one line. The control characters that JSON allows in strings are escaped too.
@@ -77,10 +55,6 @@ pub fn non_empty(text: &str) -> Option<&str> {
 pub fn partition(name: &str) -> Value {
     let (topic, index) = name.rsplit_once('-').unwrap_or((name, ""));
     json!({ "topic": topic, "partition": index.parse::<i32>().ok() })
-}
-
-fn result() -> MutexGuard<'static, Option<Map<String, Value>>> {
-    RESULT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Output, prompts and signals of a command. The server's own commands use them too.
 
+#[macro_use]
+pub(crate) mod compat;
 pub mod escape;
 pub mod json;
 #[macro_use]
@@ -8,7 +10,12 @@ pub mod output;
 // It needs the macros of `output`.
 pub mod confirmation;
 pub mod plural;
+mod printer;
 pub mod shell;
 pub mod signals;
+#[macro_use]
 pub(crate) mod table;
 pub mod units;
+
+pub(crate) use printer::Output;
+pub use printer::Printer;

@@ -1,7 +1,7 @@
 //! Prints the text of commands. Unlike the macros of `std`, these do not panic: if the reader of a pipe has ended, as `head`
 //! does, the command completes its work without output. Control characters are escaped.
 //!
-//! With `--json`, `output!` and `outputln!` print to standard error, and `text!` and `textln!` print nothing.
+//! With `--json`, `output!` and `outputln!` print to standard error.
 
 use std::{
     fmt::{Arguments, Display},
@@ -9,6 +9,7 @@ use std::{
     sync::OnceLock,
 };
 
+pub use super::compat::with_json;
 use super::{escape::escaped, json};
 
 static FIRST_ERROR: OnceLock<io::Error> = OnceLock::new();
@@ -25,32 +26,10 @@ macro_rules! outputln {
     ($($argument:tt)*) => { $crate::terminal::output::write_line(format_args!($($argument)*)) };
 }
 
-/// Like [`output!`], for a result that `--json` replaces.
-#[macro_export]
-macro_rules! text {
-    ($($argument:tt)*) => { if !$crate::terminal::json::is_on() { $crate::terminal::output::write_lines(&format!($($argument)*)) } };
-}
-
-/// Like [`outputln!`], for a result that `--json` replaces.
-#[macro_export]
-macro_rules! textln {
-    ($($argument:tt)*) => { if !$crate::terminal::json::is_on() { $crate::terminal::output::write_line(format_args!($($argument)*)) } };
-}
-
 /// Prints exactly one line to standard error.
 #[macro_export]
 macro_rules! errorln {
     ($($argument:tt)*) => { $crate::terminal::output::write_error(format_args!($($argument)*)) };
-}
-
-/// Runs a command, and with `as_json` then prints the fields that it has given to [`json::print`].
-pub fn with_json<E: Display>(as_json: bool, command: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
-    if !as_json {
-        return command();
-    }
-    let (outcome, line) = json::collect(command);
-    write_unescaped(line + "\n");
-    outcome
 }
 
 pub fn write_lines(text: &str) {
