@@ -5,19 +5,19 @@ use quorate_metadata::version::MetadataVersion;
 use quorate_protocol::accept_loss::{AcceptLossRequest, AcceptLossResponse};
 use serde_json::json;
 
-use super::args::AcceptLossArgs;
+use super::{Context, args::AcceptLossArgs};
 use crate::{
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
     terminal::{confirmation::confirm, escape::escaped, json, plural::plural},
 };
 
-pub(super) async fn run(args: &AcceptLossArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(super) async fn run(args: &AcceptLossArgs, cx: &mut Context<'_>) -> Result<(), String> {
     let (node, mut request) = (args.node, AcceptLossRequest::default());
     request.node = NodeId(node);
-    let lost = send(&request, &mut cluster).await?;
+    let lost = send(&request, cx.cluster).await?;
     let (count, listed) = (lost.count, lost.partitions.len() as u64);
     let partitions = Vec::from_iter(lost.partitions.iter().map(|name| json::partition(name)));
-    json::print(
+    cx.out.set(
         json!({ "broker": node, "lost_partition_count": count, "lost_partitions": partitions, "accepted": false }),
     );
     outputln!(
@@ -36,8 +36,8 @@ pub(super) async fn run(args: &AcceptLossArgs, mut cluster: ClusterClient) -> Re
         confirm()?;
     }
     request.loss = lost.loss;
-    send(&request, &mut cluster).await?;
-    json::print(json!({ "accepted": true }));
+    send(&request, cx.cluster).await?;
+    cx.out.set(json!({ "accepted": true }));
     outputln!(
         "broker {node} is registered with its new disk; 'quorate doctor' lists partitions that remain without a leader"
     );

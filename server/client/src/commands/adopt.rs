@@ -4,30 +4,27 @@ use quorate_consensus::ids::NodeId;
 use quorate_protocol::lost_topics::{AdoptTopicsRequest, AdoptTopicsResponse, TopicAdoption};
 use serde_json::{Value, json};
 
-use super::args::TopicAdoptArgs;
+use super::{Context, args::TopicAdoptArgs};
 use crate::{
     cluster::ClusterClient,
-    terminal::{escape::escaped, json, plural::plural},
+    terminal::{Output, json, plural::plural},
     topics,
 };
 
-pub(super) async fn run(args: &TopicAdoptArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(super) async fn run(args: &TopicAdoptArgs, cx: &mut Context<'_>) -> Result<(), String> {
     let mut request = AdoptTopicsRequest::default();
     request.topics.clone_from(&args.topics);
     request.without = args.without.iter().copied().map(NodeId).collect();
     request.dry_run = args.dry_run;
-    let response = cluster.retry(async |cluster| topics::adopt(cluster, &request).await).await?;
+    let response = cx.cluster.retry(async |cluster| topics::adopt(cluster, &request).await).await?;
     let AdoptTopicsResponse { missing_brokers, topics, .. } = response;
     let is_applied = !args.dry_run && missing_brokers.is_none();
     let items = topics.iter().map(|topic| {
         json::merged(topic_json(topic), json!({ "adopted": is_applied && topic.obstacle.is_none() }))
     });
-    json::print(
-        json!({ "dry_run": args.dry_run, "topics": Vec::from_iter(items), "problem": missing_brokers }),
-    );
-    if !json::is_on() {
-        print(&topics, if is_applied { "adopted" } else { "can adopt" });
-    }
+    let fields =
+        json!({ "dry_run": args.dry_run, "topics": Vec::from_iter(items), "problem": missing_brokers });
+    cx.out.print(Output::lines(fields, lines(&topics, if is_applied { "adopted" } else { "can adopt" })));
     if let Some(missing) = missing_brokers {
         return Err(format!(
             "nothing was adopted, because further logs may exist: {missing}. Start all brokers, or give up the logs of one with \
@@ -41,11 +38,11 @@ pub(super) async fn run(args: &TopicAdoptArgs, mut cluster: ClusterClient) -> Re
         );
     }
     if args.topics.is_empty() && topics.is_empty() {
-        textln!("nothing to adopt");
+        cx.out.line("nothing to adopt");
     }
     let unmatched =
         args.topics.iter().filter(|named| !topics.iter().any(|one| [&one.name, &one.id].contains(named)));
-    check_known(&mut cluster, unmatched.collect()).await?;
+    check_known(cx.cluster, unmatched.collect()).await?;
     match topics.iter().filter(|topic| topic.obstacle.is_some()).count() {
         0 => Ok(()),
         count => Err(format!("{} cannot be adopted", plural(count, "topic"))),
@@ -56,15 +53,12 @@ pub(super) fn topic_json(topic: &TopicAdoption) -> Value {
     json!({ "topic": topic.name, "topic_id": topic.id, "text": topic.description, "problem": topic.obstacle })
 }
 
-/// Prints a line for each topic, which begins with `verb` unless it has an obstacle.
-pub(super) fn print(topics: &[TopicAdoption], verb: &str) {
-    for TopicAdoption { description, obstacle, .. } in topics {
-        let line = match obstacle {
-            None => format!("{verb} {description}"),
-            Some(obstacle) => format!("cannot adopt {description}: {obstacle}"),
-        };
-        outputln!("{}", escaped(line));
-    }
+/// Returns a line for each topic, which begins with `verb` unless it has an obstacle.
+pub(super) fn lines(topics: &[TopicAdoption], verb: &str) -> impl Iterator<Item = String> {
+    topics.iter().map(move |TopicAdoption { description, obstacle, .. }| match obstacle {
+        None => format!("{verb} {description}"),
+        Some(obstacle) => format!("cannot adopt {description}: {obstacle}"),
+    })
 }
 
 /// A topic without lost logs was adopted before, or is misspelled.

@@ -2,30 +2,29 @@
 
 use serde_json::json;
 
-use super::reassign::print_cordoned;
+use super::{Context, reassign::print_cordoned};
 use crate::{
     cluster::ClusterClient,
     reassign::{cordon, planner::Brokers, requests},
-    terminal::json,
 };
 
-pub(super) async fn cordon(nodes: &[i32], mut cluster: ClusterClient) -> Result<(), String> {
-    json::print(json!({ "cordoned_brokers": [] }));
-    let brokers = check_registered(nodes, &mut cluster).await?;
+pub(super) async fn cordon(nodes: &[i32], cx: &mut Context<'_>) -> Result<(), String> {
+    cx.out.set(json!({ "cordoned_brokers": [] }));
+    let brokers = check_registered(nodes, cx.cluster).await?;
     for &node in nodes {
-        cluster.retry(async |cluster| cordon::set(cluster, node).await).await?;
-        json::push("cordoned_brokers", json!(node));
+        cx.cluster.retry(async |cluster| cordon::set(cluster, node).await).await?;
+        cx.out.push("cordoned_brokers", json!(node));
     }
-    print_cordoned(&brokers, nodes);
+    print_cordoned(&brokers, nodes, cx.out);
     Ok(())
 }
 
-pub(super) async fn uncordon(nodes: &[i32], mut cluster: ClusterClient) -> Result<(), String> {
-    json::print(json!({ "uncordoned_brokers": [] }));
-    check_registered(nodes, &mut cluster).await?;
+pub(super) async fn uncordon(nodes: &[i32], cx: &mut Context<'_>) -> Result<(), String> {
+    cx.out.set(json!({ "uncordoned_brokers": [] }));
+    check_registered(nodes, cx.cluster).await?;
     for &node in nodes {
         // In one attempt, because only the broker that has forwarded the change is known to have applied it.
-        let brokers = cluster.retry(async |cluster| {
+        let brokers = cx.cluster.retry(async |cluster| {
             cordon::remove(cluster, node).await?;
             requests::brokers(cluster).await
         });
@@ -34,8 +33,10 @@ pub(super) async fn uncordon(nodes: &[i32], mut cluster: ClusterClient) -> Resul
                 "broker {node} is cordoned by its config file: remove cordoned.log.dirs there, and restart it"
             ));
         }
-        json::push("uncordoned_brokers", json!(node));
-        textln!("broker {node} is uncordoned: new topics and 'quorate rebalance' place replicas on it");
+        cx.out.push("uncordoned_brokers", json!(node));
+        cx.out.line(format!(
+            "broker {node} is uncordoned: new topics and 'quorate rebalance' place replicas on it"
+        ));
     }
     Ok(())
 }

@@ -16,23 +16,20 @@ use quorate_protocol::{
 };
 use serde_json::json;
 
-use super::args::FeatureCommand;
+use super::{Context, args::FeatureCommand};
 use crate::{
     cluster::{
         AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient,
         describe_quorum::{describe_request, tagged_text},
     },
-    terminal::{
-        json,
-        table::{list, table},
-    },
+    terminal::{Output, table::list},
 };
 
-pub(super) async fn run(command: &FeatureCommand, mut cluster: ClusterClient) -> Result<(), String> {
-    let features = cluster.retry(Features::read).await?;
+pub(super) async fn run(command: &FeatureCommand, cx: &mut Context<'_>) -> Result<(), String> {
+    let features = cx.cluster.retry(Features::read).await?;
     match command {
-        FeatureCommand::Describe(_) => describe(&features, &mut cluster).await,
-        FeatureCommand::Upgrade { dry_run, .. } => upgrade(&features, *dry_run, &mut cluster).await,
+        FeatureCommand::Describe(_) => describe(&features, cx).await,
+        FeatureCommand::Upgrade { dry_run, .. } => upgrade(&features, *dry_run, cx).await,
     }
 }
 
@@ -86,42 +83,39 @@ impl Features {
     }
 }
 
-async fn describe(features: &Features, cluster: &mut ClusterClient) -> Result<(), String> {
+async fn describe(features: &Features, cx: &mut Context<'_>) -> Result<(), String> {
     let all = features.0.values().flat_map(|response| &response.supported_features);
     let mut names: Vec<&str> = all.map(|feature| feature.name.as_str()).collect();
     names.sort_unstable();
     names.dedup();
-    let items = names.iter().map(|name| {
-        let supported = features.supported(name).into_iter();
-        let supported = supported.map(|(level, nodes)| json!({ "max_version": level, "brokers": nodes }));
-        json!({ "feature": name, "finalized_version": features.finalized(name), "supported": Vec::from_iter(supported) })
-    });
-    json::print(json!({ "features": Vec::from_iter(items), "note": null }));
-    let row = |name: &str| {
+    let rows = names.into_iter().map(|name| {
         let supported = features.supported(name);
         let levels = supported.iter().map(|(level, nodes)| match supported.len() {
             1 => level.to_string(),
             _ => format!("{level} (broker {})", list(nodes)),
         });
-        [name.to_owned(), features.finalized(name).to_string(), levels.collect::<Vec<_>>().join(", ")]
-    };
-    let rows: Vec<_> = names.into_iter().map(row).collect();
-    text!("{}", table(["FEATURE", "FINALIZED", "SUPPORTED"], &rows));
-    if cluster.may_describe_cluster().await {
-        let quorum = cluster.retry(async |cluster| cluster.send(&describe_request()).await).await?;
+        let items = supported.iter().map(|(level, nodes)| json!({ "max_version": level, "brokers": nodes }));
+        row! {
+            "feature": name, "finalized_version": features.finalized(name),
+            "supported": Vec::from_iter(items) => Vec::from_iter(levels).join(", "),
+        }
+    });
+    cx.out.print(Output::table("features", ["FEATURE", "FINALIZED", "SUPPORTED"], rows));
+    cx.out.set(json!({ "note": null }));
+    if cx.cluster.may_describe_cluster().await {
+        let quorum = cx.cluster.retry(async |cluster| cluster.send(&describe_request()).await).await?;
         if let Some(held) = tagged_text(&quorum.unknown_tagged_fields, TAG_HELD_VERSION) {
-            json::print(json!({ "note": held }));
-            textln!("{held}");
+            cx.out.print(Output::line(json!({ "note": held }), held));
         }
     }
     Ok(())
 }
 
-async fn upgrade(features: &Features, dry_run: bool, cluster: &mut ClusterClient) -> Result<(), String> {
+async fn upgrade(features: &Features, dry_run: bool, cx: &mut Context<'_>) -> Result<(), String> {
     let upgrades = features.upgrades();
-    json::print(json!({ "dry_run": dry_run, "upgrades": [] }));
+    cx.out.set(json!({ "dry_run": dry_run, "upgrades": [] }));
     if upgrades.is_empty() {
-        textln!("nothing to upgrade: the metadata version is {}", features.finalized(FEATURE));
+        cx.out.line(format!("nothing to upgrade: the metadata version is {}", features.finalized(FEATURE)));
         return Ok(());
     }
     let updates = upgrades.iter().map(|(name, level)| {
@@ -131,7 +125,7 @@ async fn upgrade(features: &Features, dry_run: bool, cluster: &mut ClusterClient
         .with_feature_updates(updates.collect())
         .with_validate_only(dry_run)
         .with_timeout_ms(CONTROLLER_TIMEOUT_MS);
-    let updated = cluster.retry(async |cluster| {
+    let updated = cx.cluster.retry(async |cluster| {
         let response = cluster.send_to_controller(&request).await?;
         let mut message = response.error_message.as_deref().unwrap_or_default().to_owned();
         // An active controller of an earlier release names no node.
@@ -148,11 +142,9 @@ async fn upgrade(features: &Features, dry_run: bool, cluster: &mut ClusterClient
     updated.await?;
     let verb = if dry_run { "would upgrade" } else { "upgraded" };
     for (name, level) in upgrades {
-        json::push(
-            "upgrades",
-            json!({ "feature": name, "previous_version": features.finalized(name), "version": level }),
-        );
-        textln!("{verb} {name} from {} to {level}", features.finalized(name));
+        let previous = features.finalized(name);
+        cx.out.push("upgrades", json!({ "feature": name, "previous_version": previous, "version": level }));
+        cx.out.line(format!("{verb} {name} from {previous} to {level}"));
     }
     Ok(())
 }

@@ -44,8 +44,14 @@ pub use self::{
 };
 use crate::{
     cluster::ClusterClient,
-    terminal::{escape::escaped, output::with_json},
+    terminal::{Printer, compat, escape::escaped},
 };
+
+/// The cluster of a command of several steps, and the printer of their results.
+pub(crate) struct Context<'a> {
+    cluster: &'a mut ClusterClient,
+    out: &'a mut Printer,
+}
 
 /// Runs a command on this thread, and prints its result.
 ///
@@ -56,78 +62,92 @@ pub fn run(command: &ClientCommand) -> Result<(), String> {
     // These print their JSON themselves, and none after a failure.
     let has_own_json =
         matches!(command, ClientCommand::Consume(_) | ClientCommand::Mirror(MirrorCommand::Status(_)));
-    execute(&access, access.has_json() && !has_own_json, async |cluster| match command {
-        ClientCommand::Topic(command) => topic::run(command, cluster).await,
-        ClientCommand::Produce(args) => produce::run(args, cluster).await,
-        ClientCommand::Consume(args) => consume::run(args, cluster).await,
-        ClientCommand::Group(command) => group::run(command, cluster).await,
-        ClientCommand::Transaction(command) => transaction::run(command, cluster).await,
-        ClientCommand::Broker(command) => broker::run(command, cluster).await,
-        ClientCommand::Rebalance(args) if args.cancel => reassign::cancel::run(&args.reassign, cluster).await,
-        ClientCommand::Rebalance(args) => reassign::rebalance(&args.reassign, cluster).await,
-        ClientCommand::User(command) => user::run(command, cluster).await,
-        ClientCommand::Acl(command) => acl::run(command, cluster).await,
-        ClientCommand::Quota(command) => quota::run(command, cluster).await,
-        ClientCommand::Migrate(args) => Box::pin(mirror::migrate(args, cluster)).await,
-        ClientCommand::Mirror(command) => Box::pin(mirror::run(command, cluster)).await,
-        ClientCommand::Feature(command) => feature::run(command, cluster).await,
-        ClientCommand::Doctor(_) => doctor::run(cluster).await,
+    execute(&access, access.has_json() && !has_own_json, async |mut cluster, out| {
+        let cx = &mut Context { cluster: &mut cluster, out };
+        match command {
+            ClientCommand::Topic(command) => topic::run(command, cx).await,
+            ClientCommand::Produce(args) => compat::collect(produce::run(args, cluster).await, out),
+            ClientCommand::Consume(args) => consume::run(args, cluster).await,
+            ClientCommand::Group(command) => group::run(command, cx).await,
+            ClientCommand::Transaction(command) => transaction::run(command, cx).await,
+            ClientCommand::Broker(command) => broker::run(command, cx).await,
+            ClientCommand::Rebalance(args) if args.cancel => reassign::cancel::run(&args.reassign, cx).await,
+            ClientCommand::Rebalance(args) => reassign::rebalance(&args.reassign, cx).await,
+            ClientCommand::User(command) => user::run(command, cx).await,
+            ClientCommand::Acl(command) => acl::run(command, cx.cluster).await.map(|one| out.print(one)),
+            ClientCommand::Quota(command) => quota::run(command, cx.cluster).await.map(|one| out.print(one)),
+            ClientCommand::Migrate(args) => Box::pin(mirror::migrate(args, cx)).await,
+            ClientCommand::Mirror(command) => Box::pin(mirror::run(command, cx)).await,
+            ClientCommand::Feature(command) => feature::run(command, cx).await,
+            ClientCommand::Doctor(_) => doctor::run(cluster, out).await,
+        }
     })
 }
 
 /// As [`run`], for the commands below `quorate consensus`.
 pub fn run_quorum(command: &QuorumCommand) -> Result<(), String> {
-    block_on(&Access::of_quorum(command), async |cluster| consensus::run(command, cluster).await)
+    block_on(&Access::of_quorum(command), async |cx| consensus::run(command, cx).await)
 }
 
 /// As [`run`], for `quorate consensus resume-cleanup`.
 pub fn resume_cleanup(args: &ResumeCleanupArgs) -> Result<(), String> {
     let access = Access::of_resumed_cleanup(&args.cluster);
-    block_on(&access, async |cluster| consensus::resume_cleanup::run(args, cluster).await)
+    block_on(&access, async |cx| consensus::resume_cleanup::run(args, cx).await)
 }
 
 /// As [`run`], for `quorate consensus set-voters`.
 pub fn set_voters(args: &SetVotersArgs) -> Result<(), String> {
     let access = Access::of_set_voters(&args.cluster);
-    block_on(&access, async |cluster| consensus::set_voters::run(args, cluster).await)
+    block_on(&access, async |cx| consensus::set_voters::run(args, cx).await)
 }
 
 /// As [`run`], for the commands below `quorate config`.
 pub fn run_config(command: &ConfigCommand) -> Result<(), String> {
-    block_on(&Access::of_config(command), async |cluster| configs::run(command, cluster).await)
+    block_on(&Access::of_config(command), async |cx| configs::run(command, cx).await)
 }
 
 /// As [`run`], for the commands below `quorate token`.
 pub fn run_token(command: &TokenCommand) -> Result<(), String> {
-    block_on(&Access::of_token(command), async |cluster| token::run(command, cluster).await)
+    block_on(&Access::of_token(command), async |cx| {
+        token::run(command, cx.cluster).await.map(|output| cx.out.print(output))
+    })
 }
 
 /// As [`run`], for the commands below `quorate profile`, which connect to no cluster.
 pub fn run_profile(args: &ProfileArgs) -> Result<(), String> {
-    with_json(args.json, || profile::run(&args.command)).map_err(escaped)
+    Printer::run(args.json, |out| profile::run(&args.command, out)).map_err(escaped)
 }
 
 fn block_on(
     access: &Access<'_>,
-    command: impl AsyncFnOnce(ClusterClient) -> Result<(), String>,
+    command: impl AsyncFnOnce(&mut Context<'_>) -> Result<(), String>,
 ) -> Result<(), String> {
-    execute(access, access.has_json(), command)
+    execute(access, access.has_json(), async |mut cluster, out| {
+        command(&mut Context { cluster: &mut cluster, out }).await
+    })
 }
 
 fn execute(
     access: &Access<'_>,
     as_json: bool,
-    command: impl AsyncFnOnce(ClusterClient) -> Result<(), String>,
+    command: impl AsyncFnOnce(ClusterClient, &mut Printer) -> Result<(), String>,
 ) -> Result<(), String> {
     let tokio_runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| error.to_string())?;
-    let outcome = with_json(as_json, || {
-        tokio_runtime.block_on(async { command(access.client(Runtime::real())?).await })
+    let outcome = Printer::run(as_json, |out| {
+        tokio_runtime.block_on(async { command(access.client(Runtime::real())?, out).await })
     });
     // Does not wait for the thread that reads standard input.
     tokio_runtime.shutdown_background();
     // The message may contain text of other clients.
     outcome.map_err(escaped)
+}
+
+/// Prints all problems but the last, which is the command's error.
+fn fail_with_last(mut problems: Vec<String>) -> Result<(), String> {
+    let last = problems.pop();
+    problems.iter().for_each(|problem| errorln!("quorate: {problem}"));
+    last.map_or(Ok(()), Err)
 }

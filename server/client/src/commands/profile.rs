@@ -13,38 +13,40 @@ use crate::{
         ClientConfig, ClientFile, REGISTRY_URL, VARIABLE,
         profiles::{PROFILE_VARIABLE, Profiles, implicit_profile, variable},
     },
-    terminal::{json, table::table},
+    terminal::{
+        Output, Printer,
+        escape::escaped,
+        table::{table, tabulate},
+    },
 };
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 /// librdkafka's other name of that key.
 const BROKER_LIST: &str = "metadata.broker.list";
 
-pub(super) fn run(command: &ProfileCommand) -> Result<(), String> {
+pub(super) fn run(command: &ProfileCommand, out: &mut Printer) -> Result<(), String> {
     let profiles = Profiles::of_user()?;
     match command {
-        ProfileCommand::Create(args) => create(args, &profiles),
-        ProfileCommand::List => list(&profiles),
-        ProfileCommand::Show { name: Some(name) } => show(name, &profiles),
+        ProfileCommand::Create(args) => out.print(create(args, &profiles)?),
+        ProfileCommand::List => list(&profiles, out)?,
+        ProfileCommand::Show { name: Some(name) } => out.print(show(name, &profiles)?),
         ProfileCommand::Show { name: None } => {
             let (name, _) =
                 implicit_profile()?.ok_or("no profile is in use: name one of 'quorate profile list'")?;
-            show(&name, &profiles)
+            out.print(show(&name, &profiles)?);
         }
-        ProfileCommand::Use { name, .. } => select(name.as_deref(), &profiles),
+        ProfileCommand::Use { name, .. } => select(name.as_deref(), &profiles, out)?,
         ProfileCommand::Delete { name } => {
             let was_default = profiles.delete(name)?;
-            textln!(
-                "deleted profile '{name}'{}",
-                if was_default { "; there is no default profile now" } else { "" }
-            );
-            json::print(json!({ "profile": name, "default": was_default }));
-            Ok(())
+            let note = if was_default { "; there is no default profile now" } else { "" };
+            let fields = json!({ "profile": name, "default": was_default });
+            out.print(Output::line(fields, format!("deleted profile '{name}'{note}")));
         }
     }
+    Ok(())
 }
 
-fn create(args: &ProfileCreateArgs, profiles: &Profiles) -> Result<(), String> {
+fn create(args: &ProfileCreateArgs, profiles: &Profiles) -> Result<Output, String> {
     let name = &args.name;
     let (path, exists) = (profiles.path(name)?, profiles.find(name).is_ok());
     if exists && !args.replace {
@@ -70,23 +72,18 @@ fn create(args: &ProfileCreateArgs, profiles: &Profiles) -> Result<(), String> {
         .into_iter()
         .try_for_each(|server| Endpoint::parse(server).map(drop).map_err(|error| error.to_string()))?;
     profiles.write(name, text.expose())?;
-    textln!(
-        "{} profile '{name}' for {servers}: {}",
-        if exists { "replaced" } else { "created" },
-        path.display()
-    );
-    if !profiles.is_default(name) {
-        textln!("add --profile {name} to a command, or make it the default: quorate profile use {name}");
-    }
-    json::print(
-        json!({ "profile": name, "path": path.to_string_lossy(), "bootstrap_servers": items(&servers) }),
-    );
-    Ok(())
+    let verb = if exists { "replaced" } else { "created" };
+    let summary = format!("{verb} profile '{name}' for {servers}: {}", path.display());
+    let advice =
+        format!("add --profile {name} to a command, or make it the default: quorate profile use {name}");
+    let fields =
+        json!({ "profile": name, "path": path.to_string_lossy(), "bootstrap_servers": items(&servers) });
+    Ok(Output::lines(fields, [summary].into_iter().chain((!profiles.is_default(name)).then_some(advice))))
 }
 
 /// A profile that cannot be read does not hide the others.
-fn list(profiles: &Profiles) -> Result<(), String> {
-    json::print(json!({ "profiles": [] }));
+fn list(profiles: &Profiles, out: &mut Printer) -> Result<(), String> {
+    out.set(json!({ "profiles": [] }));
     let mut rows = Vec::new();
     for name in profiles.names()? {
         let (path, is_default) = (profiles.path(&name)?, profiles.is_default(&name));
@@ -100,38 +97,36 @@ fn list(profiles: &Profiles) -> Result<(), String> {
             "profile": name, "default": is_default, "path": path.to_string_lossy(), "bootstrap_servers": items(servers),
             "security_protocol": protocol, "error": file.as_ref().err(),
         });
-        json::push("profiles", item);
+        out.push("profiles", item);
         let default = if is_default { "yes" } else { "" };
         rows.push([name.as_str(), default, servers, protocol.unwrap_or_default()].map(str::to_owned));
     }
-    text!("{}", table(["PROFILE", "DEFAULT", "BROKERS", "SECURITY"], &rows));
+    out.text(&table(["PROFILE", "DEFAULT", "BROKERS", "SECURITY"], &rows));
     Ok(())
 }
 
-fn show(name: &str, profiles: &Profiles) -> Result<(), String> {
+fn show(name: &str, profiles: &Profiles) -> Result<Output, String> {
     let (path, is_default) = (profiles.find(name)?, profiles.is_default(name));
     let file = read(&path)?;
-    let configs = file.public_configs();
-    textln!("profile '{name}'{}: {}", if is_default { " (default)" } else { "" }, path.display());
-    let rows =
-        configs.iter().map(|(key, value)| [key, value.as_deref().unwrap_or("(hidden)")].map(str::to_owned));
-    text!("{}", table(["KEY", "VALUE"], &Vec::from_iter(rows)));
-    let configs = configs
-        .iter()
-        .map(|(key, value)| json!({ "key": key, "value": value, "sensitive": value.is_none() }));
-    let configs = Vec::from_iter(configs);
-    json::print(
-        json!({ "profile": name, "default": is_default, "path": path.to_string_lossy(), "configs": configs }),
-    );
-    Ok(())
+    let title = format!("profile '{name}'{}: {}", if is_default { " (default)" } else { "" }, path.display());
+    let rows = file.public_configs().into_iter().map(|(key, value)| {
+        let row = row! { "key": key, "value": value => value.as_deref().unwrap_or("(hidden)") };
+        row.with(json!({ "sensitive": value.is_none() }))
+    });
+    let (configs, table) = tabulate(["KEY", "VALUE"], rows);
+    let fields =
+        json!({ "profile": name, "default": is_default, "path": path.to_string_lossy(), "configs": configs });
+    Ok(Output::new(fields, escaped(title) + "\n" + &table))
 }
 
-fn select(name: Option<&str>, profiles: &Profiles) -> Result<(), String> {
+fn select(name: Option<&str>, profiles: &Profiles, out: &mut Printer) -> Result<(), String> {
     profiles.set_default(name)?;
-    json::print(json!({ "profile": name }));
+    out.set(json!({ "profile": name }));
     match name {
-        Some(name) => textln!("commands without -b, --command-config and --profile now use profile '{name}'"),
-        None => textln!("there is no default profile now"),
+        Some(name) => {
+            out.line(format!("commands without -b, --command-config and --profile now use profile '{name}'"))
+        }
+        None => out.line("there is no default profile now"),
     }
     let has_file = variable(VARIABLE).is_some_and(|path| !path.is_empty());
     if let Some(other) = variable(PROFILE_VARIABLE).map(|_| PROFILE_VARIABLE).or(has_file.then_some(VARIABLE))

@@ -7,16 +7,17 @@ use quorate_protocol::{
     errors::ErrorCode,
     restore_topic::{DeletedTopic, RestoreTopicRequest, RestoredPartition},
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::args::TopicRestoreArgs;
+use super::{Context, args::TopicRestoreArgs};
 use crate::{
     cluster::{AttemptError, ClusterClient},
     terminal::{
+        Output,
         confirmation::confirm,
         json,
         plural::plural,
-        table::table,
+        table::{Row, cell_or, tabulate},
         units::{duration, number},
     },
 };
@@ -32,31 +33,22 @@ const EXPLAINED_ERRORS: [ErrorCode; 4] = [
     ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
 ];
 
-pub(super) async fn run(args: &TopicRestoreArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(super) async fn run(args: &TopicRestoreArgs, cx: &mut Context<'_>) -> Result<(), String> {
     let mut request = RestoreTopicRequest::default();
     request.topic = args.topic.clone().unwrap_or_default();
     request.new_name = args.new_name.clone().unwrap_or_default();
     request.validate_only = true;
-    let (topics, faults) = send(&mut cluster, &request).await?;
+    let (topics, faults) = send(cx.cluster, &request).await?;
     let Some(topic) = topics.first().filter(|_| !request.topic.is_empty()) else {
-        json::print(json!({ "topics": Vec::from_iter(topics.iter().map(topic_json)) }));
-        text!("{}", listing(&topics));
+        cx.out.print(listing(&topics));
         return Ok(());
     };
     let name = args.new_name.as_ref().unwrap_or(&topic.name);
-    let partitions = topic.partitions.iter().enumerate().map(|(index, partition)| {
-        json!({
-            "partition": index,
-            "start_offset": partition.log_start,
-            "end_offset": partition.end,
-            "newest_record_ms": json::known(partition.newest_ms),
-        })
-    });
-    json::print(topic_json(topic));
-    json::print(
-        json!({ "new_name": name, "partitions": Vec::from_iter(partitions), "dry_run": args.dry_run, "restored": false }),
-    );
-    json::print(json!({ "faults": faults }));
+    let partitions = Vec::from_iter(partition_rows(topic).map(|row| row.fields));
+    cx.out.set(topic_row(topic).fields);
+    cx.out.set(json!({
+        "new_name": name, "partitions": partitions, "faults": faults, "dry_run": args.dry_run, "restored": false,
+    }));
     output!("{}", losses(topic, name));
     faults.iter().for_each(|fault| output!("{fault}\n"));
     if args.dry_run {
@@ -67,9 +59,8 @@ pub(super) async fn run(args: &TopicRestoreArgs, mut cluster: ClusterClient) -> 
     }
     // By now the name may be that of another deleted topic too.
     (request.topic, request.validate_only) = (topic.id.clone(), false);
-    send(&mut cluster, &request).await?;
-    json::print(json!({ "restored": true }));
-    textln!("restored topic '{name}'");
+    send(cx.cluster, &request).await?;
+    cx.out.print(Output::line(json!({ "restored": true }), format!("restored topic '{name}'")));
     Ok(())
 }
 
@@ -94,48 +85,47 @@ async fn send(
     cluster.retry(attempt).await
 }
 
-fn topic_json(topic: &DeletedTopic) -> Value {
-    json!({
-        "topic": topic.name,
-        "topic_id": topic.id,
-        "partition_count": topic.partition_count,
-        "replication_factor": topic.replication_factor,
-        "age_ms": topic.age_ms,
-        "remaining_ms": topic.left_ms,
+fn topic_row(topic: &DeletedTopic) -> Row<5> {
+    let [age, left] = [topic.age_ms, topic.left_ms].map(|ms| duration(Duration::from_millis(ms)));
+    let row = row! {
+        "topic": topic.name, "topic_id": topic.id, "partition_count": topic.partition_count,
+        "age_ms": topic.age_ms => format!("{age} ago"), "remaining_ms": topic.left_ms => left,
+    };
+    row.with(json!({ "replication_factor": topic.replication_factor }))
+}
+
+fn listing(topics: &[DeletedTopic]) -> Output {
+    if topics.is_empty() {
+        return Output::line(json!({ "topics": [] }), "the bucket has no deleted topic");
+    }
+    let header = ["TOPIC", "ID", "PARTITIONS", "DELETED", "TIME LEFT"];
+    Output::table("topics", header, topics.iter().map(topic_row))
+}
+
+fn partition_rows(topic: &DeletedTopic) -> impl Iterator<Item = Row<4>> {
+    topic.partitions.iter().enumerate().map(|(index, RestoredPartition { log_start, end, newest_ms, .. })| {
+        let newest = json::known(*newest_ms);
+        row! {
+            "partition": index, "start_offset": log_start, "end_offset": end,
+            "newest_record_ms": newest => cell_or(newest.and_then(chrono::DateTime::from_timestamp_millis), "-"),
+        }
     })
 }
 
-fn listing(topics: &[DeletedTopic]) -> String {
-    if topics.is_empty() {
-        return "the bucket has no deleted topic\n".to_owned();
-    }
-    let rows = topics.iter().map(|topic| {
-        let [age, left] = [topic.age_ms, topic.left_ms].map(|ms| duration(Duration::from_millis(ms)));
-        [topic.name.clone(), topic.id.clone(), topic.partition_count.to_string(), format!("{age} ago"), left]
-    });
-    table(["TOPIC", "ID", "PARTITIONS", "DELETED", "TIME LEFT"], &Vec::from_iter(rows))
-}
-
 fn losses(topic: &DeletedTopic, name: &str) -> String {
-    let row = |(index, partition): (usize, &RestoredPartition)| {
-        let newest =
-            chrono::DateTime::from_timestamp_millis(partition.newest_ms).filter(|_| partition.newest_ms >= 0);
-        let newest = newest.map_or_else(|| "-".to_owned(), |time| time.to_string());
-        [index.to_string(), partition.log_start.to_string(), partition.end.to_string(), newest]
-    };
-    let rows: Vec<_> = topic.partitions.iter().enumerate().take(LISTED_PARTITIONS_MAX).map(row).collect();
+    let listed = partition_rows(topic).take(LISTED_PARTITIONS_MAX);
+    let (rows, table) = tabulate(["PARTITION", "START", "END", "NEWEST RECORD"], listed);
     let offsets =
         topic.partitions.iter().map(|one| i128::from(one.end) - i128::from(one.log_start)).sum::<i128>();
     let mut text = format!(
         "Topic '{}' with id {} was deleted {} ago.\nIt returns as '{name}', with its configs, {} and replication factor {}. \
-         The bucket has {} of its offsets:\n{}",
+         The bucket has {} of its offsets:\n{table}",
         topic.name,
         topic.id,
         duration(Duration::from_millis(topic.age_ms)),
         plural(topic.partition_count, "partition"),
         topic.replication_factor,
         number(offsets),
-        table(["PARTITION", "START", "END", "NEWEST RECORD"], &rows)
     );
     if topic.partitions.len() > rows.len() {
         text += &format!("and {}\n", plural(topic.partitions.len() - rows.len(), "further partition"));

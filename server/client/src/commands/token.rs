@@ -18,15 +18,14 @@ use super::args::{TokenArgs, TokenCommand, TokenCreateArgs};
 use crate::{
     cluster::{AttemptError, Change, ClusterClient},
     config::create_private,
-    terminal::{json, table::table},
+    terminal::Output,
 };
 
 /// As a period in a request: the cluster's default, or an expiry at once.
 const NO_PERIOD: i64 = -1;
 const USER: &str = "User";
 
-pub(super) async fn run(command: &TokenCommand, mut cluster: ClusterClient) -> Result<(), String> {
-    let cluster = &mut cluster;
+pub(super) async fn run(command: &TokenCommand, cluster: &mut ClusterClient) -> Result<Output, String> {
     match command {
         TokenCommand::Create(args) => create(args, cluster).await,
         TokenCommand::List(_) => list(cluster).await,
@@ -39,9 +38,8 @@ pub(super) async fn run(command: &TokenCommand, mut cluster: ClusterClient) -> R
                 check(response.error_code, &format!("token {id}")).map(|()| response.expiry_timestamp_ms)
             });
             let expiry_ms = renewed.await?;
-            textln!("token {id} is valid until {}", time(expiry_ms));
-            json::print(json!({ "token_id": id, "expiry_timestamp_ms": expiry_ms }));
-            Ok(())
+            let fields = json!({ "token_id": id, "expiry_timestamp_ms": expiry_ms });
+            Ok(Output::line(fields, format!("token {id} is valid until {}", time(expiry_ms))))
         }
         TokenCommand::Expire(args) => {
             let (id, hmac) = (&args.id, find(args, cluster).await?.hmac);
@@ -53,14 +51,12 @@ pub(super) async fn run(command: &TokenCommand, mut cluster: ClusterClient) -> R
                     (response.error_code, explanation(response.error_code).map(text))
                 })
                 .await?;
-            textln!("token {id} has expired");
-            json::print(json!({ "token_id": id }));
-            Ok(())
+            Ok(Output::line(json!({ "token_id": id }), format!("token {id} has expired")))
         }
     }
 }
 
-async fn create(args: &TokenCreateArgs, cluster: &mut ClusterClient) -> Result<(), String> {
+async fn create(args: &TokenCreateArgs, cluster: &mut ClusterClient) -> Result<Output, String> {
     let mut file = cluster.pool.config.without_identity(&cluster.bootstrap_servers.join(","))?;
     // Finds an unusable path before there is a token.
     create_private(&args.output, "")?;
@@ -85,34 +81,27 @@ async fn create(args: &TokenCreateArgs, cluster: &mut ClusterClient) -> Result<(
     file.add_token_login(cluster.pool.config.preferred(&ScramMechanism::VALUES), id, &hmac);
     create_private(&args.output, file.text())
         .map_err(|problem| format!("token {id} exists, but {problem}"))?;
-    textln!("created token {id} of {owner}, valid until {}", time(token.expiry_timestamp_ms));
-    textln!("wrote {}", args.output.display());
-    json::print(json!({
+    let summary = format!("created token {id} of {owner}, valid until {}", time(token.expiry_timestamp_ms));
+    let fields = json!({
         "token_id": id, "owner": owner, "client_file": args.output.to_string_lossy(),
         "expiry_timestamp_ms": token.expiry_timestamp_ms, "max_timestamp_ms": token.max_timestamp_ms,
-    }));
-    Ok(())
+    });
+    Ok(Output::lines(fields, [summary, format!("wrote {}", args.output.display())]))
 }
 
-async fn list(cluster: &mut ClusterClient) -> Result<(), String> {
+async fn list(cluster: &mut ClusterClient) -> Result<Output, String> {
     let mut tokens = cluster.retry(describe).await?;
     tokens.sort_by_key(|token| token.issue_timestamp);
-    json::print(json!({ "tokens": [] }));
-    let mut rows = Vec::new();
-    for token in tokens {
-        let (id, owner) =
-            (token.token_id.to_string(), principal(&token.principal_type, &token.principal_name));
+    let rows = tokens.iter().map(|token| {
         let renewers = token.renewers.iter().map(|one| principal(&one.principal_type, &one.principal_name));
-        let renewers = Vec::from_iter(renewers);
-        let item = json!({
-            "token_id": id, "owner": owner, "renewers": renewers,
-            "expiry_timestamp_ms": token.expiry_timestamp, "max_timestamp_ms": token.max_timestamp,
-        });
-        json::push("tokens", item);
-        rows.push([id, owner, time(token.expiry_timestamp), time(token.max_timestamp), renewers.join(",")]);
-    }
-    text!("{}", table(["TOKEN", "OWNER", "VALID UNTIL", "RENEWABLE UNTIL", "RENEWERS"], &rows));
-    Ok(())
+        row! {
+            "token_id": token.token_id.as_str(), "owner": principal(&token.principal_type, &token.principal_name),
+            "expiry_timestamp_ms": token.expiry_timestamp => time(token.expiry_timestamp),
+            "max_timestamp_ms": token.max_timestamp => time(token.max_timestamp),
+            "renewers": Vec::from_iter(renewers),
+        }
+    });
+    Ok(Output::table("tokens", ["TOKEN", "OWNER", "VALID UNTIL", "RENEWABLE UNTIL", "RENEWERS"], rows))
 }
 
 /// Requests name a token by its HMAC, which its owner and its renewers may describe.

@@ -5,6 +5,7 @@ use quorate_protocol::errors::ErrorCode;
 use serde_json::{Value, json};
 
 use super::{
+    Context,
     args::{TopicAlterArgs, TopicCommand, TopicCreateArgs, TopicDeleteArgs, TopicDescribeArgs},
     partitions,
     reassign::of_topic,
@@ -14,11 +15,7 @@ use crate::{
     cluster::{ClusterClient, TopicDescription},
     reassign::adding_replicas,
     status::is_tiered,
-    terminal::{
-        json,
-        plural::plural,
-        table::{list, table},
-    },
+    terminal::{Output, json, plural::plural, table::list},
     topics,
 };
 
@@ -26,54 +23,46 @@ use crate::{
 ///
 /// # Errors
 /// The message for the user.
-pub(crate) async fn run(command: &TopicCommand, cluster: ClusterClient) -> Result<(), String> {
+pub(crate) async fn run(command: &TopicCommand, cx: &mut Context<'_>) -> Result<(), String> {
     match command {
-        TopicCommand::Create(args) => create(args, cluster).await,
-        TopicCommand::List(_) => list_topics(cluster).await,
-        TopicCommand::Delete(args) => delete(args, cluster).await,
-        TopicCommand::Adopt(args) => super::adopt::run(args, cluster).await,
-        TopicCommand::Restore(args) => super::restore_topic::run(args, cluster).await,
-        TopicCommand::Describe(args) => describe(args, cluster).await,
-        TopicCommand::Configs { topic, .. } => list_configs(topic, cluster).await,
-        TopicCommand::Alter(args) => alter(args, cluster).await,
-        TopicCommand::DeleteRecords(args) => partitions::delete_records::run(args, cluster).await,
-        TopicCommand::Reassign(args) => Box::pin(of_topic::reassign(args, cluster)).await,
-        TopicCommand::ElectLeaders(args) => partitions::elect_leaders::run(args, cluster).await,
+        TopicCommand::Create(args) => cx.out.print(create(args, cx.cluster).await?),
+        TopicCommand::List(_) => cx.out.print(list_topics(cx.cluster).await?),
+        TopicCommand::Delete(args) => delete(args, cx).await?,
+        TopicCommand::Adopt(args) => super::adopt::run(args, cx).await?,
+        TopicCommand::Restore(args) => super::restore_topic::run(args, cx).await?,
+        TopicCommand::Describe(args) => cx.out.print(describe(args, cx.cluster).await?),
+        TopicCommand::Configs { topic, .. } => cx.out.print(list_configs(topic, cx.cluster).await?),
+        TopicCommand::Alter(args) => alter(args, cx).await?,
+        TopicCommand::DeleteRecords(args) => partitions::delete_records::run(args, cx).await?,
+        TopicCommand::Reassign(args) => Box::pin(of_topic::reassign(args, cx)).await?,
+        TopicCommand::ElectLeaders(args) => partitions::elect_leaders::run(args, cx).await?,
     }
+    Ok(())
 }
 
-async fn list_topics(mut cluster: ClusterClient) -> Result<(), String> {
+async fn list_topics(cluster: &mut ClusterClient) -> Result<Output, String> {
     let mut topics = cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
     topics.sort_by(|a, b| a.name.cmp(&b.name));
-    json::print(json!({ "topics": Vec::from_iter(topics.iter().map(summary_json)) }));
-    topics.iter().for_each(|topic| textln!("{}", topic.name));
-    Ok(())
+    let fields = json!({ "topics": Vec::from_iter(topics.iter().map(summary_json)) });
+    Ok(Output::lines(fields, topics.iter().map(|topic| &topic.name)))
 }
 
-async fn create(args: &TopicCreateArgs, mut cluster: ClusterClient) -> Result<(), String> {
+async fn create(args: &TopicCreateArgs, cluster: &mut ClusterClient) -> Result<Output, String> {
     let configs = parse_configs(&args.configs)?;
     let topic = topics::new_topic(&args.topic, args.partitions, args.replication_factor, &configs);
-    let subject = format!("topic '{}'", args.topic);
-    let created = topics::create(&mut cluster, topic).await?;
-    let (partitions, replication) = created.unzip();
-    json::print(
-        json!({ "topic": args.topic, "partition_count": partitions, "replication_factor": replication }),
-    );
-    match created {
-        Some((partitions, replication)) => {
-            let partitions = plural(partitions, "partition");
-            textln!("created {subject}: {partitions}, replication factor {replication}");
-        }
-        None => textln!("created {subject}"),
-    }
-    Ok(())
+    let created = topics::create(cluster, topic).await?;
+    let (count, factor) = created.unzip();
+    let fields = json!({ "topic": args.topic, "partition_count": count, "replication_factor": factor });
+    let details = created
+        .map(|(count, factor)| format!(": {}, replication factor {factor}", plural(count, "partition")));
+    Ok(Output::line(fields, format!("created topic '{}'{}", args.topic, details.unwrap_or_default())))
 }
 
-async fn delete(args: &TopicDeleteArgs, mut cluster: ClusterClient) -> Result<(), String> {
-    let (name, was_tiered) = (&args.topic, is_tiered(&mut cluster, &args.topic).await);
-    topics::delete(&mut cluster, name).await?;
-    json::print(json!({ "topic": name, "restorable": was_tiered }));
-    textln!("deleted topic '{name}'");
+async fn delete(args: &TopicDeleteArgs, cx: &mut Context<'_>) -> Result<(), String> {
+    let (name, was_tiered) = (&args.topic, is_tiered(cx.cluster, &args.topic).await);
+    topics::delete(cx.cluster, name).await?;
+    cx.out.set(json!({ "topic": name, "restorable": was_tiered }));
+    cx.out.line(format!("deleted topic '{name}'"));
     if was_tiered {
         outputln!(
             "its uploaded records stay in the bucket for {}, by default a day; to bring them back: quorate topic restore {name}{}",
@@ -85,25 +74,25 @@ async fn delete(args: &TopicDeleteArgs, mut cluster: ClusterClient) -> Result<()
 }
 
 /// Begins with the configs, because new partitions cannot be removed if those are rejected.
-async fn alter(args: &TopicAlterArgs, mut cluster: ClusterClient) -> Result<(), String> {
-    json::print(
+async fn alter(args: &TopicAlterArgs, cx: &mut Context<'_>) -> Result<(), String> {
+    cx.out.set(
         json!({ "topic": args.topic, "set_configs": [], "deleted_configs": [], "partition_count": null }),
     );
     if let Some(factor) = args.replication_factor {
-        return Box::pin(of_topic::change_factor(args, factor, cluster)).await;
+        return Box::pin(of_topic::change_factor(args, factor, cx)).await;
     }
     if args.changes_configs() {
         let set = parse_configs(&args.configs)?.into_iter().map(|(key, value)| (key, Some(value)));
         let changes = Vec::from_iter(set.chain(args.deleted_configs.iter().map(|key| (key.as_str(), None))));
-        topics::alter_configs(&mut cluster, &args.topic, &changes).await?;
+        topics::alter_configs(cx.cluster, &args.topic, &changes).await?;
         let set = Vec::from_iter(changes.iter().filter_map(|(key, value)| value.and(Some(key))));
-        json::print(json!({ "set_configs": set, "deleted_configs": args.deleted_configs }));
-        textln!("altered {} of topic '{}'", plural(changes.len(), "config"), args.topic);
+        cx.out.set(json!({ "set_configs": set, "deleted_configs": args.deleted_configs }));
+        cx.out.line(format!("altered {} of topic '{}'", plural(changes.len(), "config"), args.topic));
     }
     if let Some(total) = args.partitions {
-        topics::add_partitions(&mut cluster, &args.topic, total).await?;
-        json::print(json!({ "partition_count": total }));
-        textln!("topic '{}' has {total} partitions", args.topic);
+        topics::add_partitions(cx.cluster, &args.topic, total).await?;
+        cx.out.set(json!({ "partition_count": total }));
+        cx.out.line(format!("topic '{}' has {total} partitions", args.topic));
     }
     Ok(())
 }
@@ -115,21 +104,16 @@ fn parse_configs(assignments: &[String]) -> Result<Vec<(&str, &str)>, String> {
         .collect()
 }
 
-async fn list_configs(topic: &str, mut cluster: ClusterClient) -> Result<(), String> {
+async fn list_configs(topic: &str, cluster: &mut ClusterClient) -> Result<Output, String> {
     let configs = cluster.retry(async |cluster| topics::describe_configs(cluster, topic).await).await?;
-    let items = configs.iter().map(|config| {
-        json!({ "key": config.key, "value": config.value, "source": config.source(), "broker_key": config.broker_key })
+    let rows = configs.iter().map(|config| {
+        row! { "key": config.key, "value": config.value, "source": config.source(), "broker_key": config.broker_key }
     });
-    json::print(json!({ "topic": topic, "configs": Vec::from_iter(items) }));
-    let rows = configs.into_iter().map(|config| {
-        let source = config.source().to_owned();
-        [config.key, config.value, source, config.broker_key.unwrap_or_default()]
-    });
-    text!("{}", table(["KEY", "VALUE", "SOURCE", "BROKER KEY"], &Vec::from_iter(rows)));
-    Ok(())
+    Ok(Output::table("configs", ["KEY", "VALUE", "SOURCE", "BROKER KEY"], rows)
+        .with(json!({ "topic": topic })))
 }
 
-async fn describe(args: &TopicDescribeArgs, mut cluster: ClusterClient) -> Result<(), String> {
+async fn describe(args: &TopicDescribeArgs, cluster: &mut ClusterClient) -> Result<Output, String> {
     const REASSIGNMENTS_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
     let names = (!args.topics.is_empty()).then_some(args.topics.as_slice());
     let mut topics = cluster.retry(async |cluster| cluster.topics(names, false).await).await?;
@@ -137,25 +121,26 @@ async fn describe(args: &TopicDescribeArgs, mut cluster: ClusterClient) -> Resul
     // The reassignments need a controller, and the rest is useful without one.
     let clock = cluster.runtime.clock.clone();
     let adding = clock.timeout(REASSIGNMENTS_TIMEOUT, async {
-        if cluster.may_describe_cluster().await { adding_replicas(&mut cluster).await.ok() } else { None }
+        if cluster.may_describe_cluster().await { adding_replicas(cluster).await.ok() } else { None }
     });
     let adding = adding.await.ok().flatten().unwrap_or_default();
     if args.filter.is_set() {
         if names.is_none() {
-            partitions::unhealthy::note_hidden_topics(&mut cluster).await;
+            partitions::unhealthy::note_hidden_topics(cluster).await;
         }
-        return partitions::unhealthy::print(args.filter, &topics, &adding, &mut cluster).await;
+        return partitions::unhealthy::describe(args.filter, &topics, &adding, cluster).await;
     }
     let tiers = cluster.retry(async |cluster| super::topic_tiers::describe(cluster, &topics).await).await?;
-    json::print(json!({ "topics": [] }));
+    let (mut items, mut text) = (Vec::new(), String::new());
     for topic in &topics {
         let adding = |index| adding.get(&(topic.name.clone(), index)).cloned().unwrap_or_default();
         if json::is_on() {
-            json::push("topics", description_json(topic, adding, &tiers));
+            items.push(description_json(topic, adding, &tiers));
+        } else {
+            text.extend([description(topic, adding), tiers.text(topic)]);
         }
-        text!("{}{}", description(topic, adding), tiers.text(topic));
     }
-    Ok(())
+    Ok(Output::new(Value::from_iter([("topics", items)]), text))
 }
 
 /// Without the replicas that a reassignment adds.

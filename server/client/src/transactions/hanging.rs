@@ -17,6 +17,16 @@ pub async fn abort_all_hanging(
     partition: Option<i32>,
     on_abort: fn(&OpenTransaction),
 ) -> Result<usize, String> {
+    abort_each_hanging(cluster, topic, partition, on_abort).await
+}
+
+/// Like [`abort_all_hanging`], with a closure.
+pub(crate) async fn abort_each_hanging(
+    cluster: &mut ClusterClient,
+    topic: &str,
+    partition: Option<i32>,
+    mut on_abort: impl FnMut(&OpenTransaction),
+) -> Result<usize, String> {
     let mut aborted = 0;
     // Each attempt reads the open transactions again, because a repeated marker could end a later one.
     let first_owner = cluster.retry(async |cluster| {

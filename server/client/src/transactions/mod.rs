@@ -5,7 +5,6 @@ mod hanging;
 mod list;
 mod partitions;
 
-pub(crate) use self::partitions::open_at;
 pub use self::{
     coordinator::{abort, describe},
     hanging::abort_all_hanging,
@@ -15,3 +14,4 @@ pub use self::{
     },
     partitions::{OpenTransaction, Owner, abort_hanging, open_in},
 };
+pub(crate) use self::{hanging::abort_each_hanging, partitions::open_at};

@@ -12,10 +12,10 @@ use quorate_metadata::configs::{items, keys};
 use quorate_protocol::{
     bodies::describe_quorum_response::ReplicaState, errors::ErrorCode, tags::TAG_PROBLEM,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use self::rules::{Partition, Quorum, State, Verdict, Voter};
-use super::args::CanStopArgs;
+use super::{Context, args::CanStopArgs};
 use crate::{
     brokers::describe_configs,
     cluster::{
@@ -31,10 +31,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// Several of the longest intervals between the heartbeats of a broker, or those of Raft.
 const CONTACT_AGE_MS_MAX: i64 = 3000;
 
-pub(super) async fn run(args: &CanStopArgs, mut cluster: ClusterClient) -> Result<(), String> {
-    json::print(json!({ "can_stop": false }));
+pub(super) async fn run(args: &CanStopArgs, cx: &mut Context<'_>) -> Result<(), String> {
+    cx.out.set(json!({ "can_stop": false }));
     let mut is_announced = false;
-    let checked = cluster.retry(async |cluster| {
+    let checked = cx.cluster.retry(async |cluster| {
         let state = read(cluster).await?;
         if let Some(node) = args.nodes.iter().find(|node| !state.nodes.contains(node)) {
             let known = list(&state.nodes);
@@ -47,7 +47,7 @@ pub(super) async fn run(args: &CanStopArgs, mut cluster: ClusterClient) -> Resul
             false => vec![args.nodes.iter().copied().collect()],
         };
         let verdict = state.check(&stops);
-        print_json(&state, &stops, &verdict);
+        cx.out.set(fields(&state, &stops, &verdict));
         if verdict.obstacles.is_empty() {
             return Ok((stops, verdict.warnings));
         }
@@ -65,27 +65,24 @@ pub(super) async fn run(args: &CanStopArgs, mut cluster: ClusterClient) -> Resul
         outputln!("warning: {warning}");
     }
     let manner = if args.each { ", one at a time" } else { "" };
-    textln!("node {} can stop{manner}", list(stops.iter().flatten()));
+    cx.out.line(format!("node {} can stop{manner}", list(stops.iter().flatten())));
     Ok(())
 }
 
-fn print_json(state: &State, stops: &[BTreeSet<i32>], verdict: &Verdict) {
-    if !json::is_on() {
-        return;
-    }
+fn fields(state: &State, stops: &[BTreeSet<i32>], verdict: &Verdict) -> Value {
     let partitions = state.endangered(stops).map(|one| {
         let fields =
             json!({ "isr": one.isr, "min_isr": one.min_isr, "replication_factor": one.replication_factor });
         json::merged(json::partition(&one.name), fields)
     });
-    json::print(json!({
+    json!({
         "can_stop": verdict.obstacles.is_empty(),
         "nodes": Vec::from_iter(stops.iter().flatten()),
         "endangered_partitions": Vec::from_iter(partitions),
         "endangers_quorum": stops.iter().any(|stop| state.quorum.needs(stop)),
         "obstacles": verdict.obstacles,
         "warnings": verdict.warnings,
-    }));
+    })
 }
 
 async fn read(cluster: &mut ClusterClient) -> Result<State, AttemptError> {

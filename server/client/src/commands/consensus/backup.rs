@@ -11,11 +11,11 @@ use serde_json::json;
 
 use crate::{
     backup::{self, cluster_id},
-    cluster::ClusterClient,
+    commands::Context,
     terminal::{json, output, plural::plural},
 };
 
-pub(super) async fn run(path: &Path, mut cluster: ClusterClient) -> Result<(), String> {
+pub(super) async fn run(path: &Path, cx: &mut Context<'_>) -> Result<(), String> {
     let is_stdout = matches!(path.to_str(), Some("-" | "/dev/stdout"));
     let is_pipe = is_stdout || path.metadata().is_ok_and(|existing| existing.file_type().is_fifo());
     let name = if is_stdout { "standard output".to_owned() } else { path.display().to_string() };
@@ -30,12 +30,12 @@ pub(super) async fn run(path: &Path, mut cluster: ClusterClient) -> Result<(), S
     if !is_pipe && path.symlink_metadata().is_ok_and(|existing| !existing.is_file()) {
         return Err(format!("cannot write {name}: it is not a regular file or a pipe"));
     }
-    let file = cluster.retry(backup::take).await?;
+    let file = cx.cluster.retry(backup::take).await?;
     let send = |pipe: &mut dyn Write| pipe.write_all(&file.content).and_then(|()| pipe.flush());
     let written = match () {
         () if is_stdout => send(&mut io::stdout()),
         () if is_pipe => File::options().write(true).open(path).and_then(|mut pipe| send(&mut pipe)),
-        () => file.store(&cluster.runtime, path),
+        () => file.store(&cx.cluster.runtime, path),
     };
     written.map_err(|error| format!("cannot write {name}: {error}"))?;
     let (image, cluster_id, size) = (&file.backup.image, cluster_id(&file.backup), file.content.len());
@@ -49,7 +49,7 @@ pub(super) async fn run(path: &Path, mut cluster: ClusterClient) -> Result<(), S
         "partition_count": partitions,
         "broker_count": image.brokers.len(),
     });
-    json::print(json!({ "file": name, "size_bytes": size, "backup": content }));
+    cx.out.set(json!({ "file": name, "size_bytes": size, "backup": content }));
     // The pipe may be standard output under another name.
     let print = if is_pipe { output::write_error } else { output::write_line };
     print(format_args!(

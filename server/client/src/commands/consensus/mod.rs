@@ -9,10 +9,10 @@ mod switch;
 
 use serde_json::json;
 
-use super::args::QuorumCommand;
-use crate::{cluster::ClusterClient, quorum, terminal::json};
+use super::{Context, args::QuorumCommand};
+use crate::quorum;
 
-pub(super) async fn run(command: &QuorumCommand, mut cluster: ClusterClient) -> Result<(), String> {
+pub(super) async fn run(command: &QuorumCommand, cx: &mut Context<'_>) -> Result<(), String> {
     match command {
         QuorumCommand::AddVoter(args) => {
             let endpoint =
@@ -20,24 +20,23 @@ pub(super) async fn run(command: &QuorumCommand, mut cluster: ClusterClient) -> 
             let Some((host, port)) = endpoint.filter(|(host, _)| !host.is_empty()) else {
                 return Err(format!("'{}' is not HOST:PORT", args.endpoint));
             };
-            quorum::add_voter(&mut cluster, args.node, host, port).await?;
-            json::print(json!({ "node": args.node, "endpoint": args.endpoint }));
-            textln!("node {} is a voter", args.node);
+            quorum::add_voter(cx.cluster, args.node, host, port).await?;
+            cx.out.set(json!({ "node": args.node, "endpoint": args.endpoint }));
+            cx.out.line(format!("node {} is a voter", args.node));
         }
         QuorumCommand::RemoveVoter(args) => {
-            quorum::remove_voter(&mut cluster, args.node).await?;
-            json::print(json!({ "node": args.node }));
-            textln!("node {} is no longer a voter", args.node);
+            quorum::remove_voter(cx.cluster, args.node).await?;
+            cx.out.set(json!({ "node": args.node }));
+            cx.out.line(format!("node {} is no longer a voter", args.node));
         }
         QuorumCommand::Status(_) => {
-            let status = cluster.retry(quorum::status).await?;
-            json::print(status::fields(&status));
-            text!("{}", status::description(&status));
+            let status = cx.cluster.retry(quorum::status).await?;
+            cx.out.print(status::description(&status));
         }
-        QuorumCommand::Backup(args) => backup::run(&args.file, cluster).await?,
-        QuorumCommand::Switch(args) => switch::run(args, cluster).await?,
-        QuorumCommand::Cancel(_) => switch::cancel(cluster).await?,
-        QuorumCommand::Finalize(args) => switch::finalize(args, cluster).await?,
+        QuorumCommand::Backup(args) => backup::run(&args.file, cx).await?,
+        QuorumCommand::Switch(args) => switch::run(args, cx).await?,
+        QuorumCommand::Cancel(_) => cx.out.print(switch::cancel(cx.cluster).await?),
+        QuorumCommand::Finalize(args) => cx.out.print(switch::finalize(args, cx.cluster).await?),
     }
     Ok(())
 }

@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 
 use crate::{
     cluster::{AttemptError, ClusterClient},
-    commands::{adopt, args::ResumeCleanupArgs},
+    commands::{Context, adopt, args::ResumeCleanupArgs},
     resource_configs::config_changes,
-    terminal::{confirmation::confirm, escape::escaped, json, plural::plural},
+    terminal::{Output, confirmation::confirm, escape::escaped, plural::plural},
     topics::{
         self,
         retention::{self, Cleanup},
@@ -27,27 +27,26 @@ use crate::{
 
 const SUBJECT: &str = "the pause of the cleanup";
 
-pub(crate) async fn run(args: &ResumeCleanupArgs, mut cluster: ClusterClient) -> Result<(), String> {
-    let was_paused = cluster.retry(is_paused).await?;
-    json::print(
+pub(crate) async fn run(args: &ResumeCleanupArgs, cx: &mut Context<'_>) -> Result<(), String> {
+    let was_paused = cx.cluster.retry(is_paused).await?;
+    cx.out.set(
         json!({ "dry_run": args.dry_run, "paused": was_paused, "topics": [], "problem": null, "effects": [] }),
     );
     if !was_paused {
-        textln!("Nothing to do: retention and compaction are not paused.");
+        cx.out.line("Nothing to do: retention and compaction are not paused.");
         return Ok(());
     }
-    print_lost_topics(args, &mut cluster).await?;
-    print_cleanup(&mut cluster).await?;
+    print_lost_topics(args, cx).await?;
+    print_cleanup(cx).await?;
     if args.dry_run {
-        textln!("Dry run: nothing was changed.");
+        cx.out.line("Dry run: nothing was changed.");
         return Ok(());
     }
     if !args.yes {
         confirm()?;
     }
-    cluster.retry(resume).await?;
-    json::print(json!({ "paused": false }));
-    textln!("Retention and compaction are resumed.");
+    cx.cluster.retry(resume).await?;
+    cx.out.print(Output::line(json!({ "paused": false }), "Retention and compaction are resumed."));
     Ok(())
 }
 
@@ -68,13 +67,12 @@ async fn is_paused(cluster: &mut ClusterClient) -> Result<bool, AttemptError> {
     Ok(values.any(|value| value.trim().eq_ignore_ascii_case("true")))
 }
 
-async fn print_lost_topics(args: &ResumeCleanupArgs, cluster: &mut ClusterClient) -> Result<(), String> {
+async fn print_lost_topics(args: &ResumeCleanupArgs, cx: &mut Context<'_>) -> Result<(), String> {
     let mut request = AdoptTopicsRequest::default();
     request.dry_run = true;
-    let lost = cluster.retry(async |cluster| topics::adopt(cluster, &request).await).await?;
-    json::print(
-        json!({ "topics": Vec::from_iter(lost.topics.iter().map(adopt::topic_json)), "problem": lost.missing_brokers }),
-    );
+    let lost = cx.cluster.retry(async |cluster| topics::adopt(cluster, &request).await).await?;
+    let topics = Vec::from_iter(lost.topics.iter().map(adopt::topic_json));
+    cx.out.set(json!({ "topics": topics, "problem": lost.missing_brokers }));
     if let Some(missing) = &lost.missing_brokers {
         outputln!("Lost topics may have logs that are not listed here: {}.", escaped(missing.clone()));
     }
@@ -86,17 +84,17 @@ async fn print_lost_topics(args: &ResumeCleanupArgs, cluster: &mut ClusterClient
         "The logs of lost topics stay, but their groups lose their offsets. Adopt them first: quorate topic adopt --all{}",
         args.cluster.flags()
     );
-    adopt::print(&lost.topics, "can adopt");
+    adopt::lines(&lost.topics, "can adopt").for_each(|line| outputln!("{line}"));
     Ok(())
 }
 
-async fn print_cleanup(cluster: &mut ClusterClient) -> Result<(), String> {
-    let mut topics = cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
+async fn print_cleanup(cx: &mut Context<'_>) -> Result<(), String> {
+    let mut topics = cx.cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
     topics.sort_by(|a, b| a.name.cmp(&b.name));
-    let (sizes, mut is_affected) = (cluster.retry(retention::sizes).await?, false);
+    let (sizes, mut is_affected) = (cx.cluster.retry(retention::sizes).await?, false);
     for topic in topics.iter().filter(|topic| !is_internal(&topic.name)) {
         // Each attempt has the current leaders.
-        let cleanup = cluster.retry(async |cluster| {
+        let cleanup = cx.cluster.retry(async |cluster| {
             let topic = cluster.topic(&topic.name, false).await?;
             retention::estimate(cluster, &topic, &sizes).await
         });
@@ -104,7 +102,7 @@ async fn print_cleanup(cluster: &mut ClusterClient) -> Result<(), String> {
         let effects =
             cleanup.as_ref().map_or_else(|error| vec![format!("the effect is unknown: {error}")], describe);
         if !effects.is_empty() {
-            json::push("effects", effect_json(&topic.name, &cleanup));
+            cx.out.push("effects", effect_json(&topic.name, &cleanup));
             is_affected = true;
             outputln!("{}", escaped(format!("{}: {}", topic.name, effects.join("; "))));
         }

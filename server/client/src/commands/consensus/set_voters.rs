@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 
 use crate::{
     cluster::{AttemptError, ClusterClient, is_denial},
-    commands::args::SetVotersArgs,
+    commands::{Context, args::SetVotersArgs},
     quorum::{self, Member, QuorumStatus, Role},
-    terminal::json,
+    terminal::{Printer, table::list},
 };
 
 type Voters<'a> = BTreeMap<i32, &'a Endpoint>;
@@ -20,13 +20,13 @@ enum Step<'a> {
     Remove(i32),
 }
 
-pub(crate) async fn run(args: &SetVotersArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(crate) async fn run(args: &SetVotersArgs, cx: &mut Context<'_>) -> Result<(), String> {
     let wanted: Voters<'_> = args.voters.iter().map(|(node, endpoint)| (*node, endpoint)).collect();
     if wanted.len() < args.voters.len() {
         return Err("the list has a node id twice".to_owned());
     }
-    json::print(json!({ "dry_run": args.dry_run, "changes": [] }));
-    cluster.retry(async |cluster| converge(args, &wanted, cluster).await).await
+    cx.out.set(json!({ "dry_run": args.dry_run, "changes": [] }));
+    cx.cluster.retry(async |cluster| converge(args, &wanted, cluster, cx.out).await).await
 }
 
 /// Plans each step from the current voters, because nodes may join by themselves, and a response may be lost.
@@ -34,6 +34,7 @@ async fn converge(
     args: &SetVotersArgs,
     wanted: &Voters<'_>,
     cluster: &mut ClusterClient,
+    out: &mut Printer,
 ) -> Result<(), AttemptError> {
     let mut previous = None;
     loop {
@@ -41,9 +42,7 @@ async fn converge(
             quorum::observe(cluster).await?.status.map_err(|reason| AttemptError::no_controller(&reason))?;
         let voters =
             Vec::from_iter(status.members.iter().filter(|member| is_voter(member)).map(|voter| voter.node));
-        json::print(
-            json!({ "voters": voters, "backend": status.report.as_ref().map(|report| &report.backend) }),
-        );
+        out.set(json!({ "voters": voters, "backend": status.report.as_ref().map(|report| &report.backend) }));
         if check_backend(&status, args.consensus.as_deref()).map_err(AttemptError::Fatal)? == "etcd" {
             outputln!(
                 "the cluster runs on etcd, where every running controller takes part: nothing to change"
@@ -52,7 +51,7 @@ async fn converge(
         }
         let steps = plan(&status.members, wanted, args.remove_only).map_err(AttemptError::Fatal)?;
         let Some(&step) = steps.first() else {
-            textln!("the voters are {}", Vec::from_iter(voters.iter().map(i32::to_string)).join(", "));
+            out.line(format!("the voters are {}", list(&voters).replace(',', ", ")));
             return Ok(());
         };
         if let Some(switch) =
@@ -64,15 +63,15 @@ async fn converge(
             )));
         }
         if args.dry_run {
-            json::print(json!({ "changes": Vec::from_iter(steps.iter().map(Step::fields)) }));
-            steps.iter().for_each(|step| textln!("would {step}"));
+            out.set(json!({ "changes": Vec::from_iter(steps.iter().map(Step::fields)) }));
+            steps.iter().for_each(|step| out.line(format!("would {step}")));
             return Ok(());
         }
         if previous.replace(step) == Some(step) {
             return Err(AttemptError::Retriable(format!("the request to {step} has had no lasting effect")));
         }
         send(step, cluster).await?;
-        json::push("changes", step.fields());
+        out.push("changes", step.fields());
     }
 }
 

@@ -8,46 +8,39 @@ use serde_json::{Value, json};
 
 use crate::{
     quorum::{Member, QuorumStatus},
-    terminal::{escape::escaped, json, table::table},
+    terminal::{
+        Output,
+        escape::escaped,
+        json,
+        table::{Row, cell_or, tabulate},
+    },
 };
 
-pub(super) fn description(status: &QuorumStatus) -> String {
+pub(super) fn description(status: &QuorumStatus) -> Output {
     let QuorumStatus { leader, epoch, high_watermark, members, change, report, advice } = status;
     let mut text = format!("leader: node {leader}, epoch {epoch}, high watermark {high_watermark}\n");
-    let rows: Vec<[String; 6]> = members.iter().map(cells).collect();
-    text += &table(["NODE", "ROLE", "ENDPOINT", "LAG", "LAST CONTACT", "PROBLEM"], &rows);
+    let header = ["NODE", "ROLE", "ENDPOINT", "LAG", "LAST CONTACT", "PROBLEM"];
+    let (members, table) = tabulate(header, members.iter().map(row));
+    text += &table;
     text += &format!("membership change: {}\n", escaped(change.as_deref().unwrap_or("none")));
     text.extend(report.iter().flat_map(generation_lines).map(|line| escaped(line) + "\n"));
     text.extend(advice.iter().map(|advice| format!("to do: {}\n", escaped(advice))));
-    text
-}
-
-pub(super) fn fields(status: &QuorumStatus) -> Value {
-    let members = status.members.iter().map(|member| {
-        json!({
-            "node": member.node,
-            "role": member.role.name(),
-            "endpoint": member.endpoint,
-            "lag": member.lag,
-            "contact_age_ms": member.last_contact_ms,
-            "problem": member.problem,
-        })
-    });
-    let report = status.report.as_ref();
+    let report = report.as_ref();
     let switch = report.and_then(|report| report.switch.as_ref());
     let switch = switch.filter(|switch| switch.step != SwitchStep::Finalized);
-    json!({
-        "leader": status.leader,
-        "leader_epoch": status.epoch,
-        "high_watermark": status.high_watermark,
-        "members": Vec::from_iter(members),
-        "membership_change": status.change,
+    let fields = json!({
+        "leader": leader,
+        "leader_epoch": epoch,
+        "high_watermark": high_watermark,
+        "members": members,
+        "membership_change": change,
         "backend": report.map(|report| &report.backend),
         "generation": report.map(|report| report.number),
         "switch": switch.map(switch_fields),
         "waiting_for": Vec::from_iter(report.iter().flat_map(|report| &report.waiting_for)),
-        "warnings": status.advice,
-    })
+        "warnings": advice,
+    });
+    Output::new(fields, text)
 }
 
 pub(super) fn switch_fields(switch: &Switch) -> Value {
@@ -80,19 +73,17 @@ fn switch_text(switch: &Switch) -> Option<String> {
     Some(format!("to {}, {step}", switch.target.backend))
 }
 
-/// The cells of a member's row.
-fn cells(member: &Member) -> [String; 6] {
-    let or_none = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
+fn row(member: &Member) -> Row<6> {
     #[expect(clippy::cast_precision_loss, reason = "a time to one decimal")]
     let contact = member.last_contact_ms.map(|ms| format!("{:.1} s", ms as f64 / 1000.0));
-    [
-        member.node.to_string(),
-        member.role.name().to_owned(),
-        or_none(member.endpoint.clone()),
-        or_none(member.lag.map(|lag| lag.to_string())),
-        or_none(contact),
-        member.problem.clone().unwrap_or_default(),
-    ]
+    row! {
+        "node": member.node,
+        "role": member.role.name(),
+        "endpoint": member.endpoint => cell_or(member.endpoint.as_ref(), "-"),
+        "lag": member.lag => cell_or(member.lag, "-"),
+        "contact_age_ms": member.last_contact_ms => cell_or(contact, "-"),
+        "problem": member.problem,
+    }
 }
 
 #[cfg(test)]
@@ -132,7 +123,8 @@ mod tests {
             .with_current_voters(vec![replica(1, 120, 99_000), replica(2, 118, 98_000), replica(3, 5, 1_000)])
             .with_observers(vec![replica(4, -1, -1), replica(5, 119, 98_500)]);
         let quorum = described(partition, &[1, 2, 3, 4]);
-        let text = description(&QuorumStatus::new(&quorum, &MetadataResponse::default(), 99_000).unwrap());
+        let text =
+            description(&QuorumStatus::new(&quorum, &MetadataResponse::default(), 99_000).unwrap()).text;
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[0], "leader: node 1, epoch 7, high watermark 120");
         assert_eq!(
@@ -173,7 +165,7 @@ mod tests {
             (SwitchStep::Finalized, "switch: none\n"),
             (SwitchStep::Cancelled, &format!("to etcd, cancelled: {}\n", escaped("a\nb"))),
         ] {
-            let text = description(&status(step, ErrorCode::NONE).unwrap());
+            let text = description(&status(step, ErrorCode::NONE).unwrap()).text;
             assert!(text.ends_with(end), "{text}");
         }
         let error = status(SwitchStep::Barrier, ErrorCode::NOT_LEADER_OR_FOLLOWER).unwrap_err();

@@ -13,9 +13,12 @@ use super::{
 };
 use crate::{
     cluster::{AttemptError, ClusterClient},
-    commands::args::{FinalizeArgs, SwitchArgs},
+    commands::{
+        Context,
+        args::{FinalizeArgs, SwitchArgs},
+    },
     switch,
-    terminal::{json, shell::quoted, signals::Signals},
+    terminal::{Output, shell::quoted, signals::Signals},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -24,7 +27,7 @@ const WATCH_TIMEOUT_MIN: Duration = Duration::from_secs(15);
 /// Running nodes follow a new log within this time, so `finalize` names a missing one only after it.
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
-pub(super) async fn run(args: &SwitchArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(super) async fn run(args: &SwitchArgs, cx: &mut Context<'_>) -> Result<(), String> {
     let request = SwitchBackendRequest {
         action: match (args.dry_run, args.prepare_only) {
             (true, _) => SwitchAction::DryRun,
@@ -33,56 +36,52 @@ pub(super) async fn run(args: &SwitchArgs, mut cluster: ClusterClient) -> Result
         },
         backend: args.to.clone(),
         nodes: args.without.iter().copied().map(NodeId).collect(),
-        timeout_ms: cluster.timeout.as_millis().try_into().unwrap_or(i32::MAX),
+        timeout_ms: cx.cluster.timeout.as_millis().try_into().unwrap_or(i32::MAX),
     };
-    let number = begin(&mut cluster, &request).await?;
+    let number = begin(cx.cluster, &request).await?;
     let (backend, flags) = (&args.to, args.cluster.flags());
-    json::print(json!({ "backend": backend, "generation": number, "dry_run": args.dry_run, "step": null }));
-    let print_step = |step: SwitchStep| json::print(json!({ "step": step.name() }));
-    let outcome = watch(&mut cluster, Progress::new(number, request.action)).await.map_err(|error| {
+    cx.out.set(json!({ "backend": backend, "generation": number, "dry_run": args.dry_run, "step": null }));
+    let mut print = |step: SwitchStep, line| cx.out.print(Output::line(json!({ "step": step.name() }), line));
+    let outcome = watch(cx.cluster, Progress::new(number, request.action)).await.map_err(|error| {
         let error = error.trim_end_matches('.');
         format!("{error}. The switch continues without this command, see: quorate consensus status{flags}")
     })?;
     match outcome {
         Outcome::Switched => {
-            print_step(SwitchStep::Adopted);
-            textln!("switched to {backend}: generation {number}");
+            print(SwitchStep::Adopted, format!("switched to {backend}: generation {number}"));
             outputln!("Change this line in the configuration of every node: consensus={backend}");
             outputln!("Then run: quorate consensus finalize{flags}");
         }
         Outcome::Prepared => {
-            print_step(SwitchStep::Prepared);
-            textln!("prepared: generation {number} on {backend} is ready");
+            print(SwitchStep::Prepared, format!("prepared: generation {number} on {backend} is ready"));
             outputln!(
                 "To complete the switch, run: quorate consensus switch --to {}{flags}",
                 quoted(backend)
             );
         }
         Outcome::Rehearsed => {
-            print_step(SwitchStep::Rehearsed);
-            textln!("dry run passed: the cluster can switch to {backend}");
+            print(SwitchStep::Rehearsed, format!("dry run passed: the cluster can switch to {backend}"));
         }
         Outcome::Failed(reason) => return Err(reason),
     }
     Ok(())
 }
 
-pub(super) async fn cancel(mut cluster: ClusterClient) -> Result<(), String> {
+pub(super) async fn cancel(cluster: &mut ClusterClient) -> Result<Output, String> {
     let request = SwitchBackendRequest { action: SwitchAction::Cancel, ..SwitchBackendRequest::default() };
-    connect(&mut cluster).await?;
+    connect(cluster).await?;
     cluster.retry(async |cluster| switch::request(cluster, &request).await).await?;
     let cancelled = cluster.retry(switch::report).await?.switch.ok_or("the controller reports no switch")?;
-    json::print(switch_fields(&cancelled));
-    let (target, source) = (cancelled.target.backend, cancelled.source_backend);
-    textln!("cancelled the switch to {target}: the cluster continues on {source}");
-    Ok(())
+    let (target, source) = (&cancelled.target.backend, &cancelled.source_backend);
+    let line = format!("cancelled the switch to {target}: the cluster continues on {source}");
+    Ok(Output::line(switch_fields(&cancelled), line))
 }
 
-pub(super) async fn finalize(args: &FinalizeArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(super) async fn finalize(args: &FinalizeArgs, cluster: &mut ClusterClient) -> Result<Output, String> {
     let nodes = args.abandon.iter().copied().map(NodeId).collect();
     let request =
         SwitchBackendRequest { action: SwitchAction::Finalize, nodes, ..SwitchBackendRequest::default() };
-    connect(&mut cluster).await?;
+    connect(cluster).await?;
     let (begun, mut printed) = (cluster.runtime.clock.now(), String::new());
     let finalized = cluster.retry(async |cluster| {
         let result = switch::request(cluster, &request).await;
@@ -97,9 +96,8 @@ pub(super) async fn finalize(args: &FinalizeArgs, mut cluster: ClusterClient) ->
     });
     let number = finalized.await?;
     let backend = cluster.retry(switch::report).await?.backend;
-    json::print(json!({ "backend": backend, "generation": number, "step": SwitchStep::Finalized.name() }));
-    textln!("finalized generation {number} on {backend}");
-    Ok(())
+    let fields = json!({ "backend": backend, "generation": number, "step": SwitchStep::Finalized.name() });
+    Ok(Output::line(fields, format!("finalized generation {number} on {backend}")))
 }
 
 /// Returns a first report, and requests the addresses of all brokers, so that the command outlives the first one.

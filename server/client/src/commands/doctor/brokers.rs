@@ -21,7 +21,7 @@ use crate::{
         BrokerConnection, ClusterClient, REQUEST_TIMEOUT, describe_quorum::describe_request, endpoint,
         topics_request,
     },
-    terminal::{json, plural::plural},
+    terminal::{Printer, plural::plural},
 };
 
 pub(super) const MIN_ISR: &str = keys::MIN_INSYNC_REPLICAS.key.name;
@@ -121,7 +121,11 @@ async fn request_api_versions(client: &Client) -> Result<ApiVersionsResponse, Cl
     Ok(bodies::decode_response::<ApiVersionsRequest>(body, 0)?)
 }
 
-pub(super) async fn metadata(cluster: &ClusterClient, client: &Client) -> Checked<MetadataResponse> {
+pub(super) async fn metadata(
+    cluster: &ClusterClient,
+    client: &Client,
+    out: &mut Printer,
+) -> Checked<MetadataResponse> {
     let response = match request_metadata(client).await {
         Ok(response) => response,
         Err(ClientError::Timeout(_)) if responds_to_others(cluster, client.endpoint()).await => {
@@ -134,7 +138,7 @@ pub(super) async fn metadata(cluster: &ClusterClient, client: &Client) -> Checke
     };
     match response.cluster_id.as_deref() {
         Some(id) if !response.brokers.is_empty() => {
-            json::print(json!({ "cluster_id": id }));
+            out.set(json!({ "cluster_id": id }));
             Ok(Passed::ok(format!("cluster {id}, {}", plural(response.brokers.len(), "broker")))
                 .with(response))
         }
@@ -165,11 +169,12 @@ pub(super) async fn addresses(
     cluster: &ClusterClient,
     metadata: &MetadataResponse,
     may_read_configs: bool,
+    out: &mut Printer,
 ) -> Checked<Vec<Broker>> {
     let mut brokers = Vec::new();
     for advertised in &metadata.brokers {
         let (id, address) = (advertised.node_id.0, endpoint(&advertised.host, advertised.port));
-        json::push("endpoints", json!({ "broker": id, "endpoint": address }));
+        out.push("endpoints", json!({ "broker": id, "endpoint": address }));
         let error =
             match identify(cluster, metadata.cluster_id.as_deref(), (id, &address), may_read_configs).await {
                 Ok(broker) => {

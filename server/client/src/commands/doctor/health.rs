@@ -26,7 +26,7 @@ use crate::{
     disks::{Disks, FREE_SPACE, MIB},
     offsets::{EARLIEST, TopicPartition, list_offsets},
     reassign::{adding_replicas, running_brokers},
-    terminal::{json, plural::plural, table::list},
+    terminal::{Printer, json, plural::plural, table::list},
 };
 
 /// A disk with less free space causes a warning.
@@ -40,7 +40,11 @@ const START_CONTROLLERS: &str = "start a majority of the controllers, and etcd w
 /// The milliseconds by which the clock of each broker is ahead of this host's.
 pub(super) type ClockSkews = BTreeMap<i32, i64>;
 
-pub(super) async fn controller(cluster: &mut ClusterClient, brokers: &[Broker]) -> Checked {
+pub(super) async fn controller(
+    cluster: &mut ClusterClient,
+    brokers: &[Broker],
+    out: &mut Printer,
+) -> Checked {
     if brokers.iter().all(|broker| broker.client.version(ApiKey::DESCRIBE_QUORUM).is_none()) {
         return Ok(Passed::warning("not checked: the cluster uses ZooKeeper"));
     }
@@ -57,7 +61,7 @@ pub(super) async fn controller(cluster: &mut ClusterClient, brokers: &[Broker]) 
     if let Some(fault) = fault {
         return Err(Problem::new(fault, "see the log of the active controller, and docs/recovery.md"));
     }
-    json::print(json!({ "controller": quorum.leader_id.0 }));
+    out.set(json!({ "controller": quorum.leader_id.0 }));
     let summary = format!("node {} is active", quorum.leader_id.0);
     Ok(match (missing_voter(&quorum), warning.or_else(|| differing_key(&quorum, brokers))) {
         (Some(voter), _) => Passed::warning(format!(
@@ -94,7 +98,7 @@ pub(super) async fn brokers(cluster: &mut ClusterClient) -> Checked {
     Ok(if found.is_empty() { Passed::ok("all are running") } else { Passed::warning(found.join(". ")) })
 }
 
-pub(super) async fn disks(brokers: &[Broker]) -> Checked {
+pub(super) async fn disks(brokers: &[Broker], out: &mut Printer) -> Checked {
     let mut volumes = Vec::new();
     for broker in brokers {
         let disks = Disks::describe(&broker.client, broker.id).await.map_err(Problem::unexpected)?;
@@ -107,7 +111,7 @@ pub(super) async fn disks(brokers: &[Broker]) -> Checked {
                 "usable_bytes": json::known(free),
                 "total_bytes": json::known(directory.total_bytes),
             });
-            json::push("log_dirs", fields);
+            out.push("log_dirs", fields);
             if !error.is_none() {
                 let remedy = "mount or replace the disk, and restart the broker";
                 return Err(Problem::new(format!("{name} is offline: {error}"), remedy));
@@ -136,7 +140,7 @@ pub(super) async fn disks(brokers: &[Broker]) -> Checked {
     })
 }
 
-pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
+pub(super) async fn partitions(cluster: &mut ClusterClient, out: &mut Printer) -> Checked {
     let topics = cluster.retry(async |cluster| cluster.topics(None, false).await);
     let mut topics = topics.await.map_err(Problem::unexpected)?;
     if let Some(node) = cluster.broker_without_listener(&topics) {
@@ -151,7 +155,7 @@ pub(super) async fn partitions(cluster: &mut ClusterClient) -> Checked {
             partition.replicas.retain(|node| adding.is_none_or(|adding| !adding.contains(node)));
         }
     }
-    let (mut under_replicated, total) = (Vec::new(), count_partitions(&topics));
+    let (mut under_replicated, total) = (Vec::new(), count_partitions(&topics, out));
     for topic in &topics {
         let degraded: Vec<_> = topic.partitions.iter().filter(is_degraded).collect();
         if degraded.is_empty() {
@@ -196,7 +200,7 @@ fn is_degraded(partition: &&PartitionDescription) -> bool {
 }
 
 /// Returns the number of partitions. The result of `--json` gets it too, and all that lack a replica or a leader.
-fn count_partitions(topics: &[TopicDescription]) -> usize {
+fn count_partitions(topics: &[TopicDescription], out: &mut Printer) -> usize {
     let total = topics.iter().map(|topic| topic.partitions.len()).sum();
     let degraded = topics.iter().flat_map(|topic| {
         topic.partitions.iter().filter(is_degraded).map(|partition| {
@@ -209,9 +213,7 @@ fn count_partitions(topics: &[TopicDescription]) -> usize {
             })
         })
     });
-    json::print(
-        json!({ "partition_count": total, "under_replicated_partitions": Value::from_iter(degraded) }),
-    );
+    out.set(json!({ "partition_count": total, "under_replicated_partitions": Value::from_iter(degraded) }));
     total
 }
 
@@ -297,10 +299,9 @@ async fn min_isr(cluster: &mut ClusterClient, topic: &str) -> Result<usize, Atte
     })
 }
 
-pub(super) fn clocks(skews: &ClockSkews) -> Checked {
-    skews
-        .iter()
-        .for_each(|(broker, skew)| json::push("clock_skews", json!({ "broker": broker, "skew_ms": skew })));
+pub(super) fn clocks(skews: &ClockSkews, out: &mut Printer) -> Checked {
+    let items = skews.iter().map(|(broker, skew)| json!({ "broker": broker, "skew_ms": skew }));
+    out.set(json!({ "clock_skews": Vec::from_iter(items) }));
     match skews.iter().max_by_key(|(_, skew)| skew.unsigned_abs()) {
         Some((broker, skew)) if skew.unsigned_abs() > SKEW_MS_MAX => {
             let direction = if *skew > 0 { "ahead of" } else { "behind" };

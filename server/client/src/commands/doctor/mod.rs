@@ -17,73 +17,74 @@ use self::{
 };
 use crate::{
     cluster::ClusterClient,
-    terminal::{json, signals::Signals},
+    terminal::{Printer, signals::Signals},
 };
 
 /// Runs the command.
 ///
 /// # Errors
 /// Names the check that has failed.
-pub(super) async fn run(cluster: ClusterClient) -> Result<(), String> {
+pub(super) async fn run(cluster: ClusterClient, out: &mut Printer) -> Result<(), String> {
     // Each check fills in its own fields.
-    json::print(json!({
+    out.set(json!({
         "checks": [], "cluster_id": null, "endpoints": [], "certificate_expiry_ms": null, "controller": null, "tiers": null,
         "log_dirs": [], "partition_count": null, "under_replicated_partitions": [], "clock_skews": [],
     }));
-    let outcome = Box::pin(check_all(cluster)).await;
-    json::print(json!({ "healthy": outcome.is_ok() }));
+    let outcome = Box::pin(check_all(cluster, out)).await;
+    out.set(json!({ "healthy": outcome.is_ok() }));
     outcome
 }
 
-async fn check_all(mut cluster: ClusterClient) -> Result<(), String> {
+async fn check_all(mut cluster: ClusterClient, out: &mut Printer) -> Result<(), String> {
     let address = cluster.bootstrap_servers.first().ok_or("bootstrap.servers has no address")?;
-    let client = report("connection", brokers::connect(&cluster, address).await)?;
+    let client = report("connection", brokers::connect(&cluster, address).await, out)?;
     if let Some(login) = security::login(&cluster) {
-        report("login", Ok(login))?;
+        report("login", Ok(login), out)?;
     }
-    report("protocol", brokers::api_versions(&cluster, &client).await)?;
-    let metadata = report("metadata", brokers::metadata(&cluster, &client).await)?;
+    report("protocol", brokers::api_versions(&cluster, &client).await, out)?;
+    let metadata = report("metadata", brokers::metadata(&cluster, &client, out).await, out)?;
     let permissions = security::permissions(&cluster, &client).await;
-    let brokers = report("addresses", brokers::addresses(&cluster, &metadata, permissions.is_ok()).await)?;
-    if let Some(certificates) = security::certificates(&cluster, &brokers) {
-        report("tls", Ok(certificates))?;
+    let brokers =
+        report("addresses", brokers::addresses(&cluster, &metadata, permissions.is_ok(), out).await, out)?;
+    if let Some(certificates) = security::certificates(&cluster, &brokers, out) {
+        report("tls", Ok(certificates), out)?;
     }
     if cluster.pool.config.is_secured() || permissions.is_err() {
-        report("permissions", permissions)?;
+        report("permissions", permissions, out)?;
     }
 
     // The first broker may stop meanwhile.
     cluster.bootstrap_servers.extend(brokers.iter().map(|broker| broker.client.endpoint().to_owned()));
-    report("controller", health::controller(&mut cluster, &brokers).await)?;
+    report("controller", health::controller(&mut cluster, &brokers, out).await, out)?;
     // A bucket that fails fills the disks, and keeps partitions from recovering.
-    if let Some(tiers) = tiers::check(&mut cluster).await {
-        report("tiering", tiers)?;
+    if let Some(tiers) = tiers::check(&mut cluster, out).await {
+        report("tiering", tiers, out)?;
     }
-    report("disks", health::disks(&brokers).await)?;
-    report("partitions", health::partitions(&mut cluster).await)?;
-    report("brokers", health::brokers(&mut cluster).await)?;
+    report("disks", health::disks(&brokers, out).await, out)?;
+    report("partitions", health::partitions(&mut cluster, out).await, out)?;
+    report("brokers", health::brokers(&mut cluster).await, out)?;
     if let Some(pause) = health::paused_cleanup(&brokers) {
-        report("retention", Ok(pause))?;
+        report("retention", Ok(pause), out)?;
     }
 
     let mut probe = Probe::new(cluster);
-    if probe.is_deletion_disabled().await.or_else(|problem| report("topic", Err(problem)))? {
+    if probe.is_deletion_disabled().await.or_else(|problem| report("topic", Err(problem), out))? {
         let reason =
             "skipped with fetch, group and clocks: a test topic would remain (delete.topic.enable=false)";
-        return report("produce", Ok(Passed::warning(reason)));
+        return report("produce", Ok(Passed::warning(reason)), out);
     }
     let mut signals = Signals::new().map_err(|error| error.to_string())?;
     let outcome = tokio::select! { biased;
         _ = signals.next() => Err("interrupted".to_owned()),
-        outcome = exercise(&mut probe, &brokers) => outcome,
+        outcome = exercise(&mut probe, &brokers, out) => outcome,
     };
-    outcome.and(report("cleanup", probe.delete().await))
+    outcome.and(report("cleanup", probe.delete().await, out))
 }
 
-async fn exercise(probe: &mut Probe, brokers: &[Broker]) -> Result<(), String> {
-    let topic = report("topic", probe.create(brokers).await)?;
-    let skews = report("produce", probe.produce(&topic).await)?;
-    report("fetch", probe.fetch(&topic).await)?;
-    report("group", probe.join_and_commit(&topic).await)?;
-    report("clocks", health::clocks(&skews))
+async fn exercise(probe: &mut Probe, brokers: &[Broker], out: &mut Printer) -> Result<(), String> {
+    let topic = report("topic", probe.create(brokers).await, out)?;
+    let skews = report("produce", probe.produce(&topic).await, out)?;
+    report("fetch", probe.fetch(&topic).await, out)?;
+    report("group", probe.join_and_commit(&topic).await, out)?;
+    report("clocks", health::clocks(&skews, out), out)
 }

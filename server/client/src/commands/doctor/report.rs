@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use serde_json::json;
 
-use crate::{commands::access::DENIAL_REMEDY, terminal::json};
+use crate::{commands::access::DENIAL_REMEDY, terminal::Printer};
 
 pub(super) type Checked<T = ()> = Result<Passed<T>, Problem>;
 
@@ -60,26 +60,14 @@ impl Problem {
 }
 
 /// Prints the result of a check, and returns its value.
-pub(super) fn report<T>(check: &str, checked: Checked<T>) -> Result<T, String> {
+pub(super) fn report<T>(check: &str, checked: Checked<T>, out: &mut Printer) -> Result<T, String> {
     let check = checked.as_ref().err().and_then(|problem| problem.check).unwrap_or(check);
-    let print = |status, text: &str| textln!("{status:<8} {check:<11} {text}");
-    match checked {
-        Ok(Passed { status, summary, value }) => {
-            json::push(
-                "checks",
-                json!({ "check": check, "status": status, "text": summary, "remedy": null }),
-            );
-            print(status, &summary);
-            Ok(value)
-        }
-        Err(Problem { finding, remedy, .. }) => {
-            json::push(
-                "checks",
-                json!({ "check": check, "status": "failed", "text": finding, "remedy": remedy }),
-            );
-            print("FAILED", &finding);
-            print("remedy", &remedy);
-            Err(format!("the check '{check}' has failed"))
-        }
-    }
+    let (status, text, remedy) = match &checked {
+        Ok(passed) => (passed.status, &passed.summary, None),
+        Err(problem) => ("failed", &problem.finding, Some(&problem.remedy)),
+    };
+    out.push("checks", json!({ "check": check, "status": status, "text": text, "remedy": remedy }));
+    let lines = remedy.map_or(vec![(status, text)], |remedy| vec![("FAILED", text), ("remedy", remedy)]);
+    lines.iter().for_each(|(label, text)| out.line(format!("{label:<8} {check:<11} {text}")));
+    checked.map(|passed| passed.value).map_err(|_| format!("the check '{check}' has failed"))
 }

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     cluster::{ClusterClient, REQUEST_TIMEOUT, is_allowed},
-    terminal::{json, plural::plural},
+    terminal::{Printer, plural::plural},
 };
 
 /// Leaves time to renew a certificate and to copy it to its host.
@@ -25,13 +25,13 @@ pub(super) fn login(cluster: &ClusterClient) -> Option<Passed> {
 }
 
 /// Reports the certificate that expires first; `None` without TLS.
-pub(super) fn certificates(cluster: &ClusterClient, brokers: &[Broker]) -> Option<Passed> {
+pub(super) fn certificates(cluster: &ClusterClient, brokers: &[Broker], out: &mut Printer) -> Option<Passed> {
     let own = cluster.pool.config.dialer.tls.as_ref()?.expiry().key_store_ms;
     let brokers = brokers.iter().filter_map(|broker| {
         Some((broker.certificate.as_ref()?.validity.not_after_ms, broker.client.endpoint()))
     });
     let (expiry_ms, owner) = brokers.chain(own.map(|expiry_ms| (expiry_ms, "this client"))).min()?;
-    json::print(json!({ "certificate_expiry_ms": expiry_ms }));
+    out.set(json!({ "certificate_expiry_ms": expiry_ms }));
     let days = expiry_ms.saturating_sub(cluster.runtime.clock.wall_ms()) / DAY_MS;
     let left = plural(days.max(0), "day");
     Some(if days < DAYS_LEFT_MIN {

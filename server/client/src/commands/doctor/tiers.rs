@@ -10,6 +10,7 @@ use crate::{
     commands::topic_tiers::usage_json,
     status::{self, NodeTiers, TierRunbook, TierUsage},
     terminal::{
+        Printer,
         escape::escaped,
         json,
         plural::plural,
@@ -18,13 +19,13 @@ use crate::{
 };
 
 /// Returns `None` if the cluster does not use a bucket.
-pub(super) async fn check(cluster: &mut ClusterClient) -> Option<Checked> {
+pub(super) async fn check(cluster: &mut ClusterClient, out: &mut Printer) -> Option<Checked> {
     match cluster.retry(async |cluster| status::node_tiers(cluster, REQUEST_TIMEOUT).await).await {
         Ok(nodes) if nodes.is_empty() => None,
         Ok(nodes) => {
             let (sum, topics, backup_age_ms) = totals(&nodes);
             let fields = json!({ "topic_count": topics, "backup_age_ms": backup_age_ms, "is_drill": nodes.values().any(|node| node.is_drill), "compacted_topics_without_backup": without_backup(&nodes) });
-            json::print(json!({ "tiers": json::merged(usage_json(&sum), fields) }));
+            out.set(json!({ "tiers": json::merged(usage_json(&sum), fields) }));
             Some(evaluate(&nodes))
         }
         Err(error) => Some(Err(Problem::unexpected(error))),

@@ -7,26 +7,31 @@ use serde_json::json;
 
 use super::describe::offset_column;
 use crate::{
-    cluster::ClusterClient,
-    commands::args::DeleteOffsetsArgs,
+    commands::{Context, args::DeleteOffsetsArgs, fail_with_last},
     groups::OffsetDeletion,
     offsets::TopicPartition,
     terminal::{confirmation::confirm, json, plural::plural, table::table},
 };
 
-pub(super) async fn run(args: &DeleteOffsetsArgs, mut cluster: ClusterClient) -> Result<(), String> {
-    let group = &args.group;
-    let plan =
-        cluster.retry(async |cluster| OffsetDeletion::plan(cluster, group, &args.scope.topics).await).await?;
+pub(super) async fn run(args: &DeleteOffsetsArgs, cx: &mut Context<'_>) -> Result<(), String> {
+    let (group, topics) = (&args.group, &args.scope.topics);
+    let plan = cx.cluster.retry(async |cluster| OffsetDeletion::plan(cluster, group, topics).await).await?;
     let (title, absent) = offset_column(plan.is_share());
     let rows = plan.offsets.iter().map(|((topic, index), offset)| {
         [topic.clone(), index.to_string(), if *offset < 0 { absent.to_owned() } else { offset.to_string() }]
     });
     output!("{}", table(["TOPIC", "PARTITION", title], &Vec::from_iter(rows)));
     let offsets = |count: usize| format!("{} of group '{group}'", plural(count, "offset"));
+    let fields = |results: &BTreeMap<TopicPartition, Result<(), String>>| {
+        let partitions = plan.offsets.iter().map(|(name @ (topic, index), offset)| {
+            let error = results.get(name).and_then(|result| result.as_ref().err());
+            json!({ "topic": topic, "partition": index, "committed_offset": json::known(*offset), "error": error })
+        });
+        json!({ "group": group, "dry_run": args.dry_run, "partitions": Vec::from_iter(partitions) })
+    };
     if args.dry_run {
-        print_json(args, &plan, &BTreeMap::new());
-        textln!("dry run: {} would be deleted", offsets(plan.offsets.len()));
+        cx.out.set(fields(&BTreeMap::new()));
+        cx.out.line(format!("dry run: {} would be deleted", offsets(plan.offsets.len())));
         return Ok(());
     }
     if !args.yes {
@@ -37,26 +42,10 @@ pub(super) async fn run(args: &DeleteOffsetsArgs, mut cluster: ClusterClient) ->
         );
         confirm()?;
     }
-    let results = plan.execute(&mut cluster).await?;
-    print_json(args, &plan, &results);
+    let results = plan.execute(cx.cluster).await?;
+    cx.out.set(fields(&results));
     let mut problems = Vec::from_iter(results.values().filter_map(|result| result.clone().err()));
-    textln!("deleted {}", offsets(results.len() - problems.len()));
+    cx.out.line(format!("deleted {}", offsets(results.len() - problems.len())));
     problems.dedup();
-    let last = problems.pop();
-    problems.iter().for_each(|problem| errorln!("quorate: {problem}"));
-    last.map_or(Ok(()), Err)
-}
-
-fn print_json(
-    args: &DeleteOffsetsArgs,
-    plan: &OffsetDeletion,
-    results: &BTreeMap<TopicPartition, Result<(), String>>,
-) {
-    let partitions = plan.offsets.iter().map(|(name @ (topic, index), offset)| {
-        let error = results.get(name).and_then(|result| result.as_ref().err());
-        json!({ "topic": topic, "partition": index, "committed_offset": json::known(*offset), "error": error })
-    });
-    json::print(
-        json!({ "group": args.group, "dry_run": args.dry_run, "partitions": Vec::from_iter(partitions) }),
-    );
+    fail_with_last(problems)
 }

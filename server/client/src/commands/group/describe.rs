@@ -2,19 +2,22 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::{Value, json};
+
 use crate::{
     groups::{DetailedReport, Group, LogEnd, Member, PartitionLag, StreamsDetails},
     terminal::{
         escape::escaped,
+        json,
         plural::plural,
-        table::{list, table},
+        table::{Row, cell_or, indented, list, table, tabulate},
     },
 };
 
-/// Formats a group with its members and partitions.
-pub(super) fn description(group: &Group, report: &DetailedReport) -> String {
+/// Returns a group with its members and partitions, as a JSON object and as text.
+pub(super) fn description(group: &Group, report: &DetailedReport) -> (Value, String) {
     let (node, endpoint) = &group.coordinator;
-    let partitions = &report.report.partitions;
+    let streams = report.streams.as_ref();
     let mut text = group.name.clone();
     if report.is_share() || report.streams.is_some() {
         text += &format!("  type {}", report.report.protocol);
@@ -30,18 +33,36 @@ pub(super) fn description(group: &Group, report: &DetailedReport) -> String {
     };
     text = escaped(text) + "\n";
     if let Some(streams) = &report.streams {
-        text += &indented(&tasks_and_topology(group, streams));
+        text += &indented(&tasks(group, streams));
     } else if !group.members.is_empty() {
         let rows: Vec<[String; 4]> = group.members.iter().map(member_row).collect();
         text += &indented(&table(["MEMBER", "CLIENT ID", "HOST", "PARTITIONS"], &rows));
     }
-    if !partitions.is_empty() {
-        let rows: Vec<[String; 5]> =
-            partitions.iter().map(|partition| partition_row(report, partition)).collect();
-        let header = ["TOPIC", "PARTITION", offset_column(report.is_share()).0, "LOG END OFFSET", "LAG"];
-        text += &indented(&table(header, &rows));
+    let (subtopologies, topology) = topology(streams);
+    if !subtopologies.is_empty() {
+        text += &indented(&topology);
     }
-    text
+    let header = ["TOPIC", "PARTITION", offset_column(report.is_share()).0, "LOG END OFFSET", "LAG"];
+    let rows = report.report.partitions.iter().map(|partition| partition_row(report, partition));
+    let (partitions, offsets) = tabulate(header, rows);
+    if !partitions.is_empty() {
+        text += &indented(&offsets);
+    }
+    let fields = json!({
+        "group": group.name,
+        "type": report.report.protocol,
+        "state": group.state,
+        "assignor": json::non_empty(&group.assignor),
+        "coordinator": node,
+        "coordinator_endpoint": endpoint,
+        "lag": report.total_lag().known,
+        "members": Vec::from_iter(group.members.iter().map(|one| member_json(one, streams))),
+        "partitions": partitions,
+        "hidden_topics": report.hidden_topics,
+        "missing_topics": Vec::from_iter(streams.iter().flat_map(|streams| &streams.missing_topics)),
+        "subtopologies": subtopologies,
+    });
+    (fields, text)
 }
 
 /// The title of the column with a group's offsets, and the cell of a partition without one.
@@ -49,7 +70,7 @@ pub(super) fn offset_column(is_share: bool) -> (&'static str, &'static str) {
     if is_share { ("START OFFSET", "not started") } else { ("COMMITTED OFFSET", "never committed") }
 }
 
-fn tasks_and_topology(group: &Group, streams: &StreamsDetails) -> String {
+fn tasks(group: &Group, streams: &StreamsDetails) -> String {
     let mut text = String::new();
     if !streams.missing_topics.is_empty() {
         text += &(escaped(format!("missing topics: {}", streams.missing_topics.join(" "))) + "\n");
@@ -63,17 +84,46 @@ fn tasks_and_topology(group: &Group, streams: &StreamsDetails) -> String {
         let header = ["MEMBER", "CLIENT ID", "HOST", "PROCESS", "ACTIVE TASKS", "STANDBY TASKS"];
         text += &table(header, &Vec::from_iter(members));
     }
-    let names = |topics: &[String]| if topics.is_empty() { "none".to_owned() } else { topics.join(" ") };
-    let parts = streams.subtopologies.iter().map(|part| {
-        [part.id.clone(), names(&part.sources), names(&part.repartition_sinks), names(&part.changelogs)]
-    });
-    if !streams.subtopologies.is_empty() {
-        text += &table(
-            ["SUBTOPOLOGY", "SOURCE TOPICS", "REPARTITION SINKS", "CHANGELOGS"],
-            &Vec::from_iter(parts),
-        );
-    }
     text
+}
+
+fn topology(streams: Option<&StreamsDetails>) -> (Vec<Value>, String) {
+    let names = |topics: &[String]| if topics.is_empty() { "none".to_owned() } else { topics.join(" ") };
+    let rows = streams.iter().flat_map(|streams| &streams.subtopologies).map(|part| {
+        row! {
+            "subtopology": part.id,
+            "source_topics": part.sources => names(&part.sources),
+            "repartition_sink_topics": part.repartition_sinks => names(&part.repartition_sinks),
+            "changelog_topics": part.changelogs => names(&part.changelogs),
+        }
+    });
+    tabulate(["SUBTOPOLOGY", "SOURCE TOPICS", "REPARTITION SINKS", "CHANGELOGS"], rows)
+}
+
+fn member_json(member: &Member, streams: Option<&StreamsDetails>) -> Value {
+    let own = streams.and_then(|streams| streams.members.get(&member.id));
+    let task = |(id, index)| json!({ "subtopology": id, "partition": index });
+    let assigned =
+        pairs(member.assignment.as_ref()).map(|(topic, index)| json!({ "topic": topic, "partition": index }));
+    json!({
+        "member_id": member.id,
+        "instance_id": member.instance,
+        "client_id": member.client_id,
+        "host": member.host,
+        "assignment": Vec::from_iter(assigned),
+        "assignment_known": member.assignment.is_some(),
+        "process_id": own.map(|own| &own.process_id),
+        "active_tasks": Vec::from_iter(pairs(own.map(|own| &own.active)).map(task)),
+        "standby_tasks": Vec::from_iter(pairs(own.map(|own| &own.standby)).map(task)),
+    })
+}
+
+/// Iterates over the partitions of each topic or subtopology.
+fn pairs(assignment: Option<&BTreeMap<String, Vec<i32>>>) -> impl Iterator<Item = (&String, &i32)> {
+    assignment
+        .into_iter()
+        .flatten()
+        .flat_map(|(name, indexes)| indexes.iter().map(move |index| (name, index)))
 }
 
 fn member_row(member: &Member) -> [String; 4] {
@@ -92,21 +142,22 @@ fn indexes(assignment: &BTreeMap<String, Vec<i32>>) -> String {
     assigned.reduce(|first, next| first + " " + &next).unwrap_or_else(|| "none".to_owned())
 }
 
-fn partition_row(report: &DetailedReport, partition: &PartitionLag) -> [String; 5] {
+fn partition_row(report: &DetailedReport, partition: &PartitionLag) -> Row<5> {
     let absent =
         if report.is_unavailable(partition) { "not available" } else { offset_column(report.is_share()).1 };
-    let committed = partition.committed.map_or_else(|| absent.to_owned(), |at| at.to_string());
-    let end = match partition.log_end {
-        LogEnd::Offset(end) => end.to_string(),
-        LogEnd::NoLeader => "no leader".to_owned(),
-        LogEnd::Deleted => "topic deleted".to_owned(),
+    let (end, status) = match partition.log_end {
+        LogEnd::Offset(end) if report.is_unavailable(partition) => (Some(end), "unavailable"),
+        LogEnd::Offset(end) => (Some(end), "ok"),
+        LogEnd::NoLeader => (None, "no_leader"),
+        LogEnd::Deleted => (None, "topic_deleted"),
     };
-    let lag = report.lag(partition).map_or_else(|| "unknown".to_owned(), |lag| lag.to_string());
-    [partition.topic.clone(), partition.index.to_string(), committed, end, lag]
-}
-
-fn indented(table: &str) -> String {
-    table.lines().map(|line| format!("  {line}\n")).collect()
+    let row = row! {
+        "topic": partition.topic, "partition": partition.index,
+        "committed_offset": partition.committed => cell_or(partition.committed, absent),
+        "end_offset": end => cell_or(end, &status.replace('_', " ")),
+        "lag": report.lag(partition) => cell_or(report.lag(partition), "unknown"),
+    };
+    row.with(json!({ "status": status }))
 }
 
 #[cfg(test)]
@@ -153,6 +204,6 @@ g  state Stable  assignor range  coordinator 2 (h:9092)  2 members  lag 3
             partitions: partitions.into(),
             has_hidden_topics: false,
         };
-        assert_eq!(description(&group, &report.into()), expected);
+        assert_eq!(description(&group, &report.into()).1, expected);
     }
 }

@@ -4,20 +4,18 @@ use serde_json::json;
 
 use super::describe::offset_column;
 use crate::{
-    cluster::ClusterClient,
-    commands::args::ResetOffsetsArgs,
-    groups::reset::{Plan, Reset},
-    offsets::TopicPartition,
-    terminal::{json, plural::plural, table::table},
+    commands::{Context, args::ResetOffsetsArgs},
+    groups::reset::Plan,
+    terminal::{Output, json, plural::plural, table::cell_or},
 };
 
 /// Prints the old and new offsets, and commits the new ones with `--execute`.
 ///
 /// # Errors
 /// The message for the user.
-pub(super) async fn run(args: &ResetOffsetsArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(super) async fn run(args: &ResetOffsetsArgs, cx: &mut Context<'_>) -> Result<(), String> {
     let (group, target) = (&args.group, args.target.target());
-    let plan = cluster.retry(async |cluster| {
+    let plan = cx.cluster.retry(async |cluster| {
         if args.share {
             Plan::for_share_group(cluster, group, &args.scope.topics, target).await
         } else {
@@ -25,28 +23,20 @@ pub(super) async fn run(args: &ResetOffsetsArgs, mut cluster: ClusterClient) -> 
         }
     });
     let plan = plan.await?;
-    let items = plan.resets.iter().map(|((topic, index), reset)| {
-        json!({
-            "topic": topic,
-            "partition": index,
-            "committed_offset": reset.from,
-            "new_offset": reset.to,
-            "note": json::non_empty(&reset.note),
-        })
-    });
-    json::print(json!({ "group": group, "dry_run": !args.execute, "partitions": Vec::from_iter(items) }));
     let (title, absent) = offset_column(plan.is_share());
-    let row = |((topic, index), reset): (&TopicPartition, &Reset)| {
-        let from = reset.from.map_or_else(|| absent.to_owned(), |from| from.to_string());
-        [topic.clone(), index.to_string(), from, reset.to.to_string(), reset.note.clone()]
-    };
-    let rows: Vec<[String; 5]> = plan.resets.iter().map(row).collect();
-    text!("{}", table(["TOPIC", "PARTITION", title, "NEW OFFSET", "NOTE"], &rows));
+    let rows = plan.resets.iter().map(|((topic, index), reset)| {
+        row! {
+            "topic": topic, "partition": index, "committed_offset": reset.from => cell_or(reset.from, absent),
+            "new_offset": reset.to, "note": json::non_empty(&reset.note),
+        }
+    });
+    cx.out.set(json!({ "group": group, "dry_run": !args.execute }));
+    cx.out.print(Output::table("partitions", ["TOPIC", "PARTITION", title, "NEW OFFSET", "NOTE"], rows));
     if !args.execute {
         outputln!("dry run: no offset was changed; commit the new offsets with --execute");
         return Ok(());
     }
-    plan.commit(&mut cluster).await?;
-    textln!("committed {} of group '{group}'", plural(plan.resets.len(), "offset"));
+    plan.commit(cx.cluster).await?;
+    cx.out.line(format!("committed {} of group '{group}'", plural(plan.resets.len(), "offset")));
     Ok(())
 }

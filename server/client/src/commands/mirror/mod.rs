@@ -9,7 +9,10 @@ pub(super) mod way_back;
 use std::time::Duration;
 
 use self::operator::Terminal;
-use super::args::{MigrateArgs, MirrorArgs, MirrorCommand, PromotionArgs, SelectionArgs, SpecArgs, Start};
+use super::{
+    Context,
+    args::{MigrateArgs, MirrorArgs, MirrorCommand, PromotionArgs, SelectionArgs, SpecArgs, Start},
+};
 use crate::{
     cluster::ClusterClient,
     config::ClientConfig,
@@ -20,20 +23,19 @@ use crate::{
 /// The least time for which a failover or a resync waits for leaders. A longer `--timeout` replaces it.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) async fn run(command: &MirrorCommand, mut cluster: ClusterClient) -> Result<(), String> {
+pub(super) async fn run(command: &MirrorCommand, cx: &mut Context<'_>) -> Result<(), String> {
     use MirrorCommand as C;
     let (mirror, yes) = match command {
-        C::Status(args) => return Box::pin(status::run(args, &mut cluster)).await,
+        C::Status(args) => return Box::pin(status::run(args, cx)).await,
         C::Check { mirror, .. } | C::Create { mirror, .. } | C::Verify { mirror, .. } => (mirror, false),
         C::Promote { args, .. } | C::Failover(args) | C::Resync(args) | C::Delete { args, .. } => {
             (&args.mirror, args.yes)
         }
         C::Return(args) => (&args.mirror, args.yes),
     };
-    let (now_ms, limit) = (cluster.runtime.clock.wall_ms(), cluster.timeout.max(LEADER_TIMEOUT));
-    let mut terminal = Terminal::new(cluster.runtime.clock.clone(), yes);
-    let session = &mut session(mirror, &mut cluster, &mut terminal)?;
-    results::begin(&mirror.source, Some(command));
+    let (now_ms, limit) = (cx.cluster.runtime.clock.wall_ms(), cx.cluster.timeout.max(LEADER_TIMEOUT));
+    let mut terminal = Terminal::new(cx.cluster.runtime.clock.clone(), yes, cx.out);
+    let session = &mut session(mirror, Some(command), cx.cluster, &mut terminal)?;
     match command {
         C::Status(_) => Ok(()),
         C::Check { selection, .. } => Box::pin(check::run(session, &selected(selection, now_ms))).await,
@@ -54,32 +56,37 @@ pub(super) async fn run(command: &MirrorCommand, mut cluster: ClusterClient) -> 
             Box::pin(delete::run(session, &args.topics, *delete_topics)).await
         }
     }?;
-    results::end(session).await;
+    let fields = results::end(session).await;
+    terminal.out.set(fields);
     Ok(())
 }
 
-pub(super) async fn migrate(args: &MigrateArgs, mut cluster: ClusterClient) -> Result<(), String> {
-    let changes = changes(&args.spec, cluster.runtime.clock.wall_ms());
-    let mut terminal = Terminal::new(cluster.runtime.clock.clone(), args.yes);
-    let session = &mut session(&args.mirror, &mut cluster, &mut terminal)?;
-    results::begin(&args.mirror.source, None);
+pub(super) async fn migrate(args: &MigrateArgs, cx: &mut Context<'_>) -> Result<(), String> {
+    let changes = changes(&args.spec, cx.cluster.runtime.clock.wall_ms());
+    let mut terminal = Terminal::new(cx.cluster.runtime.clock.clone(), args.yes, cx.out);
+    let session = &mut session(&args.mirror, None, cx.cluster, &mut terminal)?;
     let options = promote::Options { verifies_all: args.verify, ..options(&args.promotion, &[]) };
     migrate::run(session, &changes, &options).await?;
-    results::end(session).await;
+    let fields = results::end(session).await;
+    terminal.out.set(fields);
     Ok(())
 }
 
+/// Begins a procedure and its result. Without a `command` it is `migrate`.
 fn session<'a>(
     args: &MirrorArgs,
+    command: Option<&MirrorCommand>,
     cluster: &'a mut ClusterClient,
-    terminal: &'a mut Terminal,
+    terminal: &'a mut Terminal<'_>,
 ) -> Result<Session<'a>, String> {
+    let config = args.source_config.as_deref().map(ClientConfig::read).transpose()?;
+    results::begin(&args.source, command, terminal.out);
     let mut session = Session::new(cluster, &args.source, terminal);
     session.flags = args.cluster.flags();
     session.accepted.extend(&args.accept);
     session.allows_everyone = args.allow_everyone;
-    if let Some(path) = &args.source_config {
-        session.source_access.config = ClientConfig::read(path)?;
+    if let Some((path, config)) = args.source_config.as_ref().zip(config) {
+        session.source_access.config = config;
         session.flags += &format!(" --source-config {}", quoted(path.display()));
     }
     Ok(session)

@@ -11,7 +11,7 @@ use quorate_consensus::runtime::{Clock, Moment};
 use super::results;
 use crate::{
     mirror::{Operator, StepResult},
-    terminal::{confirmation::confirm, escape::escaped, json, signals::Signals},
+    terminal::{Printer, confirmation::confirm, escape::escaped, signals::Signals},
 };
 
 const BAR_WIDTH: usize = 20;
@@ -24,7 +24,8 @@ const COPY_INTERVAL: Duration = Duration::from_secs(5);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 const ERASE_LINE: &str = "\r\x1b[K";
 
-pub(super) struct Terminal {
+pub(super) struct Terminal<'a> {
+    pub(super) out: &'a mut Printer,
     clock: Clock,
     is_confirmed: bool,
     /// Standard output is left to the caller.
@@ -43,15 +44,15 @@ struct Pace {
     last: Option<(String, Moment)>,
 }
 
-impl Terminal {
-    pub(super) fn new(clock: Clock, is_confirmed: bool) -> Self {
-        let lines = Pace::default();
+impl<'a> Terminal<'a> {
+    pub(super) fn new(clock: Clock, is_confirmed: bool, out: &'a mut Printer) -> Self {
         Self {
+            out,
             clock,
             is_confirmed,
             uses_stderr: false,
             bar: None,
-            lines,
+            lines: Pace::default(),
             signals: None,
             is_interrupted: false,
         }
@@ -69,21 +70,19 @@ impl Terminal {
     }
 }
 
-impl Operator for Terminal {
+impl Operator for Terminal<'_> {
     fn show(&mut self, line: &str) {
         self.lines = Pace::default();
         self.print(line);
     }
 
     fn warn(&mut self, line: &str) {
-        json::push("warnings", line.into());
+        self.out.push("warnings", line.into());
         self.show(&format!("warning: {line}"));
     }
 
     fn record(&mut self, result: StepResult<'_>) {
-        if json::is_on() {
-            results::record(result);
-        }
+        results::record(result, self.out);
     }
 
     fn progress(&mut self, text: &str, fraction: Option<f64>) {
@@ -128,7 +127,7 @@ impl Operator for Terminal {
     }
 }
 
-impl Drop for Terminal {
+impl Drop for Terminal<'_> {
     fn drop(&mut self) {
         self.erase_bar();
     }

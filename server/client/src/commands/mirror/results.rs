@@ -7,11 +7,11 @@ use crate::{
     commands::args::MirrorCommand,
     mirror::{Session, StepResult, status::TopicStatus},
     offsets::TopicPartition,
-    terminal::json,
+    terminal::{Printer, json},
 };
 
 /// Gives the result the fields of the command's steps, so that it has them also if a step is skipped. `None` is `migrate`.
-pub(super) fn begin(source: &str, command: Option<&MirrorCommand>) {
+pub(super) fn begin(source: &str, command: Option<&MirrorCommand>, out: &mut Printer) {
     use MirrorCommand as C;
     let check = json!({ "source": null, "findings": [] });
     let verification = json!({ "verified": null, "differences": [] });
@@ -30,68 +30,60 @@ pub(super) fn begin(source: &str, command: Option<&MirrorCommand>) {
         }
         Some(C::Create { .. } | C::Status(_)) => Vec::new(),
     };
-    json::print(json!({ "name": source, "warnings": [] }));
-    steps.into_iter().for_each(json::print);
+    out.set(json!({ "name": source, "warnings": [] }));
+    steps.into_iter().for_each(|fields| out.set(fields));
     if !matches!(command, Some(C::Resync(_) | C::Failover(_) | C::Delete { .. })) {
-        json::print(json!({ "not_moved": [] }));
+        out.set(json!({ "not_moved": [] }));
     }
 }
 
-/// Adds the state of the mirror after a procedure. The procedure has succeeded also if that cannot be read.
-pub(super) async fn end(session: &mut Session<'_>) {
-    if !json::is_on() {
-        return;
-    }
-    match Box::pin(session.find()).await {
-        Ok(status) => json::print(json!({ "mirror": status.as_ref().map(super::json::mirror) })),
-        Err(problem) => session.operator.warn(&format!("cannot describe the mirror: {problem}")),
-    }
-}
-
-pub(super) fn record(result: StepResult<'_>) {
-    match result {
-        StepResult::Source(report, topics) => json::print(json!({ "source": source(report, topics) })),
-        StepResult::Findings(findings) => {
-            findings.iter().for_each(|one| json::push("findings", finding(one)))
+/// Returns the state of the mirror after a procedure. The procedure has succeeded also if that cannot be read.
+pub(super) async fn end(session: &mut Session<'_>) -> Value {
+    if json::is_on() {
+        match Box::pin(session.find()).await {
+            Ok(status) => return json!({ "mirror": status.as_ref().map(super::json::mirror) }),
+            Err(problem) => session.operator.warn(&format!("cannot describe the mirror: {problem}")),
         }
+    }
+    json!({})
+}
+
+pub(super) fn record(result: StepResult<'_>, out: &mut Printer) {
+    match result {
+        StepResult::Source(report, topics) => out.set(json!({ "source": source(report, topics) })),
+        StepResult::Findings(findings) => findings.iter().for_each(|one| out.push("findings", finding(one))),
         StepResult::Difference { topic, partition, offset, text } => {
-            json::push(
-                "differences",
-                json!({ "topic": topic, "partition": partition, "offset": offset, "text": text }),
-            );
+            let item = json!({ "topic": topic, "partition": partition, "offset": offset, "text": text });
+            out.push("differences", item);
         }
         StepResult::Unmoved { kind, topic, text, is_error } => {
             let severity = if is_error { "error" } else { "warning" };
-            json::push(
-                "not_moved",
-                json!({ "severity": severity, "kind": kind.name(), "topic": json::non_empty(topic), "text": text }),
-            );
+            let item = json!({ "severity": severity, "kind": kind.name(), "topic": json::non_empty(topic), "text": text });
+            out.push("not_moved", item);
         }
         StepResult::Verified { topics, offsets, bytes, is_complete } => {
             let verified = json!({ "compared_topics": names(topics), "offset_count": offsets, "size_bytes": bytes, "complete": is_complete });
-            json::print(json!({ "verified": verified }));
+            out.set(json!({ "verified": verified }));
         }
         StepResult::End { partition, theirs, ours } => {
-            json::push("end_offsets", offsets(partition, theirs, ours))
+            out.push("end_offsets", offsets(partition, theirs, ours))
         }
         StepResult::GroupOffset { group, partition, theirs, ours } => {
-            json::push(
-                "group_offsets",
-                json::merged(offsets(partition, theirs, ours), json!({ "group": group })),
-            );
+            let item = json::merged(offsets(partition, theirs, ours), json!({ "group": group }));
+            out.push("group_offsets", item);
         }
-        StepResult::BootstrapServers(servers) => json::print(json!({ "bootstrap_servers": servers })),
-        StepResult::FailingOver(topics) => topics.iter().for_each(|topic| json::push("lags", lag(topic))),
+        StepResult::BootstrapServers(servers) => out.set(json!({ "bootstrap_servers": servers })),
+        StepResult::FailingOver(topics) => topics.iter().for_each(|topic| out.push("lags", lag(topic))),
         StepResult::FailedOver(topics) => {
-            json::print(json!({ "aborted_transactions": Value::from_iter(topics.iter().flat_map(aborted)) }));
+            out.set(json!({ "aborted_transactions": Value::from_iter(topics.iter().flat_map(aborted)) }));
         }
         StepResult::Dropped { topic, from } => {
             let (partition, offset) = from.unzip();
-            json::push("dropped", json!({ "topic": topic, "partition": partition, "first_offset": offset }));
+            out.push("dropped", json!({ "topic": topic, "partition": partition, "first_offset": offset }));
         }
         StepResult::Removed { deleted, kept } => {
             let fenced = names(kept.iter().filter(|topic| topic.has_fence_acls()));
-            json::print(
+            out.set(
                 json!({ "deleted_topics": names(deleted), "kept_topics": names(kept), "fenced_topics": fenced }),
             );
         }

@@ -6,15 +6,14 @@ use quorate_metadata::mirror::MirrorState;
 
 use super::{json, operator::Terminal};
 use crate::{
-    cluster::ClusterClient,
-    commands::args::MirrorStatusArgs,
+    commands::{Context, args::MirrorStatusArgs},
     mirror::{
         Session, catch_up,
         status::{self, MirrorStatus, Overview, PartitionStatus, TopicStatus},
         wording::{self, counted, some_of, topics_named},
     },
     terminal::{
-        table::table,
+        table::{cell_or, table},
         units::{byte_rate, duration},
     },
 };
@@ -22,10 +21,10 @@ use crate::{
 /// An idle source responds twice a second.
 const SOURCE_AGE_MS_MAX: u64 = 2000;
 
-pub(super) async fn run(args: &MirrorStatusArgs, cluster: &mut ClusterClient) -> Result<(), String> {
-    let mut terminal = Terminal::new(cluster.runtime.clock.clone(), false);
+pub(super) async fn run(args: &MirrorStatusArgs, cx: &mut Context<'_>) -> Result<(), String> {
+    let mut terminal = Terminal::new(cx.cluster.runtime.clock.clone(), false, cx.out);
     terminal.uses_stderr = args.cluster.json;
-    let mut session = Session::new(cluster, "", &mut terminal);
+    let mut session = Session::new(cx.cluster, "", &mut terminal);
     session.flags = args.cluster.flags();
     let mut overview = Overview::default();
     if let Some(name) = &args.source {
@@ -108,7 +107,7 @@ fn topic_table(mirror: &MirrorStatus) -> String {
 
 fn partition_table(mirror: &MirrorStatus) -> String {
     let row = |topic: &TopicStatus, partition: &PartitionStatus| {
-        let cell = |value: Option<i64>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
+        let cell = |value: Option<i64>| cell_or(value, "-");
         let (led, is_copy) = (partition.progress.as_ref(), topic.state.is_copy());
         [
             topic.name.clone(),

@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use crate::{
-    cluster::ClusterClient,
-    commands::args::DeleteRecordsArgs,
+    commands::{Context, args::DeleteRecordsArgs},
     offsets::parse_time,
-    terminal::{confirmation::confirm, json, plural::plural, table::table},
+    terminal::{Printer, confirmation::confirm, plural::plural, table::table},
     topics::{Before, RecordDeletion},
 };
 
-pub(crate) async fn run(args: &DeleteRecordsArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(crate) async fn run(args: &DeleteRecordsArgs, cx: &mut Context<'_>) -> Result<(), String> {
     let topic = &args.topic;
     let before = match (args.before_offset, &args.before_time) {
         (Some(offset), _) => Before::Offset(offset),
-        (None, Some(time)) => Before::Time(parse_time(time, cluster.runtime.clock.wall_ms())?),
+        (None, Some(time)) => Before::Time(parse_time(time, cx.cluster.runtime.clock.wall_ms())?),
         (None, None) => Before::End,
     };
-    let plan =
-        cluster.retry(async |cluster| RecordDeletion::plan(cluster, topic, &args.partitions, before).await);
+    let plan = cx
+        .cluster
+        .retry(async |cluster| RecordDeletion::plan(cluster, topic, &args.partitions, before).await);
     let plan = plan.await?;
     let rows = plan.partitions.iter().map(|(index, range)| {
         [i64::from(*index), range.start, range.before, range.end, range.count()]
@@ -30,8 +30,8 @@ pub(crate) async fn run(args: &DeleteRecordsArgs, mut cluster: ClusterClient) ->
     output!("{}", table(header, &Vec::from_iter(rows)));
     let records = |count: i64| format!("{} of topic '{topic}'", plural(count, "record"));
     if args.dry_run {
-        print_json(args, &plan, &BTreeMap::new());
-        textln!("dry run: {} would be deleted", records(plan.count()));
+        print_json(args, &plan, &BTreeMap::new(), cx.out);
+        cx.out.line(format!("dry run: {} would be deleted", records(plan.count())));
         return Ok(());
     }
     if !args.yes && plan.count() > 0 {
@@ -39,15 +39,15 @@ pub(crate) async fn run(args: &DeleteRecordsArgs, mut cluster: ClusterClient) ->
         confirm()?;
     }
     // Also without records: the replicas may not have confirmed an interrupted deletion.
-    let results = plan.execute(&mut cluster).await?;
-    let deleted = print_json(args, &plan, &results);
+    let results = plan.execute(cx.cluster).await?;
+    let deleted = print_json(args, &plan, &results, cx.out);
     for (index, result) in &results {
         match result {
-            Ok(start) => textln!("partition {index} starts at offset {start}"),
+            Ok(start) => cx.out.line(format!("partition {index} starts at offset {start}")),
             Err(problem) => errorln!("quorate: {problem}"),
         }
     }
-    textln!("deleted {}", records(deleted));
+    cx.out.line(format!("deleted {}", records(deleted)));
     match results.values().filter(|result| result.is_err()).count() {
         0 => Ok(()),
         failed => {
@@ -61,6 +61,7 @@ fn print_json(
     args: &DeleteRecordsArgs,
     plan: &RecordDeletion,
     results: &BTreeMap<i32, Result<i64, String>>,
+    out: &mut Printer,
 ) -> i64 {
     let mut total = 0_i64;
     for (index, range) in &plan.partitions {
@@ -71,8 +72,8 @@ fn print_json(
             "partition": index, "start_offset": range.start, "new_start_offset": result.as_ref().ok(),
             "end_offset": range.end, "record_count": count, "error": result.as_ref().err(),
         });
-        json::push("partitions", item);
+        out.push("partitions", item);
     }
-    json::print(json!({ "topic": args.topic, "dry_run": args.dry_run, "record_count": total }));
+    out.set(json!({ "topic": args.topic, "dry_run": args.dry_run, "record_count": total }));
     total
 }

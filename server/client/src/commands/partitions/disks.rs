@@ -17,12 +17,14 @@ use serde_json::json;
 use crate::{
     cluster::{AttemptError, ClusterClient},
     commands::{
+        Context,
         args::{DisksArgs, MoveReplicaArgs},
+        fail_with_last,
         reassign::POLL_INTERVALS,
     },
     terminal::{
-        json,
-        table::{list, table},
+        Output, json,
+        table::{cell_or, list},
         units::size,
     },
 };
@@ -31,28 +33,26 @@ use crate::{
 type Directory = (i32, DescribeLogDirsResult);
 
 /// Lists directories or replicas. The error of one broker does not hide the others.
-pub(crate) async fn describe(args: &DisksArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(crate) async fn describe(args: &DisksArgs, cx: &mut Context<'_>) -> Result<(), String> {
     // A mistyped name is an error.
-    cluster.retry(async |cluster| cluster.topics(Some(&args.topics), false).await).await?;
-    let running = cluster.retry(ClusterClient::brokers).await?;
+    cx.cluster.retry(async |cluster| cluster.topics(Some(&args.topics), false).await).await?;
+    let running = cx.cluster.retry(ClusterClient::brokers).await?;
     let mut nodes = if args.nodes.is_empty() { running } else { args.nodes.clone() };
     nodes.sort_unstable();
     nodes.dedup();
     let (mut directories, mut problems) = (Vec::new(), Vec::new());
     for node in nodes {
-        match cluster.retry(async |cluster| directories_of(cluster, node, None).await).await {
+        match cx.cluster.retry(async |cluster| directories_of(cluster, node, None).await).await {
             Ok(own) => directories.extend(own.into_iter().map(|directory| (node, directory))),
             Err(problem) => problems.push(problem),
         }
     }
     if args.replicas || !args.topics.is_empty() {
-        print_replicas(&directories, &args.topics);
+        cx.out.print(replica_table(&directories, &args.topics));
     } else {
-        print_directories(&directories);
+        cx.out.print(directory_table(&directories));
     }
-    let last = problems.pop();
-    problems.iter().for_each(|problem| errorln!("quorate: {problem}"));
-    last.map_or(Ok(()), Err)
+    fail_with_last(problems)
 }
 
 async fn directories_of(
@@ -80,36 +80,24 @@ fn replicas(directory: &DescribeLogDirsResult) -> impl Iterator<Item = (&str, &D
         .flat_map(|topic| topic.partitions.iter().map(|replica| (topic.name.as_str(), replica)))
 }
 
-fn print_directories(directories: &[Directory]) {
-    json::print(json!({ "log_dirs": [] }));
-    let mut rows = Vec::new();
-    for (node, directory) in directories {
+fn directory_table(directories: &[Directory]) -> Output {
+    let rows = directories.iter().map(|(node, directory)| {
         let (path, count) = (directory.log_dir.to_string(), replicas(directory).count());
         let used =
             replicas(directory).map(|(_, replica)| replica.partition_size).fold(0, i64::saturating_add);
         let [free, total] = [directory.usable_bytes, directory.total_bytes].map(json::known);
         let error =
             Some(ErrorCode(directory.error_code)).filter(|code| !code.is_none()).map(|code| code.to_string());
-        let item = json!({
-            "broker": node, "log_dir": path, "replica_count": count, "size_bytes": used, "usable_bytes": free,
-            "total_bytes": total, "error": error,
-        });
-        json::push("log_dirs", item);
-        let [free, total] = [free, total].map(|bytes| bytes.map_or_else(|| "-".to_owned(), size));
-        rows.push([
-            node.to_string(),
-            path,
-            count.to_string(),
-            size(used),
-            free,
-            total,
-            error.unwrap_or_default(),
-        ]);
-    }
-    text!("{}", table(["BROKER", "DIRECTORY", "REPLICAS", "SIZE", "FREE", "TOTAL", "NOTE"], &rows));
+        row! {
+            "broker": node, "log_dir": path, "replica_count": count, "size_bytes": used => size(used),
+            "usable_bytes": free => cell_or(free.map(size), "-"),
+            "total_bytes": total => cell_or(total.map(size), "-"), "error": error,
+        }
+    });
+    Output::table("log_dirs", ["BROKER", "DIRECTORY", "REPLICAS", "SIZE", "FREE", "TOTAL", "NOTE"], rows)
 }
 
-fn print_replicas(directories: &[Directory], topics: &[String]) {
+fn replica_table(directories: &[Directory], topics: &[String]) -> Output {
     let all = directories.iter().flat_map(|(node, directory)| {
         replicas(directory).map(|(topic, replica)| (*node, directory.log_dir.as_str(), topic, replica))
     });
@@ -119,52 +107,41 @@ fn print_replicas(directories: &[Directory], topics: &[String]) {
     all.sort_by_key(|&(node, _, topic, replica)| {
         (Reverse(replica.partition_size), topic, replica.partition_index, node)
     });
-    json::print(json!({ "replicas": [] }));
-    let mut rows = Vec::new();
-    for (node, path, topic, replica) in all {
+    let rows = all.into_iter().map(|(node, path, topic, replica)| {
         let (index, bytes, lag) = (replica.partition_index, replica.partition_size, replica.offset_lag);
-        let item = json!({
-            "topic": topic, "partition": index, "broker": node, "log_dir": path, "size_bytes": bytes, "lag": lag,
-            "future": replica.is_future_key,
-        });
-        json::push("replicas", item);
         let note = if replica.is_future_key { format!("copy for a move, lag {lag}") } else { String::new() };
-        rows.push([
-            topic.to_owned(),
-            index.to_string(),
-            node.to_string(),
-            path.to_owned(),
-            size(bytes),
-            note,
-        ]);
-    }
-    text!("{}", table(["TOPIC", "PARTITION", "BROKER", "DIRECTORY", "SIZE", "NOTE"], &rows));
+        let row = row! {
+            "topic": topic, "partition": index, "broker": node, "log_dir": path,
+            "size_bytes": bytes => size(bytes), "future": replica.is_future_key => note,
+        };
+        row.with(json!({ "lag": lag }))
+    });
+    Output::table("replicas", ["TOPIC", "PARTITION", "BROKER", "DIRECTORY", "SIZE", "NOTE"], rows)
 }
 
-pub(crate) async fn move_replica(args: &MoveReplicaArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(crate) async fn move_replica(args: &MoveReplicaArgs, cx: &mut Context<'_>) -> Result<(), String> {
     let MoveReplicaArgs { node, topic, partition, .. } = args;
     let subject = format!("{topic}-{partition} on broker {node}");
-    let path = cluster.retry(async |cluster| start_move(args, cluster).await).await?;
-    let print = |is_complete: bool| {
-        json::print(json!({
-            "topic": topic, "partition": partition, "broker": node, "log_dir": path, "complete": is_complete,
-        }));
-    };
-    print(false);
+    let path = cx.cluster.retry(async |cluster| start_move(args, cluster).await).await?;
+    cx.out.set(
+        json!({ "topic": topic, "partition": partition, "broker": node, "log_dir": path, "complete": false }),
+    );
     if args.no_wait {
-        textln!("{subject} is moving to {path}; to wait for it, repeat the command without --no-wait");
+        cx.out.line(format!(
+            "{subject} is moving to {path}; to wait for it, repeat the command without --no-wait"
+        ));
         return Ok(());
     }
     let (mut printed, mut polls) = (None, 0);
-    while let Some(bytes) = cluster.retry(async |cluster| copied_bytes(args, &path, cluster).await).await? {
+    while let Some(bytes) = cx.cluster.retry(async |cluster| copied_bytes(args, &path, cluster).await).await?
+    {
         if printed.replace(size(bytes)) != Some(size(bytes)) {
             outputln!("{subject}: copied {}", size(bytes));
         }
-        cluster.runtime.clock.sleep(POLL_INTERVALS.after(polls)).await;
+        cx.cluster.runtime.clock.sleep(POLL_INTERVALS.after(polls)).await;
         polls += 1;
     }
-    textln!("{subject} is in {path}");
-    print(true);
+    cx.out.print(Output::line(json!({ "complete": true }), format!("{subject} is in {path}")));
     Ok(())
 }
 

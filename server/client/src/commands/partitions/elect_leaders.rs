@@ -9,14 +9,14 @@ use serde_json::json;
 use super::unhealthy::note_hidden_topics;
 use crate::{
     cluster::{AttemptError, ClusterClient, PartitionDescription},
-    commands::args::ElectLeadersArgs,
+    commands::{Context, args::ElectLeadersArgs},
     offsets::TopicPartition,
     reassign::elections,
     terminal::{
+        Output,
         confirmation::confirm,
-        json,
         plural::plural,
-        table::{list, table},
+        table::{cell_or, list, table},
     },
 };
 
@@ -25,23 +25,23 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Partitions = BTreeMap<TopicPartition, PartitionDescription>;
 
-pub(crate) async fn run(args: &ElectLeadersArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(crate) async fn run(args: &ElectLeadersArgs, cx: &mut Context<'_>) -> Result<(), String> {
     let election = if args.unclean { Election::Unclean } else { Election::Preferred };
-    let mut before = cluster.retry(async |cluster| selected(args, cluster).await).await?;
+    let mut before = cx.cluster.retry(async |cluster| selected(args, cluster).await).await?;
     if args.topic.is_none() {
-        note_hidden_topics(&mut cluster).await;
+        note_hidden_topics(cx.cluster).await;
     }
     before.retain(|_, partition| is_needed(election, partition));
-    json::print(json!({ "unclean": args.unclean, "dry_run": args.dry_run, "partitions": [] }));
+    cx.out.set(json!({ "unclean": args.unclean, "dry_run": args.dry_run, "partitions": [] }));
     if before.is_empty() {
         let leader = if args.unclean { "a leader" } else { "its preferred leader" };
-        textln!("no election is needed: each partition has {leader}");
+        cx.out.line(format!("no election is needed: each partition has {leader}"));
         return Ok(());
     }
     let partitions = plural(before.len(), "partition");
     if args.dry_run {
-        print(&before, &before, &BTreeMap::new());
-        textln!("dry run: {partitions} would have an election");
+        cx.out.print(leaders(&before, &before, &BTreeMap::new()));
+        cx.out.line(format!("dry run: {partitions} would have an election"));
         return Ok(());
     }
     if args.unclean && !args.yes {
@@ -52,19 +52,20 @@ pub(crate) async fn run(args: &ElectLeadersArgs, mut cluster: ClusterClient) -> 
         outputln!("In {partitions}, the records that the running replicas lack are lost for good.");
         confirm()?;
     }
-    let failed = elections::elect(&mut cluster, election, &Vec::from_iter(before.keys().cloned())).await?;
+    let failed = elections::elect(cx.cluster, election, &Vec::from_iter(before.keys().cloned())).await?;
     let is_pending = |(name, partition): (&TopicPartition, &PartitionDescription)| {
         before.contains_key(name) && !failed.contains_key(name) && is_needed(election, partition)
     };
-    let (mut cluster, mut after) = (cluster.with_timeout(METADATA_TIMEOUT), Partitions::new());
-    let settled = cluster.retry(async |cluster| {
+    cx.cluster.timeout = METADATA_TIMEOUT;
+    let mut after = Partitions::new();
+    let settled = cx.cluster.retry(async |cluster| {
         after = selected(args, cluster).await?;
         if after.iter().any(is_pending) { Err(AttemptError::Retriable(String::new())) } else { Ok(()) }
     });
     // The elections are committed, whatever the metadata shows.
     drop(settled.await);
-    print(&before, &after, &failed);
-    textln!("elected {}", plural(before.len() - failed.len(), "leader"));
+    cx.out.print(leaders(&before, &after, &failed));
+    cx.out.line(format!("elected {}", plural(before.len() - failed.len(), "leader")));
     match failed.len() {
         0 => Ok(()),
         count => Err(format!(
@@ -89,21 +90,17 @@ async fn selected(args: &ElectLeadersArgs, cluster: &mut ClusterClient) -> Resul
     Ok(partitions)
 }
 
-fn print(before: &Partitions, after: &Partitions, failed: &BTreeMap<TopicPartition, ErrorCode>) {
-    let mut rows = Vec::new();
-    for (name @ (topic, index), partition) in before {
+fn leaders(before: &Partitions, after: &Partitions, failed: &BTreeMap<TopicPartition, ErrorCode>) -> Output {
+    let rows = before.iter().map(|(name @ (topic, index), partition)| {
         let leader = after.get(name).and_then(|now| now.reachable_leader().ok());
         let error = failed.get(name).map(|error| match *error {
             ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE => "the preferred leader is not in sync",
             _ => "no running replica can lead",
         });
-        let item = json!({
-            "topic": topic, "partition": index, "replicas": partition.replicas, "leader": leader, "error": error,
-        });
-        json::push("partitions", item);
-        let leader = leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string());
-        let note = error.unwrap_or_default().to_owned();
-        rows.push([topic.clone(), index.to_string(), list(&partition.replicas), leader, note]);
-    }
-    text!("{}", table(["TOPIC", "PARTITION", "REPLICAS", "LEADER", "NOTE"], &rows));
+        row! {
+            "topic": topic, "partition": index, "replicas": partition.replicas,
+            "leader": leader => cell_or(leader, "none"), "error": error,
+        }
+    });
+    Output::table("partitions", ["TOPIC", "PARTITION", "REPLICAS", "LEADER", "NOTE"], rows)
 }

@@ -10,26 +10,22 @@ use crate::{
     cluster::{ClusterClient, PartitionDescription, TopicDescription},
     commands::args::PartitionFilter,
     reassign::{Assignments, requests::configs_of},
-    terminal::{
-        json,
-        table::{list, table},
-    },
+    terminal::{Output, table::cell_or},
 };
 
 /// `adding` has the replicas that reassignments add, which are not missing while they copy.
-pub(crate) async fn print(
+pub(crate) async fn describe(
     filter: PartitionFilter,
     topics: &[TopicDescription],
     adding: &Assignments,
     cluster: &mut ClusterClient,
-) -> Result<(), String> {
+) -> Result<Output, String> {
     let mut min_isrs = BTreeMap::new();
     if filter.under_min_isr {
         min_isrs = cluster
             .retry(async |cluster| configs_of(cluster, topics, &[MIN_INSYNC_REPLICAS.name]).await)
             .await?;
     }
-    json::print(json!({ "partitions": [] }));
     let mut rows = Vec::new();
     for topic in topics {
         let min_isr = min_isrs.get(&topic.name).and_then(|values| values.first()?.parse().ok());
@@ -43,30 +39,19 @@ pub(crate) async fn print(
             let missing =
                 Vec::from_iter(replicas.iter().filter(|node| !isr.contains(node) && !adding.contains(node)));
             let leader = partition.reachable_leader().ok();
-            let item = json!({
-                "topic": topic.name, "partition": index, "leader": leader, "replicas": replicas, "isr": isr,
-                "missing_replicas": missing,
-            });
-            json::push("partitions", item);
             let absent = if partition.lacks_listener { "lacks this listener" } else { "none" };
-            let leader = leader.map_or_else(|| absent.to_owned(), |leader| leader.to_string());
-            rows.push([
-                topic.name.clone(),
-                index.to_string(),
-                leader,
-                list(replicas),
-                list(isr),
-                list(missing),
-            ]);
+            rows.push(row! {
+                "topic": topic.name, "partition": index, "leader": leader => cell_or(leader, absent),
+                "replicas": replicas, "isr": isr, "missing_replicas": missing,
+            });
         }
     }
     // As with Kafka's tool, a script can test for empty output.
     if rows.is_empty() {
         errorln!("quorate: no partition matches");
-    } else {
-        text!("{}", table(["TOPIC", "PARTITION", "LEADER", "REPLICAS", "ISR", "MISSING"], &rows));
+        return Ok(Output::new(json!({ "partitions": [] }), String::new()));
     }
-    Ok(())
+    Ok(Output::table("partitions", ["TOPIC", "PARTITION", "LEADER", "REPLICAS", "ISR", "MISSING"], rows))
 }
 
 /// A search of all topics sees only those that the user may describe, so that its empty result may prove nothing.

@@ -4,27 +4,25 @@ use serde_json::json;
 
 use super::report;
 use crate::{
-    cluster::ClusterClient,
-    commands::args::ReassignArgs,
+    commands::{Context, args::ReassignArgs},
     reassign::{requests, throttle},
-    terminal::{json, plural::plural},
+    terminal::{Output, plural::plural},
 };
 
-pub(crate) async fn run(args: &ReassignArgs, mut cluster: ClusterClient) -> Result<(), String> {
-    json::print(json!({ "dry_run": args.dry_run, "moves": [], "throttle_removed": false }));
-    let moves = cluster.retry(requests::ongoing).await?;
-    report::print_moves(&moves);
+pub(crate) async fn run(args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(), String> {
+    cx.out.set(json!({ "dry_run": args.dry_run, "moves": [], "throttle_removed": false }));
+    let moves = cx.cluster.retry(requests::ongoing).await?;
+    report::print_moves(&moves, cx.out);
     outputln!("{} to cancel", plural(moves.len(), "reassignment"));
     if args.dry_run {
         return Ok(());
     }
-    requests::cancel(&mut cluster, &moves).await?;
+    requests::cancel(cx.cluster, &moves).await?;
     if !moves.is_empty() {
         outputln!("no reassignment is in progress; completed ones stay");
     }
-    if throttle::remove_throttle(&mut cluster).await? {
-        json::print(json!({ "throttle_removed": true }));
-        textln!("removed the throttle");
+    if throttle::remove_throttle(cx.cluster).await? {
+        cx.out.print(Output::line(json!({ "throttle_removed": true }), "removed the throttle"));
     }
-    cluster.retry(requests::require_all_topics).await
+    cx.cluster.retry(requests::require_all_topics).await
 }

@@ -7,73 +7,72 @@ use serde_json::json;
 use super::{Goal, Layout, execute, plan, report};
 use crate::{
     cluster::{AttemptError, ClusterClient},
-    commands::args::{DrainArgs, ReassignArgs},
+    commands::{
+        Context,
+        args::{DrainArgs, ReassignArgs},
+    },
     reassign::{cordon, planner::Brokers, requests, throttle},
-    terminal::{json, table::list},
+    terminal::{Printer, table::list},
 };
 
 /// Limits the plans of a drain: without a cordon, new topics may keep adding replicas.
 const PLANS_MAX: usize = 10;
 
 /// Drains all brokers except those of `--keep`.
-pub(crate) async fn others(args: &DrainArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(crate) async fn others(args: &DrainArgs, cx: &mut Context<'_>) -> Result<(), String> {
     let may_change = !args.check && !args.reassign.dry_run;
-    let layout = Layout::read(&mut cluster).await?;
+    let layout = Layout::read(cx.cluster).await?;
     let known = layout.brokers.keys().copied().chain(layout.replicas().map(|(_, node)| node));
     let nodes = Vec::from_iter(known.filter(|node| !args.keep.contains(node)).collect::<BTreeSet<_>>());
-    begin_json(&nodes, &layout, !may_change);
+    begin_json(&nodes, &layout, !may_change, cx.out);
     for (&node, broker) in
         layout.brokers.iter().filter(|(node, one)| one.is_cordoned && args.keep.contains(node))
     {
         // Such a broker was removed, except for the unregistration that ends its cordon.
         if may_change && !broker.is_running && layout.describe_replicas(&[node]).is_none() {
-            cluster.retry(async |cluster| cordon::remove(cluster, node).await).await?;
+            cx.cluster.retry(async |cluster| cordon::remove(cluster, node).await).await?;
             outputln!("broker {node} is kept: deleted the cordon of its removal");
         } else {
             outputln!("broker {node} is kept, but {}", report::cordoned(node));
         }
     }
     if nodes.is_empty() {
-        textln!("no broker to drain: the cluster has none besides {}", list(&args.keep));
+        cx.out.line(format!("no broker to drain: the cluster has none besides {}", list(&args.keep)));
         return Ok(());
     }
     match layout.describe_replicas(&nodes) {
         Some(replicas) if args.check => {
             Err(format!("{replicas}: move them with 'quorate broker drain --keep {}'", list(&args.keep)))
         }
-        Some(_) => drain(&nodes, layout, &args.reassign, &mut cluster).await,
+        Some(_) => drain(&nodes, layout, &args.reassign, cx).await,
         // The moves of an interrupted drain have completed.
         None if may_change
             && args.reassign.throttle.is_some()
-            && throttle::names_any(&mut cluster, &nodes).await? =>
+            && throttle::names_any(cx.cluster, &nodes).await? =>
         {
-            drain(&nodes, layout, &args.reassign, &mut cluster).await
+            drain(&nodes, layout, &args.reassign, cx).await
         }
         // Reassignments in progress and throttles may be those of other clients.
         None => {
             if may_change {
-                cordon_all(&mut cluster, &nodes, &layout.brokers).await?;
+                cordon_all(cx, &nodes, &layout.brokers).await?;
             }
-            report::print_drained(&cluster.retry(requests::brokers).await?, &nodes, false);
+            report::print_drained(&cx.cluster.retry(requests::brokers).await?, &nodes, false);
             Ok(())
         }
     }
 }
 
-pub(crate) async fn named(
-    nodes: &[i32],
-    args: &ReassignArgs,
-    mut cluster: ClusterClient,
-) -> Result<(), String> {
-    let layout = Layout::read(&mut cluster).await?;
-    check_known(&mut cluster, nodes, &layout).await?;
-    begin_json(nodes, &layout, args.dry_run);
-    drain(nodes, layout, args, &mut cluster).await
+pub(crate) async fn named(nodes: &[i32], args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(), String> {
+    let layout = Layout::read(cx.cluster).await?;
+    check_known(cx.cluster, nodes, &layout).await?;
+    begin_json(nodes, &layout, args.dry_run, cx.out);
+    drain(nodes, layout, args, cx).await
 }
 
-fn begin_json(nodes: &[i32], layout: &Layout, is_dry_run: bool) {
-    report::begin_json(is_dry_run);
-    json::print(
+fn begin_json(nodes: &[i32], layout: &Layout, is_dry_run: bool, out: &mut Printer) {
+    report::begin_json(is_dry_run, out);
+    out.set(
         json!({ "brokers": nodes, "cordoned_brokers": [], "drained": layout.describe_replicas(nodes).is_none() }),
     );
 }
@@ -82,20 +81,20 @@ async fn drain(
     nodes: &[i32],
     mut layout: Layout,
     args: &ReassignArgs,
-    cluster: &mut ClusterClient,
+    cx: &mut Context<'_>,
 ) -> Result<(), String> {
     for round in 0..PLANS_MAX {
-        let plan = plan(Goal::Drain(nodes), layout, cluster).await?;
+        let plan = plan(Goal::Drain(nodes), layout, cx).await?;
         if args.dry_run {
             return Ok(());
         }
         if round == 0 {
-            cordon_all(cluster, nodes, &plan.brokers).await?;
+            cordon_all(cx, nodes, &plan.brokers).await?;
         }
-        Box::pin(execute(Goal::Drain(nodes), &plan, args, cluster)).await?;
-        layout = Layout::read(cluster).await?;
+        Box::pin(execute(Goal::Drain(nodes), &plan, args, cx.cluster)).await?;
+        layout = Layout::read(cx.cluster).await?;
         let left = layout.describe_replicas(nodes);
-        json::print(json!({ "drained": left.is_none() }));
+        cx.out.set(json!({ "drained": left.is_none() }));
         let Some(replicas) = left else {
             for (node, broker) in &mut layout.brokers {
                 broker.is_disk_full = plan.brokers.get(node).is_some_and(|before| before.is_disk_full);
@@ -109,22 +108,22 @@ async fn drain(
 }
 
 /// Cordons the registered brokers among `nodes`. A cluster that refuses can be drained nevertheless.
-async fn cordon_all(cluster: &mut ClusterClient, nodes: &[i32], brokers: &Brokers) -> Result<(), String> {
+async fn cordon_all(cx: &mut Context<'_>, nodes: &[i32], brokers: &Brokers) -> Result<(), String> {
     let mut cordoned = Vec::new();
     for &node in nodes.iter().filter(|node| brokers.get(node).is_some_and(|broker| !broker.is_cordoned)) {
-        let refusal = cluster.retry(async |cluster| match cordon::set(cluster, node).await {
+        let refusal = cx.cluster.retry(async |cluster| match cordon::set(cluster, node).await {
             Err(AttemptError::Fatal(refusal) | AttemptError::Denied(refusal)) => Ok(Some(refusal)),
             sent => sent.map(|()| None),
         });
         match refusal.await? {
             None => {
-                json::push("cordoned_brokers", json!(node));
+                cx.out.push("cordoned_brokers", json!(node));
                 cordoned.push(node);
             }
             Some(refusal) => outputln!("not cordoned, so new topics may get replicas on {refusal}"),
         }
     }
-    report::print_cordoned(brokers, &cordoned);
+    report::print_cordoned(brokers, &cordoned, cx.out);
     Ok(())
 }
 

@@ -15,7 +15,7 @@ use quorate_metadata::command::Election;
 use serde_json::json;
 
 pub(super) use self::{layout::Layout, progress::POLL_INTERVALS, report::print_cordoned};
-use super::args::ReassignArgs;
+use super::{Context, args::ReassignArgs};
 use crate::{
     cluster::{AttemptError, ClusterClient},
     disks::{FREE_SPACE, full_directories},
@@ -24,7 +24,6 @@ use crate::{
         planner::{self, Assignments, Brokers, MinIsrs},
         requests, throttle,
     },
-    terminal::json,
 };
 
 #[derive(Clone, Copy)]
@@ -41,15 +40,15 @@ struct Plan {
     lacks_space: bool,
 }
 
-pub(super) async fn rebalance(args: &ReassignArgs, mut cluster: ClusterClient) -> Result<(), String> {
-    let layout = Layout::read(&mut cluster).await?;
-    report::begin_json(args.dry_run);
-    let plan = plan(Goal::Rebalance, layout, &mut cluster).await?;
+pub(super) async fn rebalance(args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(), String> {
+    let layout = Layout::read(cx.cluster).await?;
+    report::begin_json(args.dry_run, cx.out);
+    let plan = plan(Goal::Rebalance, layout, cx).await?;
     if args.dry_run {
         return Ok(());
     }
-    match Box::pin(execute(Goal::Rebalance, &plan, args, &mut cluster)).await?.pop_first() {
-        None => textln!("the rebalance is complete"),
+    match Box::pin(execute(Goal::Rebalance, &plan, args, cx.cluster)).await?.pop_first() {
+        None => cx.out.line("the rebalance is complete"),
         // The files of removed replicas are deleted later.
         Some((_, directory)) => outputln!(
             "the rebalance is complete, but {directory} is full: if 'quorate doctor' still reports that in a minute, {FREE_SPACE}; then repeat the command, which elects its leaders"
@@ -59,23 +58,25 @@ pub(super) async fn rebalance(args: &ReassignArgs, mut cluster: ClusterClient) -
 }
 
 /// Makes a plan, and prints it.
-async fn plan(goal: Goal<'_>, layout: Layout, cluster: &mut ClusterClient) -> Result<Plan, String> {
+async fn plan(goal: Goal<'_>, layout: Layout, cx: &mut Context<'_>) -> Result<Plan, String> {
     let Layout { mut brokers, original, targets } = layout;
-    mark_full_brokers(cluster, &mut brokers).await;
+    mark_full_brokers(cx.cluster, &mut brokers).await;
     let has_full = brokers.values().any(|broker| broker.is_disk_full);
-    let min_isrs = if has_full { cluster.retry(requests::min_isrs).await? } else { MinIsrs::new() };
+    let min_isrs = if has_full { cx.cluster.retry(requests::min_isrs).await? } else { MinIsrs::new() };
     let redirected = planner::replace_full_targets(&brokers, &min_isrs, &original, &targets);
     let planned = match goal {
         Goal::Drain(nodes) => planner::drain(&brokers, &min_isrs, &redirected, nodes)?,
         Goal::Rebalance => planner::rebalance(&brokers, &min_isrs, &redirected),
     };
     let moves = moves(&original, &targets, &planned);
-    report::print_plan(&moves, &report::loads(&brokers, &original, &planned));
+    report::print_moves(&moves, cx.out);
+    report::print_loads(&brokers, &original, &planned, cx.out);
+    report::print_totals(&moves);
     if let Goal::Rebalance = goal {
         report::print_imbalances(&brokers, &planned);
     }
     let lack_of_space = report::lack_of_space(&brokers, &min_isrs, &planned);
-    json::print(json!({ "lacks_space": lack_of_space.is_some() }));
+    cx.out.set(json!({ "lacks_space": lack_of_space.is_some() }));
     if let Some(lack_of_space) = &lack_of_space {
         outputln!("{lack_of_space}");
     }

@@ -5,33 +5,37 @@ use serde_json::json;
 use super::{progress, report, verify};
 use crate::{
     cluster::ClusterClient,
-    commands::args::{MoveOptions, TopicAlterArgs, TopicReassignArgs},
+    commands::{
+        Context,
+        args::{MoveOptions, TopicAlterArgs, TopicReassignArgs},
+    },
     reassign::{Move, Reassignment, requests, throttle},
-    terminal::{json, plural::plural, table::list},
+    terminal::table::list,
 };
 
 pub(crate) async fn change_factor(
     args: &TopicAlterArgs,
     factor: i16,
-    mut cluster: ClusterClient,
+    cx: &mut Context<'_>,
 ) -> Result<(), String> {
     let (topic, factor) = (&args.topic, usize::from(factor.unsigned_abs()));
-    let plan = cluster
-        .retry(async |cluster| Reassignment::to_replication_factor(cluster, topic, factor).await)
-        .await?;
-    json::print(json!({ "replication_factor": factor }));
-    if execute(topic, &plan, &args.moves, &mut cluster).await? {
-        textln!("topic '{topic}' has replication factor {factor}");
+    let plan =
+        cx.cluster.retry(async |cluster| Reassignment::to_replication_factor(cluster, topic, factor).await);
+    let plan = plan.await?;
+    cx.out.set(json!({ "replication_factor": factor }));
+    if execute(topic, &plan, &args.moves, cx).await? {
+        cx.out.line(format!("topic '{topic}' has replication factor {factor}"));
     }
     Ok(())
 }
 
-pub(crate) async fn reassign(args: &TopicReassignArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(crate) async fn reassign(args: &TopicReassignArgs, cx: &mut Context<'_>) -> Result<(), String> {
     let TopicReassignArgs { topic, partition, replicas, .. } = args;
-    let plan = cluster
+    let plan = cx
+        .cluster
         .retry(async |cluster| Reassignment::to_replicas(cluster, (topic, *partition), replicas).await);
-    if execute(topic, &plan.await?, &args.moves, &mut cluster).await? {
-        textln!("{topic}-{partition} has the replicas {}", list(replicas));
+    if execute(topic, &plan.await?, &args.moves, cx).await? {
+        cx.out.line(format!("{topic}-{partition} has the replicas {}", list(replicas)));
     }
     Ok(())
 }
@@ -41,30 +45,29 @@ async fn execute(
     topic: &str,
     plan: &Reassignment,
     options: &MoveOptions,
-    cluster: &mut ClusterClient,
+    cx: &mut Context<'_>,
 ) -> Result<bool, String> {
     let Reassignment { moves, warnings, .. } = plan;
-    json::print(json!({
+    cx.out.set(json!({
         "topic": topic, "dry_run": options.dry_run, "moves": [], "warnings": warnings, "complete": moves.is_empty(),
     }));
-    report::print_moves(moves);
-    let copies = plural(moves.iter().flat_map(Move::adding).count(), "replica");
-    outputln!("{} to reassign, {copies} to copy", plural(moves.len(), "partition"));
+    report::print_moves(moves, cx.out);
+    report::print_totals(moves);
     warnings.iter().for_each(|warning| outputln!("warning: {warning}"));
     if options.dry_run {
         return Ok(false);
     }
-    plan.start(cluster, options.throttle).await?;
+    plan.start(cx.cluster, options.throttle).await?;
     if options.no_wait && !moves.is_empty() {
         let throttle = if options.throttle.is_some() { " and to remove the throttle" } else { "" };
-        textln!(
+        cx.out.line(format!(
             "the reassignments are in progress: to wait for them{throttle}, repeat the command without --no-wait"
-        );
+        ));
         return Ok(false);
     }
-    let finished = finish(topic, moves, options, cluster).await;
+    let finished = finish(topic, moves, options, cx.cluster).await;
     finished.map_err(|problem| format!("{problem}; repeat the command to continue"))?;
-    json::print(json!({ "complete": true }));
+    cx.out.set(json!({ "complete": true }));
     Ok(true)
 }
 

@@ -9,102 +9,76 @@ use crate::{
     disks::FREE_SPACE,
     reassign::{
         Move,
-        planner::{Assignments, Broker, Brokers, MinIsrs, lacks_space},
+        planner::{Assignments, Brokers, MinIsrs, lacks_space},
     },
     terminal::{
-        json,
+        Printer,
         plural::plural,
-        table::{list, table},
+        table::{cell_or, tabulate},
     },
 };
 
 /// A difference between two brokers' preferred leaders of a topic that rounding explains.
 const LEADER_DIFFERENCE_MAX: usize = 2;
 
-/// The replicas and preferred leaders of a broker, before and after a plan.
-pub(super) struct Load<'a> {
-    node: i32,
-    broker: &'a Broker,
-    replicas: [usize; 2],
-    preferred_leaders: [usize; 2],
-}
-
 /// Gives the result of `--json` the fields of a plan without moves.
-pub(super) fn begin_json(is_dry_run: bool) {
-    json::print(json!({ "dry_run": is_dry_run, "moves": [], "loads": [], "lacks_space": false }));
+pub(super) fn begin_json(is_dry_run: bool, out: &mut Printer) {
+    out.set(json!({ "dry_run": is_dry_run, "moves": [], "loads": [], "lacks_space": false }));
 }
 
-pub(super) fn loads<'a>(
-    brokers: &'a Brokers,
+/// Prints the replicas and preferred leaders of each broker, before and after a plan.
+pub(super) fn print_loads(
+    brokers: &Brokers,
     original: &Assignments,
     planned: &Assignments,
-) -> Vec<Load<'a>> {
+    out: &mut Printer,
+) {
     let count = |counts: &dyn Fn(&Vec<i32>) -> bool| {
         [original, planned].map(|one| one.values().filter(|replicas| counts(replicas)).count())
     };
-    let loads = brokers.iter().map(|(node, broker)| Load {
-        node: *node,
-        broker,
-        replicas: count(&|replicas| replicas.contains(node)),
-        preferred_leaders: count(&|replicas| replicas.first() == Some(node)),
-    });
-    loads.collect()
-}
-
-fn print_loads(loads: &[Load<'_>]) {
-    let items = loads.iter().map(|load| {
-        let ([replicas, target_replicas], [leaders, target_leaders]) =
-            (load.replicas, load.preferred_leaders);
-        json!({
-            "broker": load.node,
-            "rack": load.broker.rack,
-            "running": load.broker.is_running,
-            "cordoned": load.broker.is_cordoned,
-            "disk_full": load.broker.is_disk_full,
-            "replica_count": replicas,
-            "target_replica_count": target_replicas,
-            "preferred_leader_count": leaders,
-            "target_preferred_leader_count": target_leaders,
-        })
-    });
-    json::print(json!({ "loads": Vec::from_iter(items) }));
-    let change = |[before, after]: [usize; 2]| {
+    let change = |before: usize, after: usize| {
         if before == after { before.to_string() } else { format!("{before} -> {after}") }
     };
-    let rows = loads.iter().map(|load| {
-        let rack = load.broker.rack.clone().unwrap_or_else(|| "-".to_owned());
-        [load.node.to_string(), rack, change(load.replicas), change(load.preferred_leaders)]
+    let rows = brokers.iter().map(|(node, broker)| {
+        let [replicas, target_replicas] = count(&|replicas| replicas.contains(node));
+        let [leaders, target_leaders] = count(&|replicas| replicas.first() == Some(node));
+        let row = row! {
+            "broker": node, "rack": broker.rack => cell_or(broker.rack.as_ref(), "-"),
+            "replica_count": replicas => change(replicas, target_replicas),
+            "preferred_leader_count": leaders => change(leaders, target_leaders),
+        };
+        row.with(json!({
+            "running": broker.is_running, "cordoned": broker.is_cordoned, "disk_full": broker.is_disk_full,
+            "target_replica_count": target_replicas, "target_preferred_leader_count": target_leaders,
+        }))
     });
-    output!("{}\n", table(["BROKER", "RACK", "REPLICAS", "PREFERRED LEADERS"], &rows.collect::<Vec<_>>()));
+    let (items, table) = tabulate(["BROKER", "RACK", "REPLICAS", "PREFERRED LEADERS"], rows);
+    out.set(json!({ "loads": items }));
+    output!("{table}\n");
 }
 
-pub(super) fn print_moves(moves: &[Move]) {
-    for Move { topic, index, from, to } in moves.iter().filter(|_| json::is_on()) {
-        json::push(
-            "moves",
-            json!({ "topic": topic, "partition": index, "replicas": from, "target_replicas": to }),
-        );
-    }
-    let row = |one: &Move| [one.topic.clone(), one.index.to_string(), list(&one.from), list(&one.to)];
+pub(super) fn print_moves(moves: &[Move], out: &mut Printer) {
+    let rows = moves.iter().map(|Move { topic, index, from, to }| {
+        row! { "topic": topic, "partition": index, "replicas": from, "target_replicas": to }
+    });
+    let (items, table) = tabulate(["TOPIC", "PARTITION", "REPLICAS", "TARGET"], rows);
+    items.into_iter().for_each(|item| out.push("moves", item));
     if !moves.is_empty() {
-        let rows: Vec<_> = moves.iter().map(row).collect();
-        output!("{}\n", table(["TOPIC", "PARTITION", "REPLICAS", "TARGET"], &rows));
+        output!("{table}\n");
     }
 }
 
-pub(super) fn print_plan(moves: &[Move], loads: &[Load<'_>]) {
-    print_moves(moves);
-    print_loads(loads);
+pub(super) fn print_totals(moves: &[Move]) {
     let copies = moves.iter().flat_map(Move::adding).count();
     outputln!("{} to reassign, {} to copy", plural(moves.len(), "partition"), plural(copies, "replica"));
 }
 
 /// Prints the `nodes` that were cordoned, and warns if few of the `brokers` are left for new topics.
-pub(crate) fn print_cordoned(brokers: &Brokers, nodes: &[i32]) {
+pub(crate) fn print_cordoned(brokers: &Brokers, nodes: &[i32], out: &mut Printer) {
     /// The default of the internal topics.
     const USUAL_REPLICATION_FACTOR: usize = 3;
     for node in nodes {
-        textln!("broker {node} is {}", cordoned(*node));
+        out.line(format!("broker {node} is {}", cordoned(*node)));
     }
     let left = brokers.iter().filter(|(node, broker)| !broker.is_cordoned && !nodes.contains(node)).count();
     if !nodes.is_empty() && left < USUAL_REPLICATION_FACTOR {
@@ -136,7 +110,7 @@ pub(super) fn unavailable_brokers(brokers: &Brokers, assignments: &Assignments) 
     nodes.into_iter().filter_map(describe).collect()
 }
 
-/// Prints what a rebalance leaves uneven, beyond the totals of [`loads`].
+/// Prints what a rebalance leaves uneven, beyond the totals of [`print_loads`].
 pub(super) fn print_imbalances(brokers: &Brokers, planned: &Assignments) {
     for broker in unavailable_brokers(brokers, planned) {
         outputln!("left out: {broker}");

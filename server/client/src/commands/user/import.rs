@@ -6,11 +6,11 @@ use serde_json::json;
 
 use crate::{
     cluster::ClusterClient,
-    terminal::{json, plural::plural},
+    terminal::{Output, plural::plural},
     users::{export_file, import::import},
 };
 
-pub(super) async fn run(cluster: &mut ClusterClient, file: &Path, replaces: bool) -> Result<(), String> {
+pub(super) async fn run(cluster: &mut ClusterClient, file: &Path, replaces: bool) -> Result<Output, String> {
     let users = if file == Path::new("-") {
         export_file::read(io::stdin()).map_err(|problem| format!("standard input: {problem}"))
     } else {
@@ -20,14 +20,8 @@ pub(super) async fn run(cluster: &mut ClusterClient, file: &Path, replaces: bool
     let kept = import(cluster, &users, replaces).await?;
     let is_kept = BTreeSet::from_iter(kept.iter().map(String::as_str));
     let imported = Vec::from_iter(users.names().filter(|name| !is_kept.contains(name)));
-    json::print(json!({ "imported_users": imported, "kept_users": kept }));
-    for user in &kept {
-        textln!("kept user '{user}', which has other keys here");
-    }
-    let imported = plural(imported.len(), "user");
-    textln!(
-        "imported {imported}{}",
-        if kept.is_empty() { "" } else { "; --replace also imports the kept ones" }
-    );
-    Ok(())
+    let lines = kept.iter().map(|user| format!("kept user '{user}', which has other keys here"));
+    let advice = if kept.is_empty() { "" } else { "; --replace also imports the kept ones" };
+    let summary = format!("imported {}{advice}", plural(imported.len(), "user"));
+    Ok(Output::lines(json!({ "imported_users": imported, "kept_users": kept }), lines.chain([summary])))
 }
