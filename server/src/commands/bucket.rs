@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use quorate_client::terminal::{json, output::with_json, plural::plural};
+use quorate_client::terminal::{Printer, plural::plural};
 use quorate_consensus::runtime::Runtime;
 use quorate_core::{
     broker::{
@@ -57,13 +57,18 @@ pub(crate) struct VerifyArgs {
 /// # Errors
 /// If the bucket cannot be read, or a fault remains.
 pub(crate) fn run(BucketCommand::Verify(args): &BucketCommand) -> Result<(), Failure> {
-    with_json(args.json, || {
+    Printer::run(args.json, |out| {
         let (_, config) = server::load(args.file.as_deref(), &args.overrides, config::environment())?;
-        with_bucket(&config, async |bucket, runtime| verify(bucket, runtime, args).await)
+        with_bucket(&config, async |bucket, runtime| verify(bucket, runtime, args, out).await)
     })
 }
 
-async fn verify(bucket: &Bucket, runtime: &Runtime, args: &VerifyArgs) -> Result<(), Failure> {
+async fn verify(
+    bucket: &Bucket,
+    runtime: &Runtime,
+    args: &VerifyArgs,
+    out: &mut Printer,
+) -> Result<(), Failure> {
     let backup = BucketBackup::read_backups(bucket, None).await?;
     let purpose = if args.checksums { Purpose::Checksums } else { Purpose::Verification };
     let inspections =
@@ -72,15 +77,13 @@ async fn verify(bucket: &Bucket, runtime: &Runtime, args: &VerifyArgs) -> Result
         inspections.iter().map(|found| found.segments).sum::<usize>(),
         inspections.iter().filter(|found| found.needs_repair()).count(),
     );
-    json::print(
-        json!({ "partition_count": inspections.len(), "segment_count": segments, "rebuilt_count": 0 }),
-    );
+    out.set(json!({ "partition_count": inspections.len(), "segment_count": segments, "rebuilt_count": 0 }));
     outputln!(
         "Checked the backups, and {} in {}.",
         plural(segments, "segment"),
         plural(inspections.len(), "tiered partition")
     );
-    print_faults(&inspections, &backup);
+    print_faults(&inspections, &backup, out);
     if repairs > 0 && !args.repair {
         return Err(Failure::new(format!("{} must be rebuilt: add --repair", plural(repairs, "manifest"))));
     }
@@ -91,7 +94,7 @@ async fn verify(bucket: &Bucket, runtime: &Runtime, args: &VerifyArgs) -> Result
             .map_err(|error| Failure::new(format!("{error}: repeat this command")))?;
     }
     if repairs > 0 {
-        json::print(json!({ "rebuilt_count": repairs }));
+        out.set(json!({ "rebuilt_count": repairs }));
         outputln!("Rebuilt {}.", plural(repairs, "manifest"));
     }
     if inspections.iter().flat_map(|found| &found.faults).any(|fault| matches!(fault, Fault::Missing(_))) {
@@ -108,7 +111,7 @@ async fn verify(bucket: &Bucket, runtime: &Runtime, args: &VerifyArgs) -> Result
     Ok(())
 }
 
-pub(super) fn print_faults(inspections: &[Inspection], backup: &BucketBackup) {
+pub(super) fn print_faults(inspections: &[Inspection], backup: &BucketBackup, out: &mut Printer) {
     let faults = inspections
         .iter()
         .flat_map(|found| found.faults.iter().map(|fault| (found.owner.partition, fault.to_string())));
@@ -120,7 +123,7 @@ pub(super) fn print_faults(inspections: &[Inspection], backup: &BucketBackup) {
     let items = faults
         .iter()
         .map(|(topic, partition, fault)| json!({ "topic": topic, "partition": partition, "fault": fault }));
-    json::print(json!({ "faults": Vec::from_iter(items) }));
+    out.set(json!({ "faults": Vec::from_iter(items) }));
     for (topic, index, fault) in faults.iter().take(FAULTS_PRINTED_MAX) {
         outputln!("{topic}-{index}: {fault}");
     }
@@ -134,8 +137,7 @@ pub(super) fn with_bucket<T>(
     config: &ServerConfig,
     command: impl AsyncFnOnce(&Bucket, &Runtime) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let executor =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
+    let executor = super::executor()?;
     let result = executor.block_on(async {
         let runtime = Runtime::real();
         command(&open(config, &runtime)?, &runtime).await

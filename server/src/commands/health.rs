@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use quorate_client::terminal::json;
+use quorate_client::terminal::Printer;
 use quorate_consensus::runtime::Clock;
 use serde_json::json;
 
@@ -16,22 +16,22 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// # Errors
 /// Unless the node in this container is ready, and with `caught_up` has caught up since its start.
-pub(crate) fn run(caught_up: bool) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
+pub(crate) fn run(caught_up: bool, out: &mut Printer) -> Result<(), Failure> {
+    let runtime = super::executor()?;
     let response =
         runtime.block_on(async { Clock::system().timeout(RESPONSE_TIMEOUT, socket::query()).await });
     let response = response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    json::print(json!({ "ready": false, "state": null, "reason": null, "catching_up": null }));
+    out.set(json!({ "ready": false, "state": null, "reason": null, "catching_up": null }));
     if let Ok((state, reason, catching_up)) = &response {
-        json::print(json!({ "state": state, "reason": reason, "catching_up": catching_up }));
+        out.set(json!({ "state": state, "reason": reason, "catching_up": catching_up }));
     }
     match response {
         Ok((State::Ready, _, Some(awaited))) if caught_up => {
             Err(Failure::Failed(format!("the node has not caught up since its start: {awaited}")))
         }
         Ok((State::Ready, ..)) => {
-            json::print(json!({ "ready": true }));
-            textln!("ready");
+            out.set(json!({ "ready": true }));
+            out.line("ready");
             Ok(())
         }
         Ok((state, reason, _)) => Err(Failure::Failed(format!(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_client::terminal::{json, output::with_json};
+use quorate_client::terminal::{Printer, json};
 use quorate_consensus::{ids::PartitionId, runtime::Runtime};
 use quorate_core::broker::{metadata_log::stopped_node, storage::log_dirs};
 use serde_json::json;
@@ -27,18 +27,17 @@ const PARTITIONS_PRINTED_MAX: usize = 100;
 /// If the command fails. The error contains the remedy.
 pub(crate) fn run(command: &LogDirsCommand) -> Result<(), Failure> {
     match command {
-        LogDirsCommand::AcceptLoss(args) => with_json(args.json, || accept_loss(args)),
+        LogDirsCommand::AcceptLoss(args) => Printer::run(args.json, |out| accept_loss(args, out)),
     }
 }
 
 /// Removes missing log directories from the node's `meta.properties`, after which their replicas count as lost.
-fn accept_loss(args: &AcceptLossArgs) -> Result<(), Failure> {
+fn accept_loss(args: &AcceptLossArgs, out: &mut Printer) -> Result<(), Failure> {
     let (settings, config) = server::load(args.file.as_deref(), &args.overrides, config::environment())?;
     for note in &settings.notes {
         errorln!("quorate: {note}");
     }
-    let executor =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
+    let executor = super::executor()?;
     let _entered = executor.enter();
     let runtime = Runtime::real();
     let _locks = directories::lock(&config, &runtime)?;
@@ -57,27 +56,31 @@ fn accept_loss(args: &AcceptLossArgs) -> Result<(), Failure> {
     let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
     let accepted = log_dirs::accept_loss(&runtime, directories, config.node, &kind);
     let accepted = accepted.map_err(directories::log_dir_failure)?;
-    json::print(json!({
+    out.set(json!({
         "node": config.node.0, "log_dirs": [], "lacks_votes": lacks_votes, "lost_partition_count": null, "lost_partitions": [],
     }));
     for meta in accepted {
-        json::push(
-            "log_dirs",
-            json!({ "log_dir": meta.dir.display().to_string(), "directory_id": meta.directory.to_string() }),
-        );
-        textln!("Log directory {}: {}", meta.directory, meta.dir.display());
+        let item =
+            json!({ "log_dir": meta.dir.display().to_string(), "directory_id": meta.directory.to_string() });
+        out.push("log_dirs", item);
+        out.line(format!("Log directory {}: {}", meta.directory, meta.dir.display()));
     }
     if args.recovery {
         outputln!("Run 'quorate consensus recover' or 'restore' before you start the node.");
         return Ok(());
     }
-    report(&config, &runtime, lacks_votes)?;
+    report(&config, &runtime, lacks_votes, out)?;
     outputln!("Start the node now. It will register with these log directories only.");
     Ok(())
 }
 
 /// Prints the lost votes and partitions, according to the metadata on this node.
-fn report(config: &ServerConfig, runtime: &Runtime, lacks_votes: bool) -> Result<(), Failure> {
+fn report(
+    config: &ServerConfig,
+    runtime: &Runtime,
+    lacks_votes: bool,
+    out: &mut Printer,
+) -> Result<(), Failure> {
     let image = stopped_node::newest_image(runtime, &config.metadata_dir).map_err(Failure::new)?;
     if lacks_votes {
         outputln!(
@@ -102,7 +105,7 @@ fn report(config: &ServerConfig, runtime: &Runtime, lacks_votes: bool) -> Result
         .map(|(_, name)| name)
         .collect();
     let partitions = Vec::from_iter(lost.iter().map(|name| json::partition(name)));
-    json::print(json!({ "lost_partition_count": lost.len(), "lost_partitions": partitions }));
+    out.set(json!({ "lost_partition_count": lost.len(), "lost_partitions": partitions }));
     if !lost.is_empty() {
         let printed =
             lost.iter().take(PARTITIONS_PRINTED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");

@@ -16,7 +16,7 @@ mod tool;
 mod version;
 
 use clap::{CommandFactory as _, Parser as _};
-use quorate_client::terminal::{output::with_json, signals};
+use quorate_client::terminal::{Printer, signals};
 
 use self::args::{Cli, Command};
 use crate::process::exit::Failure;
@@ -26,10 +26,13 @@ pub(crate) fn run() -> Result<(), Failure> {
     signals::emulate_default_actions().map_err(Failure::new)?;
     match Cli::parse().command {
         Command::Dev(args) => dev::run(&args),
-        Command::Server(args) => with_json(args.json, || server::run(&args)),
-        Command::Secure(args) => with_json(args.issue.json, || secure::run(&args)).map_err(Failure::Failed),
+        Command::Server(args) => Printer::run(args.json, |out| server::run(&args, out)),
+        Command::Secure(args) => {
+            Printer::run(args.issue.json, |out| secure::run(&args, out)).map_err(Failure::Failed)
+        }
         Command::Certificate(command) => {
-            with_json(command.issue().json, || secure::run_certificate(&command)).map_err(Failure::Failed)
+            Printer::run(command.issue().json, |out| secure::run_certificate(&command, out))
+                .map_err(Failure::Failed)
         }
         Command::Client(command) => quorate_client::commands::run(&command).map_err(Failure::Failed),
         Command::Config(command) => quorate_client::commands::run_config(&command).map_err(Failure::Failed),
@@ -39,7 +42,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Bucket(command) => bucket::run(&command),
         Command::LogDirs(command) => log_dirs::run(&command),
         Command::DumpLog(args) => quorate_client::commands::dump_log(&args).map_err(Failure::Failed),
-        Command::Health { caught_up, json } => with_json(json, || health::run(caught_up)),
+        Command::Health { caught_up, json } => Printer::run(json, |out| health::run(caught_up, out)),
         Command::Tool(args) => tool::run(&args),
         Command::Version(args) => {
             outputln!("{}", version::text(args.json));
@@ -65,4 +68,9 @@ pub(crate) fn run() -> Result<(), Failure> {
             Ok(())
         }
     }
+}
+
+/// Returns an executor on this thread, for a command that runs no node.
+fn executor() -> Result<tokio::runtime::Runtime, Failure> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)
 }

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, sync::Arc};
 
-use quorate_client::terminal::json;
+use quorate_client::terminal::Printer;
 use serde_json::json;
 
 use super::args::ServerArgs;
@@ -22,7 +22,7 @@ const LOGGER: &str = "quorate::server";
 ///
 /// # Errors
 /// If the configuration is invalid, the node cannot start, or it has a fatal error.
-pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &ServerArgs, out: &mut Printer) -> Result<(), Failure> {
     if let Some(parent) = args.parent {
         parent_death::kill_on_parent_death(parent).map_err(Failure::new)?;
     }
@@ -31,10 +31,10 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), Failure> {
     let (settings, config) = load(args.file.as_deref(), &args.all_overrides(), environment)?;
     if args.check {
         let warnings = node::check(&config)?;
-        json::print(json!({ "configs": check::fields(&settings), "warnings": [] }));
-        text!("{}", check::report(&settings));
+        out.set(json!({ "configs": check::fields(&settings), "warnings": [] }));
+        out.text(&check::report(&settings));
         for note in settings.notes.iter().chain(&warnings) {
-            json::push("warnings", note.to_string().into());
+            out.push("warnings", note.to_string().into());
             errorln!("quorate: {note}");
         }
         return Ok(());

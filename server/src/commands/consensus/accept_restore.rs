@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_client::terminal::json;
+use quorate_client::terminal::Printer;
 use quorate_consensus_etcd::restore::{LogCheck, Restore, RestoreError, StoredState};
 use quorate_core::{
     broker::metadata_log::{
@@ -29,20 +29,20 @@ use crate::{
 ///
 /// # Errors
 /// If the node is running, no entries were lost, or etcd or a disk fails. The command can be repeated.
-pub(crate) fn run(args: &StoppedNodeArgs) -> Result<(), Failure> {
+pub(crate) fn run(args: &StoppedNodeArgs, out: &mut Printer) -> Result<(), Failure> {
     let config = load_config(args.file.as_deref(), &args.overrides)?;
     // The command connects to no node.
-    LocalNode::run_with(config, |config| Ok(node::runtime(config)), accept)
+    LocalNode::run_with(config, |config| Ok(node::runtime(config)), async |local| accept(local, out).await)
 }
 
-async fn accept(mut local: LocalNode) -> Result<(), Failure> {
+async fn accept(mut local: LocalNode, out: &mut Printer) -> Result<(), Failure> {
     let (restore, stored) = (open_log(&local)?, stored_state(&local));
-    json::print(
-        json!({ "origin": null, "own_index": stored.index.0, "remaining_nodes": [], "stray_dirs": [] }),
-    );
-    summary::begin_json();
+    out.set(json!({ "origin": null, "own_index": stored.index.0, "remaining_nodes": [], "stray_dirs": [] }));
+    summary::begin_json(out);
     let (has_lost_entries, reason) = match restore.check(&stored).await {
-        Ok(LogCheck::Replaced(next)) => return adopt_unrecorded(&mut local, &restore, next.generation).await,
+        Ok(LogCheck::Replaced(next)) => {
+            return adopt_unrecorded(&mut local, &restore, next.generation, out).await;
+        }
         Ok(LogCheck::Complete) => (Ok(false), None),
         Ok(LogCheck::EntriesLost(loss)) => (Ok(true), Some(loss.reason)),
         Err(unavailable @ RestoreError::Unavailable(_)) => return Err(Failure::new(unavailable)),
@@ -56,7 +56,7 @@ async fn accept(mut local: LocalNode) -> Result<(), Failure> {
             reason
                 .iter()
                 .for_each(|reason| outputln!("Found: {}.", reason.split(';').next().unwrap_or_default()));
-            print_prepared(&local, &plan).await?;
+            print_prepared(&local, &plan, out).await?;
         }
         Acceptance::Join(generation) => {
             let origin = generation.loss.as_ref().map(|loss| loss.origin).unwrap_or_default();
@@ -67,15 +67,15 @@ async fn accept(mut local: LocalNode) -> Result<(), Failure> {
                     stored.index
                 );
             }
-            print_action("joined", generation.number);
+            print_action("joined", generation.number, out);
             outputln!("This node has adopted generation {}.", generation.number);
         }
         Acceptance::Nothing(number) => {
-            print_action("none", number);
+            print_action("none", number, out);
             outputln!("Nothing to do: this node takes part in generation {number}.");
         }
         _ if generation::losses(local.node.image()) > 0 => {
-            print_action("none", stored.generation);
+            print_action("none", stored.generation, out);
             outputln!(
                 "Nothing to do: this node is of generation {}, and etcd contains all its metadata.",
                 stored.generation
@@ -92,13 +92,17 @@ async fn accept(mut local: LocalNode) -> Result<(), Failure> {
     Ok(())
 }
 
-fn print_action(action: &str, generation: u64) {
-    json::print(json!({ "action": action, "generation": generation }));
+fn print_action(action: &str, generation: u64, out: &mut Printer) {
+    out.set(json!({ "action": action, "generation": generation }));
 }
 
-async fn print_prepared(local: &LocalNode, Plan { generation, origin, .. }: &Plan) -> Result<(), Failure> {
+async fn print_prepared(
+    local: &LocalNode,
+    Plan { generation, origin, .. }: &Plan,
+    out: &mut Printer,
+) -> Result<(), Failure> {
     let (number, own) = (generation.number, local.node.image().index);
-    print_action("prepared", number);
+    print_action("prepared", number, out);
     outputln!("Generation {number} continues from index {}: {}.", origin.index, summary::content(origin));
     if own > origin.index {
         outputln!(
@@ -106,12 +110,12 @@ async fn print_prepared(local: &LocalNode, Plan { generation, origin, .. }: &Pla
              lost."
         );
     }
-    summary::print_unknown_logs(&local.config, &local.runtime, &[], origin).await?;
+    summary::print_unknown_logs(&local.config, &local.runtime, &[], origin, out).await?;
     outputln!("This node takes part in generation {number}.");
     let has_run = |node| generation.loss.as_ref().is_some_and(|loss| loss.survivors.contains(node));
     let others = origin.brokers.keys().chain(local.config.voters.keys());
     let others: BTreeSet<_> = others.filter(|node| **node != local.config.node && !has_run(node)).collect();
-    json::print(
+    out.set(
         json!({ "origin": summary::content_json(origin), "remaining_nodes": summary::node_ids(others.iter().copied()) }),
     );
     if others.is_empty() {
@@ -157,7 +161,12 @@ fn stored_state(local: &LocalNode) -> StoredState {
 }
 
 /// Joins a generation without a record, which the command of release 0.2.0 or earlier has begun while this node was down.
-async fn adopt_unrecorded(local: &mut LocalNode, restore: &Restore, number: u64) -> Result<(), Failure> {
+async fn adopt_unrecorded(
+    local: &mut LocalNode,
+    restore: &Restore,
+    number: u64,
+    out: &mut Printer,
+) -> Result<(), Failure> {
     let mut reader = Reader::new();
     let read = restore.read_snapshot(number, |chunk| reader.push(chunk).map_err(|error| error.to_string()));
     read.await.map_err(Failure::new)?;
@@ -168,7 +177,7 @@ async fn adopt_unrecorded(local: &mut LocalNode, restore: &Restore, number: u64)
     for path in
         stopped_node::rename_strays(runtime, &config.log_dirs, config.node, &image).map_err(Failure::new)?
     {
-        json::push("stray_dirs", path.display().to_string().into());
+        out.push("stray_dirs", path.display().to_string().into());
         outputln!(
             "Moved {} out of use: the metadata does not assign its partition to this node.",
             path.display()
@@ -181,7 +190,7 @@ async fn adopt_unrecorded(local: &mut LocalNode, restore: &Restore, number: u64)
         NextGeneration::Restored(bootstrap),
     );
     entered.await.map_err(Failure::new)?;
-    print_action("joined", number);
+    print_action("joined", number, out);
     outputln!("This node has adopted generation {number}.");
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use chrono::DateTime;
-use quorate_client::terminal::{json, plural::plural, units};
+use quorate_client::terminal::{Printer, plural::plural, units};
 use quorate_core::{
     broker::{bucket::inspection::Inspection, bucket_restore::BucketBackup},
     ids::PartitionId,
@@ -37,13 +37,14 @@ pub(super) fn print(
     config: &ServerConfig,
     is_drill: bool,
     now_ms: i64,
+    out: &mut Printer,
 ) {
     outputln!("The metadata is from {}.", time(backup.metadata.created_ms, now_ms));
     let topics = image.names.keys().filter(|name| !is_internal(name)).filter_map(|name| image.topic(name));
     let (tiered, local): (Vec<_>, Vec<_>) = topics.partition(|topic| image.tiered.epoch(topic.id).is_some());
     let (backed_up, local): (Vec<_>, Vec<_>) =
         local.into_iter().partition(|topic| is_backed_up(image, topic));
-    json::print(json!({
+    out.set(json!({
         "metadata_created_ms": backup.metadata.created_ms,
         "tiered_topics": Value::from_iter(tiered.iter().map(|topic| topic_json(backup, topic))),
         "backed_up_topics": Value::from_iter(backed_up.iter().map(|topic| topic_json(backup, topic))),
@@ -58,7 +59,7 @@ pub(super) fn print(
     if tiered.len() > LISTED_MAX {
         outputln!("  and {}", plural(tiered.len() - LISTED_MAX, "more topic"));
     }
-    bucket::print_faults(&backup.inspections, backup);
+    bucket::print_faults(&backup.inspections, backup, out);
     if backup.inspections.iter().any(Inspection::needs_repair) {
         outputln!(
             "{}",
@@ -75,7 +76,7 @@ pub(super) fn print(
         backed_up.iter().map(|topic| describe_topic(backup, topic, now_ms)),
     );
     print_list("Topics that are not tiered return empty", local.iter().map(|topic| &topic.name));
-    print_offsets(backup, image, now_ms);
+    print_offsets(backup, image, now_ms, out);
     outputln!(
         "Transactions are not restored: open ones end, one may be restored in only some of its partitions, and their producers \
          must restart."
@@ -83,14 +84,14 @@ pub(super) fn print(
     print_credentials(backup, config);
     let copies = image.mirrors.topics.iter().filter(|(_, topic)| topic.state().is_copy());
     let copies = Vec::from_iter(copies.filter_map(|(id, _)| Some(image.topics.get(id)?.name.to_string())));
-    json::print(json!({ "halted_topics": copies }));
+    out.set(json!({ "halted_topics": copies }));
     print_list("Mirrored topics halt until 'quorate mirror resync'", copies);
     let unknown = backup.unknown.iter().map(|(prefix, name)| match name {
         Some(name) => format!("{prefix} ({name})"),
         None => prefix.clone(),
     });
     print_list("Prefixes that the metadata lacks, which are neither restored nor deleted", unknown);
-    warn_of_recent_writes(backup, is_drill, now_ms);
+    warn_of_recent_writes(backup, is_drill, now_ms, out);
 }
 
 fn topic_json(backup: &BucketBackup, topic: &Topic) -> Value {
@@ -125,7 +126,7 @@ fn describe_topic(backup: &BucketBackup, topic: &Topic, now_ms: i64) -> String {
     line
 }
 
-fn print_offsets(backup: &BucketBackup, image: &Image, now_ms: i64) {
+fn print_offsets(backup: &BucketBackup, image: &Image, now_ms: i64, out: &mut Printer) {
     let (mut groups, mut lowered) = (BTreeSet::new(), BTreeMap::<&str, usize>::new());
     for (key, stored) in backup.offsets.values().flat_map(|shard| &shard.offsets) {
         let Some(restore) = image.tiered.restores.get(&key.topic) else { continue };
@@ -136,7 +137,7 @@ fn print_offsets(backup: &BucketBackup, image: &Image, now_ms: i64) {
     }
     let latest = backup.offsets.values().map(|shard| shard.created_ms).max().filter(|_| !groups.is_empty());
     let items = lowered.iter().map(|(group, count)| json!({ "group": group, "partition_count": count }));
-    json::print(
+    out.set(
         json!({ "group_count": groups.len(), "offsets_created_ms": latest, "lowered_groups": Vec::from_iter(items) }),
     );
     let Some(latest) = latest else {
@@ -173,11 +174,11 @@ fn print_credentials(backup: &BucketBackup, config: &ServerConfig) {
     );
 }
 
-fn warn_of_recent_writes(backup: &BucketBackup, is_drill: bool, now_ms: i64) {
+fn warn_of_recent_writes(backup: &BucketBackup, is_drill: bool, now_ms: i64, out: &mut Printer) {
     let offsets = backup.offsets.values().map(|shard| shard.created_ms);
     let records = backup.partitions.values().filter_map(|log| log.newest_ms);
     let latest = offsets.chain(records).fold(backup.metadata.created_ms, i64::max);
-    json::print(json!({ "last_write_ms": latest }));
+    out.set(json!({ "last_write_ms": latest }));
     if is_drill {
         outputln!("This is a drill: the new cluster reads the bucket, and never writes to it.");
     } else if now_ms.saturating_sub(latest) < RECENT_WRITE_MS {

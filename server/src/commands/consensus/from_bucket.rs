@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use quorate_client::terminal::Printer;
 use quorate_consensus::runtime::Clock;
 use quorate_core::{
     broker::bucket_restore::{BucketBackup, check_owner_has_stopped},
@@ -24,30 +25,30 @@ use crate::{
 ///
 /// # Errors
 /// If the bucket cannot be read, the cluster runs, or the operator declines. The command can be repeated.
-pub(super) fn run(args: &RestoreArgs) -> Result<(), Failure> {
-    restore::begin_json(args);
+pub(super) fn run(args: &RestoreArgs, out: &mut Printer) -> Result<(), Failure> {
+    restore::begin_json(args, out);
     let (file, config): (_, Option<&Path>) = match (&args.backup, &args.file) {
-        (Some(backup), Some(config)) => (Some(restore::read(backup)?), Some(config)),
+        (Some(backup), Some(config)) => (Some(restore::read(backup, out)?), Some(config)),
         (config, _) => (None, config.as_deref()),
     };
     let config = restore::controller_config(config, args)?;
-    let mut backup = read(&config, file.clone())?;
+    let mut backup = read(&config, file.clone(), out)?;
     if args.drill {
         backup.make_drill();
     }
     let (generation, image) =
         backup.plan(configured_log(&config)?, restore::absent(args), args.generation)?;
-    summary::print_plan(&generation, &image)?;
-    bucket_losses::print(&backup, &image, &config, args.drill, Clock::system().wall_ms());
+    summary::print_plan(&generation, &image, out)?;
+    bucket_losses::print(&backup, &image, &config, args.drill, Clock::system().wall_ms(), out);
     if args.loss.dry_run {
-        return restore::end_dry_run(&config, &image);
+        return restore::end_dry_run(&config, &image, out);
     }
     LocalNode::run(config, async |local| {
-        let plan = restore::check(&local, generation, image, args).await?;
+        let plan = restore::check(&local, generation, image, args, out).await?;
         if !args.drill {
             take_bucket(&local, args, &backup, file).await?;
         }
-        restore::prepare(&local, &plan).await
+        restore::prepare(&local, &plan, out).await
     })
 }
 
@@ -71,10 +72,10 @@ async fn take_bucket(
 }
 
 /// Locks no directory, because the node may be running during a dry run.
-fn read(config: &ServerConfig, file: Option<Backup>) -> Result<BucketBackup, Failure> {
+fn read(config: &ServerConfig, file: Option<Backup>, out: &mut Printer) -> Result<BucketBackup, Failure> {
     let backup = with_bucket(config, async |bucket, _| Ok(BucketBackup::read(bucket, file.clone()).await?))?;
     if file.is_none() {
-        restore::print_content(&backup.metadata.image);
+        restore::print_content(&backup.metadata.image, out);
     }
     Ok(backup)
 }

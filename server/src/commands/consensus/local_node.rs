@@ -82,8 +82,7 @@ impl LocalNode {
         runtime: impl FnOnce(&ServerConfig) -> Result<Runtime, Failure>,
         command: impl AsyncFnOnce(Self) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let executor =
-            tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
+        let executor = crate::commands::executor()?;
         let outcome = executor.block_on(async { command(Self::open(runtime(&config)?, config)?).await });
         // As in `node::run`.
         executor.shutdown_background();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_client::terminal::json;
+use quorate_client::terminal::Printer;
 use quorate_core::metadata::{
     Image,
     configs::keys::QUORATE_LOG_CLEANUP_PAUSED,
@@ -15,14 +15,14 @@ use serde_json::{Value, json};
 use crate::config::secrets::is_secret;
 
 /// Prints the differences from `current`, the image of the cluster, if `own` has entries that `generation` lacks.
-pub(super) fn print(own: &Image, generation: &Generation, current: &Image) {
+pub(super) fn print(own: &Image, generation: &Generation, current: &Image, out: &mut Printer) {
     let is_newer = generation.loss.as_ref().is_some_and(|loss| own.index > loss.origin);
     let differences = differences(own, current);
     if is_newer && !differences.is_empty() {
         outputln!("This node has newer metadata than the recovery had. Repeat the changes that you need:");
         for Change { line, fields } in differences {
             outputln!("  {line}");
-            json::push("lost_changes", fields);
+            out.push("lost_changes", fields);
         }
     }
 }

@@ -12,7 +12,7 @@ mod rejoin;
 mod restore;
 mod summary;
 
-use quorate_client::terminal::output::with_json;
+use quorate_client::terminal::Printer;
 
 use self::args::ConsensusCommand;
 use crate::process::exit::Failure;
@@ -23,12 +23,12 @@ use crate::process::exit::Failure;
 /// If the command fails. The error contains the remedy.
 pub(crate) fn run(command: &ConsensusCommand) -> Result<(), Failure> {
     match command {
-        ConsensusCommand::Recover(args) => with_json(args.node.json, || recover::run(args)),
-        ConsensusCommand::Restore(args) => with_json(args.json, || match &args.backup {
-            Some(backup) if !args.from_bucket => restore::run(backup, args),
-            _ => from_bucket::run(args),
+        ConsensusCommand::Recover(args) => Printer::run(args.node.json, |out| recover::run(args, out)),
+        ConsensusCommand::Restore(args) => Printer::run(args.json, |out| match &args.backup {
+            Some(backup) if !args.from_bucket => restore::run(backup, args, out),
+            _ => from_bucket::run(args, out),
         }),
-        ConsensusCommand::Rejoin(args) => with_json(args.json, || rejoin::run(args)),
+        ConsensusCommand::Rejoin(args) => Printer::run(args.json, |out| rejoin::run(args, out)),
         ConsensusCommand::Quorum(command) => {
             quorate_client::commands::run_quorum(command).map_err(Failure::Failed)
         }
@@ -39,9 +39,11 @@ pub(crate) fn run(command: &ConsensusCommand) -> Result<(), Failure> {
             quorate_client::commands::resume_cleanup(args).map_err(Failure::Failed)
         }
         #[cfg(feature = "etcd")]
-        ConsensusCommand::AcceptRestore(args) => with_json(args.json, || accept_restore::run(args)),
+        ConsensusCommand::AcceptRestore(args) => {
+            Printer::run(args.json, |out| accept_restore::run(args, out))
+        }
         #[cfg(not(feature = "etcd"))]
-        ConsensusCommand::AcceptRestore(args) => with_json(args.json, || {
+        ConsensusCommand::AcceptRestore(args) => Printer::run(args.json, |_| {
             Err(Failure::config("accept-restore needs the etcd backend, which this build does not contain"))
         }),
     }

@@ -1,6 +1,6 @@
 //! `quorate consensus recover`: prints the plan, and prepares its generation.
 
-use quorate_client::terminal::json;
+use quorate_client::terminal::Printer;
 use quorate_core::metadata::report::{Description, NodeReport};
 use serde_json::json;
 
@@ -15,9 +15,9 @@ use crate::process::exit::Failure;
 ///
 /// # Errors
 /// If the log is not lost, no node has an image, or the operator declines. The command can be repeated.
-pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
-    json::print(json!({ "dry_run": args.loss.dry_run, "prepared": false, "survivors": [] }));
-    summary::begin_json();
+pub(super) fn run(args: &RecoverArgs, out: &mut Printer) -> Result<(), Failure> {
+    out.set(json!({ "dry_run": args.loss.dry_run, "prepared": false, "survivors": [] }));
+    summary::begin_json(out);
     let config = load_config(args.node.file.as_deref(), &args.node.overrides)?;
     check_controller(&config)?;
     let log = configured_log(&config)?;
@@ -26,9 +26,9 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
         let new_plan = || local.node.plan_recovery(&log, &args.loss.without, &args.brokers, id);
         let plan = new_plan().await?;
         local.check_backend(&plan.generation)?;
-        plan.nodes.iter().for_each(print_node);
-        summary::print_plan(&plan.generation, &plan.origin)?;
-        summary::print_unknown_logs(&local.config, &local.runtime, &plan.remotes, &plan.origin).await?;
+        plan.nodes.iter().for_each(|node| print_node(node, out));
+        summary::print_plan(&plan.generation, &plan.origin, out)?;
+        summary::print_unknown_logs(&local.config, &local.runtime, &plan.remotes, &plan.origin, out).await?;
         if args.loss.dry_run {
             outputln!("Dry run: nothing was changed.");
             return Ok(());
@@ -38,7 +38,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
             return Err(Failure::new("a node has started, stopped or changed meanwhile: repeat the command"));
         }
         local.prepare(&plan).await?;
-        json::print(json!({ "prepared": true }));
+        out.set(json!({ "prepared": true }));
         outputln!(
             "Generation {} is prepared. Start this node: the running nodes follow.",
             plan.generation.number
@@ -48,7 +48,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
     })
 }
 
-fn print_node(Description { report, holdings, .. }: &Description) {
+fn print_node(Description { report, holdings, .. }: &Description, out: &mut Printer) {
     let has_image = report.image_generation > 0;
     let fields = json!({
         "node": report.node,
@@ -56,7 +56,7 @@ fn print_node(Description { report, holdings, .. }: &Description) {
         "index": has_image.then_some(report.index),
         "lacks_records": holdings.lacks_records,
     });
-    json::push("survivors", fields);
+    out.push("survivors", fields);
     let records = if holdings.lacks_records { "no records, " } else { "" };
     match report {
         NodeReport { node, image_generation: 0, .. } => outputln!("Node {node}: no metadata"),

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Display, time::Duration};
 
 use futures_util::future::join_all;
-use quorate_client::terminal::{confirmation, json, plural::plural};
+use quorate_client::terminal::{Printer, confirmation, json, plural::plural};
 use quorate_consensus::{NodeId, runtime::Runtime};
 use quorate_core::{
     broker::{RemoteNode, storage::stored_logs},
@@ -43,8 +43,8 @@ pub(super) fn content_json(image: &Image) -> Value {
 }
 
 /// Gives the result of `--json` the lists of [`print_unknown_logs`], which not every outcome fills.
-pub(super) fn begin_json() {
-    json::print(json!({ "stray_partitions": [], "lost_topics": [], "failures": [] }));
+pub(super) fn begin_json(out: &mut Printer) {
+    out.set(json!({ "stray_partitions": [], "lost_topics": [], "failures": [] }));
 }
 
 pub(super) fn node_ids<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<i32> {
@@ -52,7 +52,7 @@ pub(super) fn node_ids<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<i
 }
 
 /// Prints the generation that continues `image`, and the partitions that depend on lost nodes.
-pub(super) fn print_plan(generation: &Generation, image: &Image) -> Result<(), Failure> {
+pub(super) fn print_plan(generation: &Generation, image: &Image, out: &mut Printer) -> Result<(), Failure> {
     let first = restore::first_image(image, generation).map_err(Failure::new)?;
     let loss = generation.loss.clone().unwrap_or_default();
     outputln!(
@@ -62,7 +62,7 @@ pub(super) fn print_plan(generation: &Generation, image: &Image) -> Result<(), F
         image.index,
         content(image)
     );
-    json::print(json!({
+    out.set(json!({
         "generation": generation.number,
         "backend": generation.backend,
         "origin": content_json(image),
@@ -72,13 +72,13 @@ pub(super) fn print_plan(generation: &Generation, image: &Image) -> Result<(), F
     print_list("Voters", generation.voters.keys());
     print_list("Absent nodes, which must not be running", &loss.absent);
     outputln!("Later changes of topics, configs, users and ACLs are lost, if there were any.");
-    let partitions = |field, title, is_listed: &dyn Fn(&Partition, &Partition) -> bool| {
+    let mut partitions = |field, title, is_listed: &dyn Fn(&Partition, &Partition) -> bool| {
         let names = image.topics.values().zip(first.topics.values()).flat_map(|(topic, next)| {
             let states = topic.partitions.iter().zip(&next.partitions).enumerate();
             let listed = states.filter(|(_, (before, after))| is_listed(before, after));
             listed.map(|(index, _)| format!("{}-{index}", topic.name))
         });
-        print_partitions(field, title, names);
+        print_partitions(field, title, names, out);
     };
     let survives = |partition: &Partition| partition.replicas.iter().any(|node| loss.may_have_records(*node));
     partitions("lost_partitions", "No replica survives, all records may be lost", &|before, _| {
@@ -105,6 +105,7 @@ pub(super) async fn print_unknown_logs(
     runtime: &Runtime,
     remotes: &[(NodeId, RemoteNode)],
     image: &Image,
+    out: &mut Printer,
 ) -> Result<(), Failure> {
     let own = stored_logs(runtime, &config.log_dirs).map_err(Failure::new)?;
     let is_elsewhere = |log: &&StoredLog| {
@@ -115,6 +116,7 @@ pub(super) async fn print_unknown_logs(
         "stray_partitions",
         "Unknown replicas on this node, which its start renames to -stray",
         names,
+        out,
     );
     let mut logs = BTreeMap::from([(config.node, own)]);
     let requests = remotes.iter().map(async |(node, remote)| (*node, remote.logs(LOGS_TIMEOUT).await));
@@ -122,7 +124,7 @@ pub(super) async fn print_unknown_logs(
         match listed {
             Ok(listed) => drop(logs.insert(node, listed)),
             Err(error) => {
-                json::push("failures", json!({ "node": node.0, "error": error.to_string() }));
+                out.push("failures", json!({ "node": node.0, "error": error.to_string() }));
                 outputln!("Node {node} has not listed its logs: {error}");
             }
         }
@@ -132,7 +134,7 @@ pub(super) async fn print_unknown_logs(
         let partitions =
             topic.logs.iter().map(|(index, nodes)| json!({ "partition": index, "nodes": node_ids(nodes) }));
         let fields = json!({ "topic": topic.name, "topic_id": topic.id.to_string(), "partitions": Vec::from_iter(partitions) });
-        json::push("lost_topics", fields);
+        out.push("lost_topics", fields);
     }
     print_list("Logs that the metadata lacks, which 'quorate topic adopt' returns after the start", lost);
     Ok(())
@@ -147,9 +149,9 @@ pub(super) fn confirm(args: &LossArgs) -> Result<(), Failure> {
 }
 
 /// As [`print_list`]. With `--json`, `field` has all of them.
-fn print_partitions(field: &str, title: &str, names: impl Iterator<Item = String>) {
+fn print_partitions(field: &str, title: &str, names: impl Iterator<Item = String>, out: &mut Printer) {
     let names = Vec::from_iter(names);
-    json::print(json!({ field: Value::from_iter(names.iter().map(|name| json::partition(name))) }));
+    out.set(json!({ field: Value::from_iter(names.iter().map(|name| json::partition(name))) }));
     print_list(title, names);
 }
 

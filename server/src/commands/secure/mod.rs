@@ -7,7 +7,7 @@ pub(super) mod topology;
 
 use std::{fs, io::ErrorKind, path::Path};
 
-use quorate_client::terminal::{json, shell::quoted};
+use quorate_client::terminal::{Printer, shell::quoted};
 use quorate_core::metadata::configs::keys;
 use serde_json::json;
 
@@ -31,7 +31,7 @@ const RESERVED_KEYS: [&str; 5] = [
     keys::ADVERTISED_LISTENERS.key.name,
 ];
 
-pub(crate) fn run(args: &SecureArgs) -> Result<(), String> {
+pub(crate) fn run(args: &SecureArgs, out: &mut Printer) -> Result<(), String> {
     let overrides = args.overrides.iter().map(|text| parse_override(text)).collect::<Result<_, _>>()?;
     // An unknown key is an error on a command line, and only a warning in a file.
     Settings::gather(&Sources { overrides: &args.overrides, ..Sources::default() })
@@ -44,19 +44,19 @@ pub(crate) fn run(args: &SecureArgs) -> Result<(), String> {
     let _lock = lock(&args.issue.dir)?;
     check_unused(&args.issue.dir, "choose a new directory; 'quorate certificate' adds nodes and users")?;
     directory.save()?;
-    textln!("copy the directory of each node to its host, and start it there:");
+    out.line("copy the directory of each node to its host, and start it there:");
     for (id, config) in ids.zip(&configs) {
-        write_node(&directory, id, config, args.issue.days)?;
+        write_node(&directory, id, config, args.issue.days, out)?;
     }
-    textln!("the super user '{ADMIN}' has the password {}", directory.admin_password.expose());
-    print_client(ADMIN, &directory.admin_dir());
+    out.line(format!("the super user '{ADMIN}' has the password {}", directory.admin_password.expose()));
+    print_client(ADMIN, &directory.admin_dir(), out);
     let secrets = args.issue.dir.join("secrets").display().to_string();
-    json::print(json!({ "password": directory.admin_password.expose(), "secrets_dir": secrets }));
+    out.set(json!({ "password": directory.admin_password.expose(), "secrets_dir": secrets }));
     outputln!("keep {secrets} off the nodes and in a safe place: it has the keys that sign certificates");
     Ok(())
 }
 
-pub(crate) fn run_certificate(command: &CertificateCommand) -> Result<(), String> {
+pub(crate) fn run_certificate(command: &CertificateCommand, out: &mut Printer) -> Result<(), String> {
     use CertificateCommand::{Node, Renew, User};
     let issue = command.issue();
     let _lock = lock(&issue.dir)?;
@@ -67,23 +67,23 @@ pub(crate) fn run_certificate(command: &CertificateCommand) -> Result<(), String
             issue.dir.display()
         )
     })?;
-    json::print(json!({ "issued_nodes": [], "issued_users": [] }));
+    out.set(json!({ "issued_nodes": [], "issued_users": [] }));
     match command {
-        Node { address, controller, .. } => add_node(directory, address, *controller, issue.days),
+        Node { address, controller, .. } => add_node(directory, address, *controller, issue.days, out),
         User { user, .. } => {
             check_unused(
                 &directory.user_dir(user),
                 "choose another name, or use 'quorate certificate renew --user'",
             )?;
             directory.write_user(user, issue.days)?;
-            textln!("issued a certificate for User:{user}");
-            print_client(user, &directory.user_dir(user));
+            out.line(format!("issued a certificate for User:{user}"));
+            print_client(user, &directory.user_dir(user), out);
             Ok(())
         }
         Renew { nodes, users, .. } if nodes.is_empty() && users.is_empty() => {
-            renew(&directory, &Vec::from_iter(1..=directory.topology.nodes.len()), &[], issue.days)
+            renew(&directory, &Vec::from_iter(1..=directory.topology.nodes.len()), &[], issue.days, out)
         }
-        Renew { nodes, users, .. } => renew(&directory, nodes, users, issue.days),
+        Renew { nodes, users, .. } => renew(&directory, nodes, users, issue.days, out),
     }
 }
 
@@ -92,12 +92,13 @@ fn add_node(
     address: &Address,
     is_controller: bool,
     days: u32,
+    out: &mut Printer,
 ) -> Result<(), String> {
     let id = directory.topology.add(address)?;
     let config = valid_config(&directory, id, is_controller)?;
     check_unused(&directory.node_dir(id), "move it away")?;
-    textln!("copy the directory of the node to its host, and start it there:");
-    write_node(&directory, id, &config, days)?;
+    out.line("copy the directory of the node to its host, and start it there:");
+    write_node(&directory, id, &config, days, out)?;
     if is_controller {
         let endpoint = listener(directory.topology.node(id)?, CONTROLLER_PORT);
         outputln!("then make it a voter, and add {id}@{endpoint} to controller.quorum.voters of all nodes:");
@@ -106,12 +107,21 @@ fn add_node(
     directory.save_topology()
 }
 
-fn renew(directory: &Directory, nodes: &[usize], users: &[String], days: u32) -> Result<(), String> {
+fn renew(
+    directory: &Directory,
+    nodes: &[usize],
+    users: &[String],
+    days: u32,
+    out: &mut Printer,
+) -> Result<(), String> {
     for id in nodes {
         directory.write_key_store(*id, days)?;
-        push_node(directory, *id)?;
+        push_node(directory, *id, out)?;
         let (file, host) = (directory.node_dir(*id).join(KEY_STORE), &directory.topology.node(*id)?.host);
-        textln!("renewed {}: copy it to {host}; the node loads it without a restart", file.display());
+        out.line(format!(
+            "renewed {}: copy it to {host}; the node loads it without a restart",
+            file.display()
+        ));
     }
     for user in users {
         let dir = directory.user_dir(user);
@@ -122,8 +132,8 @@ fn renew(directory: &Directory, nodes: &[usize], users: &[String], days: u32) ->
             ));
         }
         directory.write_user(user, days)?;
-        push_user(user, &dir);
-        textln!("renewed {}", dir.display());
+        push_user(user, &dir, out);
+        out.line(format!("renewed {}", dir.display()));
     }
     Ok(())
 }
@@ -151,15 +161,21 @@ fn valid_config(directory: &Directory, id: usize, is_controller: bool) -> Result
     Ok(text)
 }
 
-fn write_node(directory: &Directory, id: usize, config: &str, days: u32) -> Result<(), String> {
+fn write_node(
+    directory: &Directory,
+    id: usize,
+    config: &str,
+    days: u32,
+    out: &mut Printer,
+) -> Result<(), String> {
     directory.write_node(id, config, days)?;
-    push_node(directory, id)?;
+    push_node(directory, id, out)?;
     let file = directory.node_dir(id).join("server.properties");
-    textln!("  {}  quorate server {}", directory.topology.node(id)?, quoted(file.display()));
+    out.line(format!("  {}  quorate server {}", directory.topology.node(id)?, quoted(file.display())));
     Ok(())
 }
 
-fn push_node(directory: &Directory, id: usize) -> Result<(), String> {
+fn push_node(directory: &Directory, id: usize, out: &mut Printer) -> Result<(), String> {
     let (node, dir) = (directory.topology.node(id)?, directory.node_dir(id));
     let fields = json!({
         "node": id,
@@ -169,24 +185,24 @@ fn push_node(directory: &Directory, id: usize) -> Result<(), String> {
         "config_file": dir.join("server.properties").display().to_string(),
         "key_store_file": dir.join(KEY_STORE).display().to_string(),
     });
-    json::push("issued_nodes", fields);
+    out.push("issued_nodes", fields);
     Ok(())
 }
 
-fn push_user(user: &str, dir: &Path) {
+fn push_user(user: &str, dir: &Path, out: &mut Printer) {
     let fields = json!({
         "user": user,
         "dir": dir.display().to_string(),
         "client_file": dir.join(JAVA_FILE).display().to_string(),
         "librdkafka_file": dir.join(LIBRDKAFKA_FILE).display().to_string(),
     });
-    json::push("issued_users", fields);
+    out.push("issued_users", fields);
 }
 
-fn print_client(user: &str, dir: &Path) {
-    push_user(user, dir);
-    textln!("  quorate and Java  --command-config {}", quoted(dir.join(JAVA_FILE).display()));
-    textln!("  librdkafka        kcat -F {}", quoted(dir.join(LIBRDKAFKA_FILE).display()));
+fn print_client(user: &str, dir: &Path, out: &mut Printer) {
+    push_user(user, dir, out);
+    out.line(format!("  quorate and Java  --command-config {}", quoted(dir.join(JAVA_FILE).display())));
+    out.line(format!("  librdkafka        kcat -F {}", quoted(dir.join(LIBRDKAFKA_FILE).display())));
 }
 
 /// Waits for other commands in the directory, which could give one id to two nodes.

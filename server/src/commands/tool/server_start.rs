@@ -9,6 +9,7 @@ use std::{
 };
 
 use clap::Parser;
+use quorate_client::terminal::Printer;
 
 use super::{SERVER_START, config_file, parse};
 use crate::{
@@ -34,7 +35,8 @@ pub(super) fn run(args: &[OsString]) -> Result<(), Failure> {
     let ServerStartArgs { file, overrides } = parse(SERVER_START, daemon_args.unwrap_or(args))?;
     let file = config_file(&file);
     let Some(args) = daemon_args else {
-        return server::run(&ServerArgs { file, overrides, as_kafka: true, ..ServerArgs::default() });
+        let args = ServerArgs { file, overrides, as_kafka: true, ..ServerArgs::default() };
+        return Printer::run(false, |out| server::run(&args, out));
     };
     let (_, config) = server::load(file.as_deref(), &overrides, environment())?;
     node::check(&config)?;
