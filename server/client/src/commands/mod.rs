@@ -44,7 +44,7 @@ pub use self::{
 };
 use crate::{
     cluster::ClusterClient,
-    terminal::{Printer, compat, escape::escaped},
+    terminal::{Printer, escape::escaped},
 };
 
 /// The cluster of a command of several steps, and the printer of their results.
@@ -66,7 +66,7 @@ pub fn run(command: &ClientCommand) -> Result<(), String> {
         let cx = &mut Context { cluster: &mut cluster, out };
         match command {
             ClientCommand::Topic(command) => topic::run(command, cx).await,
-            ClientCommand::Produce(args) => compat::collect(produce::run(args, cluster).await, out),
+            ClientCommand::Produce(args) => produce::run(args, cluster, out).await,
             ClientCommand::Consume(args) => consume::run(args, cluster).await,
             ClientCommand::Group(command) => group::run(command, cx).await,
             ClientCommand::Transaction(command) => transaction::run(command, cx).await,

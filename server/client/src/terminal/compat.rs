@@ -23,7 +23,11 @@ macro_rules! textln {
 
 /// Runs a command, and with `as_json` then prints the fields that it has given to [`print()`] and [`push`].
 pub fn with_json<E: Display>(as_json: bool, command: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
-    Printer::run(as_json, |out| collect(command(), out))
+    Printer::run(as_json, |out| {
+        let outcome = command();
+        out.fields.append(&mut shared().fields);
+        outcome
+    })
 }
 
 /// Like [`Printer::set`], inside [`with_json`].
@@ -34,12 +38,6 @@ pub fn print(object: Value) {
 /// Like [`Printer::push`], inside [`with_json`].
 pub fn push(list: &str, item: Value) {
     shared().push(list, item);
-}
-
-/// Moves the fields of a command that has ended to `out`, and returns its `outcome`.
-pub(crate) fn collect<T>(outcome: T, out: &mut Printer) -> T {
-    out.fields.append(&mut shared().fields);
-    outcome
 }
 
 fn shared() -> MutexGuard<'static, Printer> {

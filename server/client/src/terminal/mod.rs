@@ -1,7 +1,6 @@
 //! Output, prompts and signals of a command. The server's own commands use them too.
 
-#[macro_use]
-pub(crate) mod compat;
+mod compat;
 pub mod escape;
 pub mod json;
 #[macro_use]

@@ -24,14 +24,18 @@ use crate::{
         Header, Producer, Written, parse_header,
         producer::{REQUEST_LIMIT, WriteReport, default_request_limit},
     },
-    terminal::{json, plural::plural},
+    terminal::{Printer, plural::plural},
 };
 
 /// Writes the records and prints their offsets.
 ///
 /// # Errors
 /// The message for the user. Earlier records may have been written.
-pub(crate) async fn run(args: &ProduceArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(crate) async fn run(
+    args: &ProduceArgs,
+    mut cluster: ClusterClient,
+    out: &mut Printer,
+) -> Result<(), String> {
     let is_jsonl = args.input == Input::Jsonl;
     let has_separator = args.key_separator.is_some() || args.headers_separator.is_some();
     if is_jsonl && has_separator {
@@ -61,15 +65,15 @@ pub(crate) async fn run(args: &ProduceArgs, mut cluster: ClusterClient) -> Resul
     let routed = router.map(|router| router.progress).filter(|_| !is_single);
     let is_routed = routed.is_some();
     let progress = routed.unwrap_or(Progress { line: written, later_lines: Vec::new() });
-    report(&producer, &args.topic);
-    json::print(json!({
+    report(&producer, &args.topic, out);
+    out.set(json!({
         "topic": args.topic,
         "record_count": written,
         "acknowledged_line": (!is_single).then_some(progress.line),
         "acknowledged_later_lines": progress.later_lines,
     }));
     match outcome {
-        Ok(()) if written == 0 => textln!("no records written: standard input is empty"),
+        Ok(()) if written == 0 => out.line("no records written: standard input is empty"),
         Ok(()) => {}
         Err(problem) if written == 0 && is_routed => {
             return Err(format!("{problem}; no record is acknowledged"));
@@ -146,14 +150,14 @@ async fn line_limit(producer: &mut Producer<'_>) -> Result<SizeLimit, String> {
     })
 }
 
-fn report(producer: &Producer<'_>, topic: &str) {
-    json::print(json!({ "partitions": [] }));
+fn report(producer: &Producer<'_>, topic: &str, out: &mut Printer) {
+    out.set(json!({ "partitions": [] }));
     for (partition, Written { first_offset: first, last_offset: last, count }) in producer.written() {
         let records = plural(*count, "record");
         let place =
             if *count == 1 { format!(" at offset {first}") } else { format!(", offsets {first} to {last}") };
-        textln!("written to {topic}, partition {partition}: {records}{place}");
+        out.line(format!("written to {topic}, partition {partition}: {records}{place}"));
         let item = json!({ "partition": partition, "record_count": count, "first_offset": first, "last_offset": last });
-        json::push("partitions", item);
+        out.push("partitions", item);
     }
 }
