@@ -105,10 +105,10 @@ fn values_of_generated_schemas_survive_a_round_trip_and_an_edit() {
 fn keys_are_encoded_by_their_subject_and_keep_no_id_of_another_registry() {
     let (mut cluster, [old, new]) =
         (Cluster::start(1, &Backend::Raftrs), [(); 2].map(|()| SchemaRegistry::start(&[])));
-    new.register("other-key", &json!("boolean"));
+    new.register("other-key", &json!({"schema": r#""boolean""#}));
     for (registry, topic) in [(&old, "users"), (&new, "copy")] {
-        registry.register(&format!("{topic}-key"), &json!("int"));
-        registry.register(&format!("{topic}-value"), &json!("string"));
+        registry.register(&format!("{topic}-key"), &json!({"schema": r#""int""#}));
+        registry.register(&format!("{topic}-value"), &json!({"schema": r#""string""#}));
     }
     cluster.wait_ready();
     let quorate = |registry: &SchemaRegistry, line: &str, input: &str| {

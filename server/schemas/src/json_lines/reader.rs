@@ -21,7 +21,7 @@ pub struct LineRecord {
     /// The line has a key, which may be null.
     pub has_key: bool,
     pub record: NewRecord,
-    /// The mark of a record whose transaction was not committed when it was read: `aborted` or `unfinished`.
+    /// `aborted` or `unfinished`, if the line has `"committed":false`.
     pub transaction: Option<String>,
 }
 
@@ -77,7 +77,11 @@ impl LineReader {
             partition: partition.filter(|partition| *partition >= 0),
             has_timestamp: timestamp.is_some(),
             has_key: has("key"),
-            transaction: members.get("transaction")?.and_then(|mark| mark.as_str().map(str::to_owned)),
+            transaction: if members.get("committed")? == Some(Datum::Bool(false)) {
+                members.text("transaction")?
+            } else {
+                None
+            },
             record: NewRecord { timestamp: timestamp.unwrap_or_default(), key, value, headers },
         }))
     }

@@ -17,6 +17,16 @@ use crate::{
     records::{Outcome, StoredRecord},
 };
 
+/// The treatment of a record whose transaction is not committed.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Marks {
+    Omitted,
+    /// `dump-log` prints such a record only on request, so `produce` writes it.
+    Shown,
+    /// `produce` does not write it.
+    Binding,
+}
+
 pub(in crate::commands) struct Formatter {
     layout: Layout,
     is_terminal: bool,
@@ -26,8 +36,7 @@ pub(in crate::commands) struct Formatter {
     key_format: Format,
     value_format: Format,
     selection: Selection,
-    /// A line shows that its transaction is not committed.
-    pub(super) marks: bool,
+    pub(super) marks: Marks,
 }
 
 impl Formatter {
@@ -50,7 +59,7 @@ impl Formatter {
             key_format,
             value_format,
             selection: Selection::new(args)?,
-            marks: true,
+            marks: Marks::Shown,
         })
     }
 
@@ -123,16 +132,18 @@ impl Formatter {
     /// Adds the outcome of its transaction to the last line, unless that has only a value.
     fn mark(&self, lines: &mut Vec<u8>, outcome: Outcome) {
         let outcome = match outcome {
-            Outcome::Aborted if self.marks => "aborted",
-            Outcome::Open | Outcome::Unknown if self.marks => "unfinished",
-            _ => return,
+            _ if self.marks == Marks::Omitted => return,
+            Outcome::Committed => return,
+            Outcome::Aborted => "aborted",
+            Outcome::Open | Outcome::Unknown => "unfinished",
         };
         match self.layout {
             Layout::Value => {}
             Layout::Details => append_column(lines, &format!("transaction {outcome}")),
             Layout::Jsonl => {
+                let binding = if self.marks == Marks::Binding { ",\"committed\":false" } else { "" };
                 lines.truncate(lines.len().saturating_sub("}\n".len()));
-                lines.extend_from_slice(format!(",\"transaction\":\"{outcome}\"}}\n").as_bytes());
+                lines.extend_from_slice(format!(",\"transaction\":\"{outcome}\"{binding}}}\n").as_bytes());
             }
         }
     }

@@ -11,7 +11,11 @@ mod share;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::{formatter::Formatter, last::Search, reader::Reader};
+use self::{
+    formatter::{Formatter, Marks},
+    last::Search,
+    reader::Reader,
+};
 use super::args::{ConsumeArgs, Layout};
 use crate::{
     cluster::{AttemptError, ClusterClient},
@@ -62,7 +66,8 @@ fn formatter(args: &ConsumeArgs) -> Result<Formatter, String> {
     let decodes = layout == Layout::Jsonl || print.has_filter() || print.formats.is_given();
     let schemas = decodes.then(|| print.formats.schemas_of(&args.cluster)).transpose()?;
     let mut formatter = Formatter::new(print, layout, &args.topic, schemas.as_ref())?;
-    formatter.marks = layout == Layout::Jsonl && args.isolation == Isolation::ReadUncommitted;
+    let is_marked = layout == Layout::Jsonl && args.isolation == Isolation::ReadUncommitted;
+    formatter.marks = if is_marked { Marks::Binding } else { Marks::Omitted };
     Ok(formatter)
 }
 

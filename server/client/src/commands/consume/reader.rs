@@ -4,7 +4,11 @@ use std::{collections::BTreeMap, fs::File, slice};
 
 use quorate_protocol::{batch::Batch, errors::ErrorCode};
 
-use super::{formatter::Formatter, line_buffer::LineBuffer, output::unbuffered_stdout};
+use super::{
+    formatter::{Formatter, Marks},
+    line_buffer::LineBuffer,
+    output::unbuffered_stdout,
+};
 use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription, subject},
     commands::args::ConsumeArgs,
@@ -87,7 +91,9 @@ impl Reader {
             let is_transactional = |batch: Batch<'_>| batch.header().attributes.is_transactional();
             let fetched = match chunk {
                 // A response with uncommitted records lacks their outcomes.
-                Some(chunk) if self.formatter.marks && chunk.batches().any(is_transactional) => {
+                Some(chunk)
+                    if self.formatter.marks == Marks::Binding && chunk.batches().any(is_transactional) =>
+                {
                     topic.read(cluster, partition, at, MAX_BYTES).await?.unwrap_or_default()
                 }
                 Some(chunk) => chunk.fetched,
