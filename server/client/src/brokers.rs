@@ -1,6 +1,6 @@
 //! Reads the effective configs of a broker, and removes its registration.
 
-use std::{collections::BTreeMap, error::Error};
+use std::collections::BTreeMap;
 
 use quorate_metadata::configs::resource_type::BROKER;
 use quorate_protocol::{
@@ -12,14 +12,18 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use crate::cluster::{Change, ClusterClient, REQUEST_TIMEOUT};
+pub use crate::released::brokers::*;
+use crate::{
+    Error,
+    cluster::{Change, ClusterClient, REQUEST_TIMEOUT},
+};
 
 /// Returns the values of `keys` on broker `node`, to which `client` is connected.
 pub async fn broker_configs(
     client: &Client,
     node: i32,
     keys: impl IntoIterator<Item = &'static str>,
-) -> Result<BTreeMap<String, String>, Box<dyn Error>> {
+) -> Result<BTreeMap<String, String>, Box<dyn std::error::Error>> {
     describe_configs(client, node, keys).await?.map_err(|error| match error {
         ErrorCode::INVALID_REQUEST => "another broker responds there".into(),
         error => format!("DescribeConfigs: {error}").into(),
@@ -51,7 +55,7 @@ pub(crate) async fn describe_configs(
 }
 
 /// Removes the registration of a stopped broker.
-pub async fn unregister(cluster: &mut ClusterClient, node: i32) -> Result<(), String> {
+pub async fn try_unregister(cluster: &mut ClusterClient, node: i32) -> Result<(), Error> {
     let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(node));
     let change = Change::new(cluster, format!("broker {node}"), ErrorCode::BROKER_ID_NOT_REGISTERED);
     change.send(cluster, &request, |response| (response.error_code, response.error_message)).await

@@ -6,13 +6,13 @@
 //! [`users`], [`acls`] and [`quotas`] return data and print nothing. [`commands`] is the command line on top of them.
 //!
 //! A function that fails with an [`AttemptError`] makes one attempt, so that several can be combined in one
-//! [`ClusterClient::retry`]. One that fails with a `String` has retried until the client's timeout. Both errors contain a
+//! [`ClusterClient::with_retries`]. One that fails with an [`Error`] has retried until the client's timeout. Both errors contain a
 //! sentence for the user. Names and messages may come from other clients, and are not escaped.
 //!
 //! The compiler cannot prove `Send` for a retry whose closure borrows, as those of changes do. Run them on one thread.
 //!
 //! ```no_run
-//! # async fn example() -> Result<(), String> {
+//! # async fn example() -> Result<(), Error> {
 //! use std::time::Duration;
 //!
 //! use quorate_client::{ClusterClient, groups, quorum};
@@ -20,10 +20,10 @@
 //! use quorate_protocol::bodies::DescribeClusterRequest;
 //!
 //! let mut cluster = ClusterClient::new("localhost:9092", Duration::from_secs(15), Runtime::real());
-//! let topics = cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
-//! let (group, lags) = cluster.retry(async |cluster| groups::describe_with_lag(cluster, "billing").await).await?;
-//! let leader = cluster.retry(quorum::status).await?.leader;
-//! let response = cluster.retry(async |cluster| cluster.send(&DescribeClusterRequest::default()).await).await?;
+//! let topics = cluster.with_retries(async |cluster| cluster.topics(None, false).await).await?;
+//! let (group, lags) = cluster.with_retries(async |cluster| groups::describe_with_lag(cluster, "billing").await).await?;
+//! let leader = cluster.with_retries(quorum::status).await?.leader;
+//! let response = cluster.with_retries(async |cluster| cluster.send(&DescribeClusterRequest::default()).await).await?;
 //! # Ok(())
 //! # }
 //! ```
@@ -37,6 +37,7 @@ mod cluster;
 pub mod config;
 pub mod dial;
 pub mod disks;
+mod error;
 pub mod groups;
 pub mod mirror;
 pub mod names;
@@ -45,6 +46,7 @@ pub mod quorum;
 pub mod quotas;
 pub mod reassign;
 pub mod records;
+mod released;
 pub mod resource_configs;
 pub mod status;
 pub mod switch;
@@ -59,3 +61,4 @@ pub mod terminal;
 pub mod commands;
 
 pub use cluster::{AttemptError, ClusterClient, FailureCause, PartitionDescription, TopicDescription};
+pub use error::Error;

@@ -13,10 +13,14 @@ use quorate_protocol::{
     tags::{TAG_CHANGE, TAG_PROBLEM},
 };
 
-use crate::cluster::{
-    AttemptError, CONTROLLER_TIMEOUT_MS, Change, ClusterClient,
-    describe_quorum::{
-        describe_request, is_denied, is_missing, metadata_partition, tagged_report, tagged_text, warnings,
+pub use crate::released::quorum::*;
+use crate::{
+    Error,
+    cluster::{
+        AttemptError, CONTROLLER_TIMEOUT_MS, Change, ClusterClient,
+        describe_quorum::{
+            describe_request, is_denied, is_missing, metadata_partition, tagged_report, tagged_text, warnings,
+        },
     },
 };
 
@@ -118,14 +122,19 @@ pub async fn is_voter(cluster: &mut ClusterClient, node: i32) -> bool {
 }
 
 /// Adds a running node, whose controller listener is at `host` and `port`, to the voters.
-pub async fn add_voter(cluster: &mut ClusterClient, node: i32, host: &str, port: u16) -> Result<(), String> {
+pub async fn try_add_voter(
+    cluster: &mut ClusterClient,
+    node: i32,
+    host: &str,
+    port: u16,
+) -> Result<(), Error> {
     let request = add_request(node, host, port);
     let change = Change::new(cluster, format!("node {node}"), ErrorCode::DUPLICATE_VOTER);
     change.send(cluster, &request, |response| (response.error_code, response.error_message)).await
 }
 
 /// Removes a voter, or cancels the addition of one.
-pub async fn remove_voter(cluster: &mut ClusterClient, node: i32) -> Result<(), String> {
+pub async fn try_remove_voter(cluster: &mut ClusterClient, node: i32) -> Result<(), Error> {
     let request = remove_request(node);
     let change = Change::new(cluster, format!("node {node}"), ErrorCode::VOTER_NOT_FOUND);
     change.send(cluster, &request, |response| (response.error_code, response.error_message)).await

@@ -10,7 +10,11 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use crate::cluster::{AttemptError, ClusterClient};
+pub use crate::released::quotas::*;
+use crate::{
+    Error,
+    cluster::{AttemptError, ClusterClient},
+};
 
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
@@ -46,11 +50,11 @@ pub async fn list(cluster: &mut ClusterClient) -> Result<Vec<(QuotaEntity, Quota
 }
 
 /// Sets the quotas that have a value in `changes`, and deletes those without one.
-pub async fn alter(
+pub async fn try_alter(
     cluster: &mut ClusterClient,
     entity: &QuotaEntity,
     changes: impl IntoIterator<Item = (QuotaKey, Option<f64>)>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let parts = [(USER, &entity.user), (CLIENT_ID, &entity.client_id), (IP, &entity.ip)];
     let parts = parts.into_iter().filter_map(|(kind, name)| {
         let name = match name.as_ref()? {
@@ -68,7 +72,7 @@ pub async fn alter(
     let entry = EntryData::default().with_entity(parts.collect()).with_ops(changes.collect());
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
     let subject = format!("quotas of {entity}");
-    let altered = cluster.retry(async |cluster| {
+    let altered = cluster.with_retries(async |cluster| {
         cluster.send_to_controller(&request).await?.entries.iter().try_for_each(|result| {
             AttemptError::check(ErrorCode(result.error_code), &subject, result.error_message.as_deref())
         })
@@ -77,16 +81,16 @@ pub async fn alter(
 }
 
 /// Deletes the quotas of `keys`, or all of the entity if there is no key. Returns those that existed, at least one.
-pub async fn delete(
+pub async fn try_delete(
     cluster: &mut ClusterClient,
     entity: &QuotaEntity,
     keys: &[QuotaKey],
-) -> Result<Vec<(QuotaKey, f64)>, String> {
-    let mut found = cluster.retry(list).await?;
+) -> Result<Vec<(QuotaKey, f64)>, Error> {
+    let mut found = cluster.with_retries(list).await?;
     found.retain(|(owner, key, _)| owner == entity && (keys.is_empty() || keys.contains(key)));
     if found.is_empty() {
-        return Err(format!("{entity} has no such quota; 'quorate quota list' lists all quotas"));
+        return Err(format!("{entity} has no such quota; 'quorate quota list' lists all quotas").into());
     }
-    alter(cluster, entity, found.iter().map(|(_, key, _)| (*key, None))).await?;
+    try_alter(cluster, entity, found.iter().map(|(_, key, _)| (*key, None))).await?;
     Ok(found.into_iter().map(|(_, key, value)| (key, value)).collect())
 }

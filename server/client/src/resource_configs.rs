@@ -21,7 +21,9 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
+pub use crate::released::resource_configs::*;
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, endpoint, error_text},
     terminal::{shell::quoted, table::list},
 };
@@ -175,11 +177,11 @@ pub async fn describe(cluster: &mut ClusterClient, resource: &Resource) -> Resul
 }
 
 /// Applies all changes or none. A key without a value is deleted, so that the resource inherits it.
-pub async fn alter(
+pub async fn try_alter(
     cluster: &mut ClusterClient,
     resource: &Resource,
     changes: &[(&str, Option<&str>)],
-) -> Result<(), String> {
+) -> Result<(), Error> {
     Listener::Broker.alter(cluster, resource, changes).await
 }
 
@@ -278,11 +280,11 @@ impl Listener {
         cluster: &mut ClusterClient,
         resource: &Resource,
         changes: &[(&str, Option<&str>)],
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let changes = config_changes(resource.codes().0, &resource.name(), changes);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![changes]);
         let subject = resource.to_string();
-        let altered = cluster.retry(async |cluster| {
+        let altered = cluster.with_retries(async |cluster| {
             let response = match *resource {
                 Resource::Logger(node) => self.send_to(cluster, node, &request).await?,
                 // A running broker validates its own configs in Kafka, and reloads its key stores.

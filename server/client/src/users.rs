@@ -18,7 +18,11 @@ use quorate_protocol::{
 };
 use quorate_security::{Secret, sasl::scram::salted_password};
 
-use crate::cluster::{AttemptError, Change, ClusterClient};
+pub use crate::released::users::*;
+use crate::{
+    Error,
+    cluster::{AttemptError, Change, ClusterClient},
+};
 
 /// Twice the minimum of RFC 7677. A client computes them for every connection.
 const ITERATIONS: u16 = 8192;
@@ -74,12 +78,12 @@ pub async fn list(
 }
 
 /// Creates or replaces the credentials of a user in one change. The password itself is not sent.
-pub async fn set_password(
+pub async fn try_set_password(
     cluster: &mut ClusterClient,
     user: &str,
     mechanisms: &[ScramMechanism],
     password: &Secret,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let hashes =
         mechanisms.iter().map(|mechanism| hash_password(&cluster.runtime.rng, user, *mechanism, password));
     let request = AlterUserScramCredentialsRequest::default().with_upsertions(hashes.collect());
@@ -87,11 +91,11 @@ pub async fn set_password(
 }
 
 /// Deletes the credentials of a user in one change.
-pub async fn delete(
+pub async fn try_delete(
     cluster: &mut ClusterClient,
     user: &str,
     mechanisms: &[ScramMechanism],
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let deletion = ScramCredentialDeletion::default().with_name(text(user));
     let deletions = mechanisms.iter().map(|mechanism| deletion.clone().with_mechanism(mechanism.code()));
     alter(cluster, user, &AlterUserScramCredentialsRequest::default().with_deletions(deletions.collect()))
@@ -102,7 +106,7 @@ async fn alter(
     cluster: &mut ClusterClient,
     user: &str,
     request: &AlterUserScramCredentialsRequest,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let change = Change::new(cluster, format!("user '{user}'"), ErrorCode::RESOURCE_NOT_FOUND);
     let altered = change.send(cluster, request, |mut response| {
         let result = response.results.pop();

@@ -2,11 +2,11 @@
 
 use std::{any::Any, collections::BTreeSet, time::Duration};
 
-use quorate_client::{ClusterClient, FailureCause};
+use quorate_client::ClusterClient;
 use quorate_consensus::runtime::Clock;
 use quorate_schemas::Schemas;
 
-use crate::{command::Command, error::Error, params::Params};
+use crate::{command::Command, params::Params};
 
 pub(crate) struct Context {
     /// Has the user's login. Each run of a live view may get another one.
@@ -31,21 +31,6 @@ impl Context {
     /// Begins a command line for this cluster.
     pub(crate) fn command(&self) -> Command {
         Command::new(&self.bootstrap_server).with_registry(self.schemas.registry_urls())
-    }
-
-    /// Gives an error of the client library the cause of the request that has just failed.
-    pub(crate) fn classify(&self, error: Error) -> Error {
-        match self.cluster.failure_cause() {
-            Some(cause) if error.cause == Some(FailureCause::Rejected) => {
-                Error::of_cluster(cause, error.message)
-            }
-            _ => error,
-        }
-    }
-
-    /// As [`Context::classify`], for a page that shows the error itself.
-    pub(crate) fn failure(&self, problem: String) -> Error {
-        self.classify(problem.into())
     }
 
     /// The time to wait for the slowest broker. A document goes out without its data, and the live view adds it.

@@ -110,7 +110,12 @@ impl Error {
     }
 }
 
-/// The errors of the client library count as rejections until `Context::classify` has given them their cause.
+impl From<quorate_client::Error> for Error {
+    fn from(error: quorate_client::Error) -> Self {
+        Self::of_cluster(error.kind, error.message)
+    }
+}
+
 impl From<String> for Error {
     fn from(message: String) -> Self {
         Self::of_cluster(FailureCause::Rejected, message)

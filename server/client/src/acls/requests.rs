@@ -12,7 +12,10 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use crate::cluster::{AttemptError, ClusterClient};
+use crate::{
+    Error,
+    cluster::{AttemptError, ClusterClient},
+};
 
 const SUBJECT: &str = "ACLs";
 /// The code of a filter for all values.
@@ -59,7 +62,7 @@ pub(crate) async fn of_topics(
 }
 
 /// Adds ACLs. One that exists is no error.
-pub async fn add(cluster: &mut ClusterClient, acls: &[Acl]) -> Result<(), String> {
+pub async fn try_add(cluster: &mut ClusterClient, acls: &[Acl]) -> Result<(), Error> {
     let creations = acls.iter().map(|acl| {
         AclCreation::default()
             .with_resource_type(acl.resource_type.code())
@@ -71,7 +74,7 @@ pub async fn add(cluster: &mut ClusterClient, acls: &[Acl]) -> Result<(), String
             .with_permission_type(acl.permission.code())
     });
     let request = CreateAclsRequest::default().with_creations(creations.collect());
-    let added = cluster.retry(async |cluster| {
+    let added = cluster.with_retries(async |cluster| {
         cluster.send_to_controller(&request).await?.results.iter().try_for_each(|result| {
             AttemptError::check(ErrorCode(result.error_code), SUBJECT, result.error_message.as_deref())
         })
@@ -80,7 +83,7 @@ pub async fn add(cluster: &mut ClusterClient, acls: &[Acl]) -> Result<(), String
 }
 
 /// Removes ACLs. One that does not exist is no error.
-pub async fn remove(cluster: &mut ClusterClient, acls: &[Acl]) -> Result<(), String> {
+pub async fn try_remove(cluster: &mut ClusterClient, acls: &[Acl]) -> Result<(), Error> {
     let filters = acls.iter().map(|acl| {
         DeleteAclsFilter::default()
             .with_resource_type_filter(acl.resource_type.code())
@@ -92,7 +95,7 @@ pub async fn remove(cluster: &mut ClusterClient, acls: &[Acl]) -> Result<(), Str
             .with_permission_type(acl.permission.code())
     });
     let request = DeleteAclsRequest::default().with_filters(filters.collect());
-    let removed = cluster.retry(async |cluster| {
+    let removed = cluster.with_retries(async |cluster| {
         cluster.send_to_controller(&request).await?.filter_results.iter().try_for_each(|result| {
             AttemptError::check(ErrorCode(result.error_code), SUBJECT, result.error_message.as_deref())
         })

@@ -6,6 +6,7 @@ use quorate_protocol::{
 };
 
 use super::client::ClusterClient;
+use crate::Error;
 
 /// Classifies the responses to a change that is sent until it succeeds. The change of an attempt without a final
 /// response may have been committed. The next attempt is then rejected with `already_done`, which counts as success.
@@ -32,8 +33,8 @@ impl Change {
         cluster: &mut ClusterClient,
         request: &R,
         result: fn(R::Response) -> (i16, Option<StrBytes>),
-    ) -> Result<(), String> {
-        let changed = cluster.retry(async |cluster| {
+    ) -> Result<(), Error> {
+        let changed = cluster.with_retries(async |cluster| {
             let (code, message) = result(cluster.send_to_controller(request).await?);
             match ErrorCode(code) {
                 ErrorCode::NONE => Ok(()),

@@ -26,7 +26,7 @@ use super::{
     topic_lookup::look_up_topics,
     watchdog::{Silent, retriable},
 };
-use crate::config::ClientConfig;
+use crate::{Error, config::ClientConfig};
 
 /// Includes the time that a broker waits for records.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,7 +60,7 @@ pub struct ClusterClient {
     pub(super) failures: Failures,
 }
 
-/// The part of a [`ClusterClient::retry`] that does not depend on the caller, and is compiled once.
+/// The part of a [`ClusterClient::with_retries`] that does not depend on the caller, and is compiled once.
 struct Retry {
     begun: Moment,
     rebalance_wait_before: Duration,
@@ -81,36 +81,34 @@ impl Retry {
         &mut self,
         client: &'a mut ClusterClient,
         error: AttemptError,
-    ) -> Result<BoxFuture<'a, ()>, String> {
-        client.failures.cause = Some(FailureCause::of(&error));
+    ) -> Result<BoxFuture<'a, ()>, Error> {
+        let error = Error::from(error);
+        client.failures.cause = Some(error.kind);
         self.unresponsive_attempts += usize::from(!client.unresponsive_brokers().is_empty());
         let deadline = self
             .begun
             .plus(client.timeout)
             .plus(client.rebalance_wait.saturating_sub(self.rebalance_wait_before));
-        match error {
-            AttemptError::Fatal(problem) => Err(problem),
-            AttemptError::Denied(problem) => {
+        match error.kind {
+            FailureCause::Denied => {
                 let remedy = client.denial_remedy.as_deref().unwrap_or("'quorate acl why' names the rule");
-                Err(format!("{problem}; {remedy}"))
+                Err(error.map(|problem| format!("{problem}; {remedy}")))
             }
-            AttemptError::Retriable(problem)
-                if client.runtime.clock.now() >= deadline
-                    || self.unresponsive_attempts == UNRESPONSIVE_ATTEMPTS_MAX =>
+            FailureCause::Unavailable
+                if client.runtime.clock.now() < deadline
+                    && self.unresponsive_attempts < UNRESPONSIVE_ATTEMPTS_MAX =>
             {
-                Err(problem)
-            }
-            AttemptError::Retriable(_) => {
                 client.selected = None;
                 client.failed_attempts += 1;
                 Ok(Box::pin(client.runtime.clock.sleep(RETRY_BACKOFF)))
             }
+            _ => Err(error),
         }
     }
 }
 
 impl ClusterClient {
-    /// `bootstrap_servers` is a comma-separated list of `host:port`, and `timeout` limits each [`ClusterClient::retry`].
+    /// `bootstrap_servers` is a comma-separated list of `host:port`, and `timeout` limits each [`ClusterClient::with_retries`].
     /// Connections are opened by the first request.
     pub fn new(bootstrap_servers: &str, timeout: Duration, runtime: Runtime) -> Self {
         Self {
@@ -136,7 +134,7 @@ impl ClusterClient {
         Self { pool: Pool::new(self.runtime.clone(), config, self.timeout), selected: None, ..self }
     }
 
-    /// Replaces the limit of each [`ClusterClient::retry`], and keeps the connections.
+    /// Replaces the limit of each [`ClusterClient::with_retries`], and keeps the connections.
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
@@ -145,11 +143,11 @@ impl ClusterClient {
     /// another broker, as the previous one may be cut off from the cluster.
     ///
     /// # Errors
-    /// The message of the last attempt. [`ClusterClient::failure_cause`] has its kind.
-    pub async fn retry<T>(
+    /// That of the last attempt.
+    pub async fn with_retries<T>(
         &mut self,
         mut attempt: impl AsyncFnMut(&mut Self) -> Result<T, AttemptError>,
-    ) -> Result<T, String> {
+    ) -> Result<T, Error> {
         let mut retry = Retry::begin(self);
         loop {
             match attempt(self).await {

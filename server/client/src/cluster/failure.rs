@@ -1,8 +1,8 @@
-//! The cause of a failure, for callers that act on it. The functions that retry return only a message.
+//! The cause of a failure, for callers that act on it.
 
-use super::{client::ClusterClient, error::AttemptError};
+use super::client::ClusterClient;
 
-/// The kind of the error that has ended a [`ClusterClient::retry`].
+/// The kind of an [`crate::Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FailureCause {
@@ -12,16 +12,10 @@ pub enum FailureCause {
     Unavailable,
     /// A repetition would fail in the same way.
     Rejected,
-}
-
-impl FailureCause {
-    pub(super) fn of(error: &AttemptError) -> Self {
-        match error {
-            AttemptError::Denied(_) => Self::Denied,
-            AttemptError::Retriable(_) => Self::Unavailable,
-            AttemptError::Fatal(_) => Self::Rejected,
-        }
-    }
+    /// The logs of two clusters differ, so that records cannot be copied to the same offsets.
+    Diverged,
+    /// The standard output takes nothing more.
+    OutputClosed,
 }
 
 /// The course of the requests since [`ClusterClient::forget_failures`].
@@ -35,7 +29,7 @@ pub(super) struct Failures {
 }
 
 impl ClusterClient {
-    /// The cause of the error that the last [`ClusterClient::retry`] has returned; `None` if that has succeeded.
+    /// The cause of the error that the last [`ClusterClient::with_retries`] has returned; `None` if that has succeeded.
     pub fn failure_cause(&self) -> Option<FailureCause> {
         self.failures.cause
     }
@@ -60,6 +54,7 @@ mod tests {
     use quorate_consensus::runtime::Runtime;
 
     use super::*;
+    use crate::AttemptError;
 
     #[tokio::test]
     async fn the_cause_is_that_of_the_last_retry() {
@@ -75,7 +70,7 @@ mod tests {
         }
         cluster.failures.may_have_sent_change = true;
         assert!(cluster.is_outcome_unknown());
-        cluster.retry(async |_| Ok(())).await.unwrap();
+        cluster.with_retries(async |_| Ok(())).await.unwrap();
         assert_eq!((cluster.failure_cause(), cluster.is_outcome_unknown()), (None, false));
     }
 }

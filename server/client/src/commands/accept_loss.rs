@@ -7,11 +7,12 @@ use serde_json::json;
 
 use super::{Context, args::AcceptLossArgs};
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
     terminal::{confirmation::confirm, escape::escaped, json, plural::plural},
 };
 
-pub(super) async fn run(args: &AcceptLossArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(super) async fn run(args: &AcceptLossArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let (node, mut request) = (args.node, AcceptLossRequest::default());
     request.node = NodeId(node);
     let lost = send(&request, cx.cluster).await?;
@@ -44,10 +45,7 @@ pub(super) async fn run(args: &AcceptLossArgs, cx: &mut Context<'_>) -> Result<(
     Ok(())
 }
 
-async fn send(
-    request: &AcceptLossRequest,
-    cluster: &mut ClusterClient,
-) -> Result<AcceptLossResponse, String> {
+async fn send(request: &AcceptLossRequest, cluster: &mut ClusterClient) -> Result<AcceptLossResponse, Error> {
     let attempt = async |cluster: &mut ClusterClient| {
         let response = cluster.send_own(request, MetadataVersion::Mirrors, REQUEST_TIMEOUT).await?;
         AttemptError::check(
@@ -57,5 +55,5 @@ async fn send(
         )?;
         Ok(response)
     };
-    cluster.retry(attempt).await
+    cluster.with_retries(attempt).await
 }

@@ -6,17 +6,18 @@ use serde_json::{Value, json};
 
 use super::{Context, args::TopicAdoptArgs};
 use crate::{
+    Error,
     cluster::ClusterClient,
     terminal::{Output, json, plural::plural},
     topics,
 };
 
-pub(super) async fn run(args: &TopicAdoptArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(super) async fn run(args: &TopicAdoptArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let mut request = AdoptTopicsRequest::default();
     request.topics.clone_from(&args.topics);
     request.without = args.without.iter().copied().map(NodeId).collect();
     request.dry_run = args.dry_run;
-    let response = cx.cluster.retry(async |cluster| topics::adopt(cluster, &request).await).await?;
+    let response = cx.cluster.with_retries(async |cluster| topics::adopt(cluster, &request).await).await?;
     let AdoptTopicsResponse { missing_brokers, topics, .. } = response;
     let is_applied = !args.dry_run && missing_brokers.is_none();
     let items = topics.iter().map(|topic| {
@@ -29,7 +30,7 @@ pub(super) async fn run(args: &TopicAdoptArgs, cx: &mut Context<'_>) -> Result<(
         return Err(format!(
             "nothing was adopted, because further logs may exist: {missing}. Start all brokers, or give up the logs of one with \
              --without NODE"
-        ));
+        ).into());
     }
     if is_applied && topics.iter().any(|topic| topic.obstacle.is_none()) {
         outputln!(
@@ -45,7 +46,7 @@ pub(super) async fn run(args: &TopicAdoptArgs, cx: &mut Context<'_>) -> Result<(
     check_known(cx.cluster, unmatched.collect()).await?;
     match topics.iter().filter(|topic| topic.obstacle.is_some()).count() {
         0 => Ok(()),
-        count => Err(format!("{} cannot be adopted", plural(count, "topic"))),
+        count => Err(format!("{} cannot be adopted", plural(count, "topic")).into()),
     }
 }
 
@@ -62,16 +63,17 @@ pub(super) fn lines(topics: &[TopicAdoption], verb: &str) -> impl Iterator<Item 
 }
 
 /// A topic without lost logs was adopted before, or is misspelled.
-async fn check_known(cluster: &mut ClusterClient, names: Vec<&String>) -> Result<(), String> {
+async fn check_known(cluster: &mut ClusterClient, names: Vec<&String>) -> Result<(), Error> {
     if names.is_empty() {
         return Ok(());
     }
-    let known = cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
+    let known = cluster.with_retries(async |cluster| cluster.topics(None, false).await).await?;
     for name in names {
         if !known.iter().any(|topic| topic.name == *name || topic.id.to_string() == *name) {
             return Err(format!(
                 "no broker has a log of topic '{name}'; 'quorate topic adopt --dry-run' lists all"
-            ));
+            )
+            .into());
         }
         outputln!("nothing to adopt: topic '{name}' has all partitions that have logs");
     }

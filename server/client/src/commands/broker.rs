@@ -10,14 +10,14 @@ use super::{
     reassign::{Layout, drain},
 };
 use crate::{
-    brokers,
+    Error, brokers,
     cluster::{AttemptError, ClusterClient},
     quorum,
     reassign::requests,
     terminal::{plural::plural, table::list},
 };
 
-pub(super) async fn run(command: &BrokerCommand, cx: &mut Context<'_>) -> Result<(), String> {
+pub(super) async fn run(command: &BrokerCommand, cx: &mut Context<'_>) -> Result<(), Error> {
     match command {
         BrokerCommand::Drain { nodes, args } => drain::named(nodes, args, cx).await,
         BrokerCommand::DrainOthers(args) => drain::others(args, cx).await,
@@ -33,16 +33,16 @@ pub(super) async fn run(command: &BrokerCommand, cx: &mut Context<'_>) -> Result
 }
 
 /// Unregisters all brokers except `keep`, once they have stopped.
-async fn unregister_others(keep: &[i32], cx: &mut Context<'_>) -> Result<(), String> {
+async fn unregister_others(keep: &[i32], cx: &mut Context<'_>) -> Result<(), Error> {
     cx.out.set(json!({ "unregistered_brokers": [] }));
-    let mut nodes = Vec::from_iter(cx.cluster.retry(requests::brokers).await?.into_keys());
+    let mut nodes = Vec::from_iter(cx.cluster.with_retries(requests::brokers).await?.into_keys());
     nodes.retain(|node| !keep.contains(node));
     if nodes.is_empty() {
         cx.out.line(format!("no broker to unregister: the cluster has none besides {}", list(keep)));
         return Ok(());
     }
     require_drained(&nodes, keep, cx.cluster).await?;
-    let stopped = cx.cluster.retry(async |cluster| {
+    let stopped = cx.cluster.with_retries(async |cluster| {
         let mut others = requests::describe_cluster(cluster).await?.brokers;
         others.retain(|broker| nodes.contains(&broker.broker_id.0));
         match others.iter().find(|broker| !broker.is_fenced) {
@@ -62,17 +62,17 @@ async fn unregister_others(keep: &[i32], cx: &mut Context<'_>) -> Result<(), Str
     Ok(())
 }
 
-async fn require_drained(nodes: &[i32], keep: &[i32], cluster: &mut ClusterClient) -> Result<(), String> {
+async fn require_drained(nodes: &[i32], keep: &[i32], cluster: &mut ClusterClient) -> Result<(), Error> {
     let Some(replicas) = Layout::read(cluster).await?.describe_replicas(nodes) else { return Ok(()) };
-    Err(format!("{replicas}: first run 'quorate broker drain --keep {}'", list(keep)))
+    Err(format!("{replicas}: first run 'quorate broker drain --keep {}'", list(keep)).into())
 }
 
-async fn unregister(node: i32, cx: &mut Context<'_>) -> Result<(), String> {
-    let topics = cx.cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
+async fn unregister(node: i32, cx: &mut Context<'_>) -> Result<(), Error> {
+    let topics = cx.cluster.with_retries(async |cluster| cluster.topics(None, false).await).await?;
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let replicas = partitions.filter(|partition| partition.replicas.contains(&node)).count();
-    let has_hidden_topics = cx.cluster.retry(requests::has_hidden_topics).await?;
-    brokers::unregister(cx.cluster, node).await?;
+    let has_hidden_topics = cx.cluster.with_retries(requests::has_hidden_topics).await?;
+    brokers::try_unregister(cx.cluster, node).await?;
     cx.out.line(format!("unregistered broker {node}"));
     if replicas > 0 {
         outputln!("it still has {}: run 'quorate broker drain {node}'", plural(replicas, "replica"));

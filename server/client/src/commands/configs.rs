@@ -7,12 +7,13 @@ use super::{
     args::{ConfigCommand, ConfigTarget},
 };
 use crate::{
+    Error,
     cluster::ClusterClient,
     resource_configs::{self, Config, Resource},
     terminal::{Output, Printer, json, plural::plural, table::Row},
 };
 
-pub(super) async fn run(command: &ConfigCommand, cx: &mut Context<'_>) -> Result<(), String> {
+pub(super) async fn run(command: &ConfigCommand, cx: &mut Context<'_>) -> Result<(), Error> {
     match command {
         ConfigCommand::List(args) => list(&args.target, args.all, cx).await?,
         ConfigCommand::Get(args) => get(&args.target, &args.keys, cx).await?,
@@ -31,14 +32,14 @@ pub(super) async fn run(command: &ConfigCommand, cx: &mut Context<'_>) -> Result
         }
         ConfigCommand::Delete(args) => delete(&args.target, &args.keys, cx).await?,
         ConfigCommand::Resources(_) => {
-            let resources = cx.cluster.retry(resource_configs::configured).await?;
+            let resources = cx.cluster.with_retries(resource_configs::configured).await?;
             cx.out.print(Output::table("resources", ["TYPE", "NAME"], resources.iter().map(identity)));
         }
     }
     Ok(())
 }
 
-async fn list(target: &ConfigTarget, with_defaults: bool, cx: &mut Context<'_>) -> Result<(), String> {
+async fn list(target: &ConfigTarget, with_defaults: bool, cx: &mut Context<'_>) -> Result<(), Error> {
     let (node, mut configs) = describe(target, with_defaults, cx.cluster).await?;
     configs.retain(|config| with_defaults || !config.is_default());
     print(&target.resource(), &configs, node, cx.out);
@@ -48,7 +49,7 @@ async fn list(target: &ConfigTarget, with_defaults: bool, cx: &mut Context<'_>) 
     Ok(())
 }
 
-async fn get(target: &ConfigTarget, keys: &[String], cx: &mut Context<'_>) -> Result<(), String> {
+async fn get(target: &ConfigTarget, keys: &[String], cx: &mut Context<'_>) -> Result<(), Error> {
     let (node, configs) = describe(target, true, cx.cluster).await?;
     let resource = target.resource();
     let found = keys.iter().map(|key| {
@@ -66,14 +67,14 @@ async fn describe(
     target: &ConfigTarget,
     with_defaults: bool,
     cluster: &mut ClusterClient,
-) -> Result<(Option<i32>, Vec<Config>), String> {
+) -> Result<(Option<i32>, Vec<Config>), Error> {
     let (listener, resource) = (target.listener(), target.resource());
     if with_defaults && resource == Resource::Cluster {
         let (node, configs) =
-            cluster.retry(async |cluster| listener.describe_whole_cluster(cluster).await).await?;
+            cluster.with_retries(async |cluster| listener.describe_whole_cluster(cluster).await).await?;
         return Ok((Some(node), configs));
     }
-    Ok((None, cluster.retry(async |cluster| listener.describe(cluster, &resource).await).await?))
+    Ok((None, cluster.with_retries(async |cluster| listener.describe(cluster, &resource).await).await?))
 }
 
 fn print(resource: &Resource, configs: &[Config], node: Option<i32>, out: &mut Printer) {
@@ -97,7 +98,7 @@ fn print(resource: &Resource, configs: &[Config], node: Option<i32>, out: &mut P
 }
 
 /// Brokers accept any key, so this points out those that may be mistyped. A stopped broker cannot be described.
-async fn delete(target: &ConfigTarget, keys: &[String], cx: &mut Context<'_>) -> Result<(), String> {
+async fn delete(target: &ConfigTarget, keys: &[String], cx: &mut Context<'_>) -> Result<(), Error> {
     let resource = target.resource();
     let before = target.listener().describe(cx.cluster, &resource).await.ok();
     let changes = Vec::from_iter(keys.iter().map(|key| (key.as_str(), None)));

@@ -18,6 +18,7 @@ use serde_json::json;
 
 use super::{Context, args::FeatureCommand};
 use crate::{
+    Error,
     cluster::{
         AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient,
         describe_quorum::{describe_request, tagged_text},
@@ -25,8 +26,8 @@ use crate::{
     terminal::{Output, table::list},
 };
 
-pub(super) async fn run(command: &FeatureCommand, cx: &mut Context<'_>) -> Result<(), String> {
-    let features = cx.cluster.retry(Features::read).await?;
+pub(super) async fn run(command: &FeatureCommand, cx: &mut Context<'_>) -> Result<(), Error> {
+    let features = cx.cluster.with_retries(Features::read).await?;
     match command {
         FeatureCommand::Describe(_) => describe(&features, cx).await,
         FeatureCommand::Upgrade { dry_run, .. } => upgrade(&features, *dry_run, cx).await,
@@ -83,7 +84,7 @@ impl Features {
     }
 }
 
-async fn describe(features: &Features, cx: &mut Context<'_>) -> Result<(), String> {
+async fn describe(features: &Features, cx: &mut Context<'_>) -> Result<(), Error> {
     let all = features.0.values().flat_map(|response| &response.supported_features);
     let mut names: Vec<&str> = all.map(|feature| feature.name.as_str()).collect();
     names.sort_unstable();
@@ -103,7 +104,7 @@ async fn describe(features: &Features, cx: &mut Context<'_>) -> Result<(), Strin
     cx.out.print(Output::table("features", ["FEATURE", "FINALIZED", "SUPPORTED"], rows));
     cx.out.set(json!({ "note": null }));
     if cx.cluster.may_describe_cluster().await {
-        let quorum = cx.cluster.retry(async |cluster| cluster.send(&describe_request()).await).await?;
+        let quorum = cx.cluster.with_retries(async |cluster| cluster.send(&describe_request()).await).await?;
         if let Some(held) = tagged_text(&quorum.unknown_tagged_fields, TAG_HELD_VERSION) {
             cx.out.print(Output::line(json!({ "note": held }), held));
         }
@@ -111,7 +112,7 @@ async fn describe(features: &Features, cx: &mut Context<'_>) -> Result<(), Strin
     Ok(())
 }
 
-async fn upgrade(features: &Features, dry_run: bool, cx: &mut Context<'_>) -> Result<(), String> {
+async fn upgrade(features: &Features, dry_run: bool, cx: &mut Context<'_>) -> Result<(), Error> {
     let upgrades = features.upgrades();
     cx.out.set(json!({ "dry_run": dry_run, "upgrades": [] }));
     if upgrades.is_empty() {
@@ -125,7 +126,7 @@ async fn upgrade(features: &Features, dry_run: bool, cx: &mut Context<'_>) -> Re
         .with_feature_updates(updates.collect())
         .with_validate_only(dry_run)
         .with_timeout_ms(CONTROLLER_TIMEOUT_MS);
-    let updated = cx.cluster.retry(async |cluster| {
+    let updated = cx.cluster.with_retries(async |cluster| {
         let response = cluster.send_to_controller(&request).await?;
         let mut message = response.error_message.as_deref().unwrap_or_default().to_owned();
         // An active controller of an earlier release names no node.

@@ -43,6 +43,7 @@ pub use self::{
     tools::{run_tool, tool_names},
 };
 use crate::{
+    Error, FailureCause,
     cluster::ClusterClient,
     terminal::{Printer, escape::escaped},
 };
@@ -120,7 +121,7 @@ pub fn run_profile(args: &ProfileArgs) -> Result<(), String> {
 
 fn block_on(
     access: &Access<'_>,
-    command: impl AsyncFnOnce(&mut Context<'_>) -> Result<(), String>,
+    command: impl AsyncFnOnce(&mut Context<'_>) -> Result<(), Error>,
 ) -> Result<(), String> {
     execute(access, access.has_json(), async |mut cluster, out| {
         command(&mut Context { cluster: &mut cluster, out }).await
@@ -130,7 +131,7 @@ fn block_on(
 fn execute(
     access: &Access<'_>,
     as_json: bool,
-    command: impl AsyncFnOnce(ClusterClient, &mut Printer) -> Result<(), String>,
+    command: impl AsyncFnOnce(ClusterClient, &mut Printer) -> Result<(), Error>,
 ) -> Result<(), String> {
     let tokio_runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -141,13 +142,19 @@ fn execute(
     });
     // Does not wait for the thread that reads standard input.
     tokio_runtime.shutdown_background();
+    message_of(outcome)
+}
+
+/// A closed pipe is no failure, and the program reports other errors of its output at its end.
+fn message_of(outcome: Result<(), Error>) -> Result<(), String> {
     // The message may contain text of other clients.
-    outcome.map_err(escaped)
+    outcome
+        .or_else(|error| if error.kind == FailureCause::OutputClosed { Ok(()) } else { Err(escaped(error)) })
 }
 
 /// Prints all problems but the last, which is the command's error.
-fn fail_with_last(mut problems: Vec<String>) -> Result<(), String> {
+fn fail_with_last(mut problems: Vec<impl Into<Error> + std::fmt::Display>) -> Result<(), Error> {
     let last = problems.pop();
     problems.iter().for_each(|problem| errorln!("quorate: {problem}"));
-    last.map_or(Ok(()), Err)
+    last.map_or(Ok(()), |last| Err(last.into()))
 }

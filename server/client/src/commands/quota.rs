@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::args::QuotaCommand;
 use crate::{
+    Error,
     cluster::ClusterClient,
     quotas,
     terminal::{
@@ -13,24 +14,25 @@ use crate::{
     },
 };
 
-pub(super) async fn run(command: &QuotaCommand, cluster: &mut ClusterClient) -> Result<Output, String> {
+pub(super) async fn run(command: &QuotaCommand, cluster: &mut ClusterClient) -> Result<Output, Error> {
     match command {
         QuotaCommand::Set { entity, quotas, .. } => {
             let entity = entity.entity();
-            quotas::alter(cluster, &entity, quotas.iter().map(|(key, value)| (*key, Some(*value)))).await?;
+            quotas::try_alter(cluster, &entity, quotas.iter().map(|(key, value)| (*key, Some(*value))))
+                .await?;
             let items = quotas.iter().map(|(key, value)| row(&entity, *key, *value).fields);
             let lines = quotas.iter().map(|(key, value)| format!("set {key}={value} for {entity}"));
             Ok(Output::lines(json!({ "quotas": Vec::from_iter(items) }), lines))
         }
         QuotaCommand::Delete { entity, keys, .. } => {
             let entity = entity.entity();
-            let deleted = quotas::delete(cluster, &entity, keys).await?;
+            let deleted = quotas::try_delete(cluster, &entity, keys).await?;
             let items = deleted.iter().map(|(key, value)| row(&entity, *key, *value).fields);
             let lines = deleted.iter().map(|(key, value)| format!("deleted {key}={value} of {entity}"));
             Ok(Output::lines(json!({ "quotas": Vec::from_iter(items) }), lines))
         }
         QuotaCommand::List(_) => {
-            let listed = cluster.retry(quotas::list).await?;
+            let listed = cluster.with_retries(quotas::list).await?;
             let rows = listed.iter().map(|(entity, key, value)| row(entity, *key, *value));
             Ok(Output::table("quotas", ["USER", "CLIENT-ID", "IP", "QUOTA", "VALUE"], rows))
         }

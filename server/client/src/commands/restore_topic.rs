@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::{Context, args::TopicRestoreArgs};
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     terminal::{
         Output,
@@ -33,7 +34,7 @@ const EXPLAINED_ERRORS: [ErrorCode; 4] = [
     ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
 ];
 
-pub(super) async fn run(args: &TopicRestoreArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(super) async fn run(args: &TopicRestoreArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let mut request = RestoreTopicRequest::default();
     request.topic = args.topic.clone().unwrap_or_default();
     request.new_name = args.new_name.clone().unwrap_or_default();
@@ -68,7 +69,7 @@ pub(super) async fn run(args: &TopicRestoreArgs, cx: &mut Context<'_>) -> Result
 async fn send(
     cluster: &mut ClusterClient,
     request: &RestoreTopicRequest,
-) -> Result<(Vec<DeletedTopic>, Vec<String>), String> {
+) -> Result<(Vec<DeletedTopic>, Vec<String>), Error> {
     let attempt = async |cluster: &mut ClusterClient| {
         let response = cluster.send_own(request, MetadataVersion::TieredStorage, TIMEOUT).await?;
         match (response.error, &response.message) {
@@ -82,7 +83,7 @@ async fn send(
             response.message.iter().flat_map(|text| text.lines()).map(str::to_owned).collect(),
         ))
     };
-    cluster.retry(attempt).await
+    cluster.with_retries(attempt).await
 }
 
 fn topic_row(topic: &DeletedTopic) -> Row<5> {

@@ -16,6 +16,7 @@ use serde_json::json;
 
 use super::args::{TokenArgs, TokenCommand, TokenCreateArgs};
 use crate::{
+    Error,
     cluster::{AttemptError, Change, ClusterClient},
     config::create_private,
     terminal::Output,
@@ -25,7 +26,7 @@ use crate::{
 const NO_PERIOD: i64 = -1;
 const USER: &str = "User";
 
-pub(super) async fn run(command: &TokenCommand, cluster: &mut ClusterClient) -> Result<Output, String> {
+pub(super) async fn run(command: &TokenCommand, cluster: &mut ClusterClient) -> Result<Output, Error> {
     match command {
         TokenCommand::Create(args) => create(args, cluster).await,
         TokenCommand::List(_) => list(cluster).await,
@@ -33,7 +34,7 @@ pub(super) async fn run(command: &TokenCommand, cluster: &mut ClusterClient) -> 
             let (id, hmac) = (&args.id, find(args, cluster).await?.hmac);
             let request =
                 RenewDelegationTokenRequest::default().with_hmac(hmac).with_renew_period_ms(NO_PERIOD);
-            let renewed = cluster.retry(async |cluster| {
+            let renewed = cluster.with_retries(async |cluster| {
                 let response = cluster.send_to_controller(&request).await?;
                 check(response.error_code, &format!("token {id}")).map(|()| response.expiry_timestamp_ms)
             });
@@ -56,7 +57,7 @@ pub(super) async fn run(command: &TokenCommand, cluster: &mut ClusterClient) -> 
     }
 }
 
-async fn create(args: &TokenCreateArgs, cluster: &mut ClusterClient) -> Result<Output, String> {
+async fn create(args: &TokenCreateArgs, cluster: &mut ClusterClient) -> Result<Output, Error> {
     let mut file = cluster.pool.config.without_identity(&cluster.bootstrap_servers.join(","))?;
     // Finds an unusable path before there is a token.
     create_private(&args.output, "")?;
@@ -71,7 +72,7 @@ async fn create(args: &TokenCreateArgs, cluster: &mut ClusterClient) -> Result<O
         request =
             request.with_owner_principal_type(Some(text(USER))).with_owner_principal_name(Some(text(owner)));
     }
-    let created = cluster.retry(async |cluster| {
+    let created = cluster.with_retries(async |cluster| {
         let response = cluster.send_to_controller(&request).await?;
         check(response.error_code, "the token").map(|()| response)
     });
@@ -89,8 +90,8 @@ async fn create(args: &TokenCreateArgs, cluster: &mut ClusterClient) -> Result<O
     Ok(Output::lines(fields, [summary, format!("wrote {}", args.output.display())]))
 }
 
-async fn list(cluster: &mut ClusterClient) -> Result<Output, String> {
-    let mut tokens = cluster.retry(describe).await?;
+async fn list(cluster: &mut ClusterClient) -> Result<Output, Error> {
+    let mut tokens = cluster.with_retries(describe).await?;
     tokens.sort_by_key(|token| token.issue_timestamp);
     let rows = tokens.iter().map(|token| {
         let renewers = token.renewers.iter().map(|one| principal(&one.principal_type, &one.principal_name));
@@ -105,11 +106,12 @@ async fn list(cluster: &mut ClusterClient) -> Result<Output, String> {
 }
 
 /// Requests name a token by its HMAC, which its owner and its renewers may describe.
-async fn find(args: &TokenArgs, cluster: &mut ClusterClient) -> Result<DescribedDelegationToken, String> {
-    let found = cluster.retry(describe).await?.into_iter().find(|token| token.token_id.as_str() == args.id);
-    found.ok_or_else(|| {
+async fn find(args: &TokenArgs, cluster: &mut ClusterClient) -> Result<DescribedDelegationToken, Error> {
+    let found =
+        cluster.with_retries(describe).await?.into_iter().find(|token| token.token_id.as_str() == args.id);
+    Ok(found.ok_or_else(|| {
         format!("unknown token '{}'; to list yours: quorate token list{}", args.id, args.cluster.flags())
-    })
+    })?)
 }
 
 async fn describe(cluster: &mut ClusterClient) -> Result<Vec<DescribedDelegationToken>, AttemptError> {

@@ -12,6 +12,7 @@ use super::{
     topic_tiers::Tiers,
 };
 use crate::{
+    Error,
     cluster::{ClusterClient, TopicDescription},
     reassign::adding_replicas,
     status::is_tiered,
@@ -20,10 +21,7 @@ use crate::{
 };
 
 /// Runs the command.
-///
-/// # Errors
-/// The message for the user.
-pub(crate) async fn run(command: &TopicCommand, cx: &mut Context<'_>) -> Result<(), String> {
+pub(crate) async fn run(command: &TopicCommand, cx: &mut Context<'_>) -> Result<(), Error> {
     match command {
         TopicCommand::Create(args) => cx.out.print(create(args, cx.cluster).await?),
         TopicCommand::List(_) => cx.out.print(list_topics(cx.cluster).await?),
@@ -40,17 +38,17 @@ pub(crate) async fn run(command: &TopicCommand, cx: &mut Context<'_>) -> Result<
     Ok(())
 }
 
-async fn list_topics(cluster: &mut ClusterClient) -> Result<Output, String> {
-    let mut topics = cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
+async fn list_topics(cluster: &mut ClusterClient) -> Result<Output, Error> {
+    let mut topics = cluster.with_retries(async |cluster| cluster.topics(None, false).await).await?;
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     let fields = json!({ "topics": Vec::from_iter(topics.iter().map(summary_json)) });
     Ok(Output::lines(fields, topics.iter().map(|topic| &topic.name)))
 }
 
-async fn create(args: &TopicCreateArgs, cluster: &mut ClusterClient) -> Result<Output, String> {
+async fn create(args: &TopicCreateArgs, cluster: &mut ClusterClient) -> Result<Output, Error> {
     let configs = parse_configs(&args.configs)?;
     let topic = topics::new_topic(&args.topic, args.partitions, args.replication_factor, &configs);
-    let created = topics::create(cluster, topic).await?;
+    let created = topics::try_create(cluster, topic).await?;
     let (count, factor) = created.unzip();
     let fields = json!({ "topic": args.topic, "partition_count": count, "replication_factor": factor });
     let details = created
@@ -58,9 +56,9 @@ async fn create(args: &TopicCreateArgs, cluster: &mut ClusterClient) -> Result<O
     Ok(Output::line(fields, format!("created topic '{}'{}", args.topic, details.unwrap_or_default())))
 }
 
-async fn delete(args: &TopicDeleteArgs, cx: &mut Context<'_>) -> Result<(), String> {
+async fn delete(args: &TopicDeleteArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let (name, was_tiered) = (&args.topic, is_tiered(cx.cluster, &args.topic).await);
-    topics::delete(cx.cluster, name).await?;
+    topics::try_delete(cx.cluster, name).await?;
     cx.out.set(json!({ "topic": name, "restorable": was_tiered }));
     cx.out.line(format!("deleted topic '{name}'"));
     if was_tiered {
@@ -74,7 +72,7 @@ async fn delete(args: &TopicDeleteArgs, cx: &mut Context<'_>) -> Result<(), Stri
 }
 
 /// Begins with the configs, because new partitions cannot be removed if those are rejected.
-async fn alter(args: &TopicAlterArgs, cx: &mut Context<'_>) -> Result<(), String> {
+async fn alter(args: &TopicAlterArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     cx.out.set(
         json!({ "topic": args.topic, "set_configs": [], "deleted_configs": [], "partition_count": null }),
     );
@@ -84,13 +82,13 @@ async fn alter(args: &TopicAlterArgs, cx: &mut Context<'_>) -> Result<(), String
     if args.changes_configs() {
         let set = parse_configs(&args.configs)?.into_iter().map(|(key, value)| (key, Some(value)));
         let changes = Vec::from_iter(set.chain(args.deleted_configs.iter().map(|key| (key.as_str(), None))));
-        topics::alter_configs(cx.cluster, &args.topic, &changes).await?;
+        topics::try_alter_configs(cx.cluster, &args.topic, &changes).await?;
         let set = Vec::from_iter(changes.iter().filter_map(|(key, value)| value.and(Some(key))));
         cx.out.set(json!({ "set_configs": set, "deleted_configs": args.deleted_configs }));
         cx.out.line(format!("altered {} of topic '{}'", plural(changes.len(), "config"), args.topic));
     }
     if let Some(total) = args.partitions {
-        topics::add_partitions(cx.cluster, &args.topic, total).await?;
+        topics::try_add_partitions(cx.cluster, &args.topic, total).await?;
         cx.out.set(json!({ "partition_count": total }));
         cx.out.line(format!("topic '{}' has {total} partitions", args.topic));
     }
@@ -104,8 +102,9 @@ fn parse_configs(assignments: &[String]) -> Result<Vec<(&str, &str)>, String> {
         .collect()
 }
 
-async fn list_configs(topic: &str, cluster: &mut ClusterClient) -> Result<Output, String> {
-    let configs = cluster.retry(async |cluster| topics::describe_configs(cluster, topic).await).await?;
+async fn list_configs(topic: &str, cluster: &mut ClusterClient) -> Result<Output, Error> {
+    let configs =
+        cluster.with_retries(async |cluster| topics::describe_configs(cluster, topic).await).await?;
     let rows = configs.iter().map(|config| {
         row! { "key": config.key, "value": config.value, "source": config.source(), "broker_key": config.broker_key }
     });
@@ -113,10 +112,10 @@ async fn list_configs(topic: &str, cluster: &mut ClusterClient) -> Result<Output
         .with(json!({ "topic": topic })))
 }
 
-async fn describe(args: &TopicDescribeArgs, cluster: &mut ClusterClient) -> Result<Output, String> {
+async fn describe(args: &TopicDescribeArgs, cluster: &mut ClusterClient) -> Result<Output, Error> {
     const REASSIGNMENTS_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
     let names = (!args.topics.is_empty()).then_some(args.topics.as_slice());
-    let mut topics = cluster.retry(async |cluster| cluster.topics(names, false).await).await?;
+    let mut topics = cluster.with_retries(async |cluster| cluster.topics(names, false).await).await?;
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     // The reassignments need a controller, and the rest is useful without one.
     let clock = cluster.runtime.clock.clone();
@@ -130,7 +129,8 @@ async fn describe(args: &TopicDescribeArgs, cluster: &mut ClusterClient) -> Resu
         }
         return partitions::unhealthy::describe(args.filter, &topics, &adding, cluster).await;
     }
-    let tiers = cluster.retry(async |cluster| super::topic_tiers::describe(cluster, &topics).await).await?;
+    let tiers =
+        cluster.with_retries(async |cluster| super::topic_tiers::describe(cluster, &topics).await).await?;
     let (mut items, mut text) = (Vec::new(), String::new());
     for topic in &topics {
         let adding = |index| adding.get(&(topic.name.clone(), index)).cloned().unwrap_or_default();

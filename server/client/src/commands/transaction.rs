@@ -7,6 +7,7 @@ use super::{
     args::{TransactionCommand, TransactionTarget},
 };
 use crate::{
+    Error,
     cluster::ClusterClient,
     terminal::{
         Output,
@@ -18,10 +19,7 @@ use crate::{
 };
 
 /// Runs the command.
-///
-/// # Errors
-/// The message for the user.
-pub(crate) async fn run(command: &TransactionCommand, cx: &mut Context<'_>) -> Result<(), String> {
+pub(crate) async fn run(command: &TransactionCommand, cx: &mut Context<'_>) -> Result<(), Error> {
     let output = match command {
         TransactionCommand::List { open, .. } => list(cx.cluster, *open).await?,
         TransactionCommand::Describe(args) => match args.target() {
@@ -32,7 +30,7 @@ pub(crate) async fn run(command: &TransactionCommand, cx: &mut Context<'_>) -> R
         },
         TransactionCommand::Abort(args) => match args.target() {
             TransactionTarget::Id(id) => {
-                transactions::abort(cx.cluster, id).await?;
+                transactions::try_abort(cx.cluster, id).await?;
                 Output::line(json!({ "transactional_id": id }), format!("aborted the transaction of '{id}'"))
             }
             TransactionTarget::Topic(topic, partition) => return abort_hanging(cx, topic, partition).await,
@@ -42,9 +40,10 @@ pub(crate) async fn run(command: &TransactionCommand, cx: &mut Context<'_>) -> R
     Ok(())
 }
 
-async fn list(cluster: &mut ClusterClient, only_open: bool) -> Result<Output, String> {
+async fn list(cluster: &mut ClusterClient, only_open: bool) -> Result<Output, Error> {
     let states: &[&str] = if only_open { &OPEN_STATES } else { &[] };
-    let listed = cluster.retry(async |cluster| transactions::list_in_states(cluster, states).await).await?;
+    let listed =
+        cluster.with_retries(async |cluster| transactions::list_in_states(cluster, states).await).await?;
     if !listed.is_complete {
         errorln!("quorate: transactional ids may be missing: {}", missing_coordinator());
     }
@@ -55,8 +54,8 @@ async fn list(cluster: &mut ClusterClient, only_open: bool) -> Result<Output, St
     Ok(Output::table("transactions", header, rows).with(json!({ "complete": listed.is_complete })))
 }
 
-async fn describe(cluster: &mut ClusterClient, id: &str) -> Result<Output, String> {
-    let described = cluster.retry(async |cluster| transactions::describe(cluster, id).await).await?;
+async fn describe(cluster: &mut ClusterClient, id: &str) -> Result<Output, Error> {
+    let described = cluster.with_retries(async |cluster| transactions::describe(cluster, id).await).await?;
     let state = described.transaction_state.as_str();
     let summary = format!(
         "{id}  state {state}  producer id {}  epoch {}  timeout {} ms",
@@ -88,8 +87,9 @@ async fn describe_topic(
     cluster: &mut ClusterClient,
     topic: &str,
     partition: Option<i32>,
-) -> Result<Output, String> {
-    let found = cluster.retry(async |cluster| transactions::open_in(cluster, topic, partition).await).await?;
+) -> Result<Output, Error> {
+    let found =
+        cluster.with_retries(async |cluster| transactions::open_in(cluster, topic, partition).await).await?;
     if found.iter().any(|(_, owner)| *owner == Owner::Unknown) {
         errorln!("quorate: {}", missing_coordinator());
     }
@@ -109,7 +109,7 @@ async fn describe_topic(
     Ok(Output::table("transactions", header, rows).with(json!({ "topic": topic })))
 }
 
-async fn abort_hanging(cx: &mut Context<'_>, topic: &str, partition: Option<i32>) -> Result<(), String> {
+async fn abort_hanging(cx: &mut Context<'_>, topic: &str, partition: Option<i32>) -> Result<(), Error> {
     cx.out.set(json!({ "topic": topic, "transactions": [] }));
     let print = |open: &OpenTransaction| {
         let OpenTransaction { partition, first_offset, producer_id, producer_epoch, .. } = open;

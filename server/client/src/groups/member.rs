@@ -26,6 +26,7 @@ use super::{
     offsets::Membership,
 };
 use crate::{
+    Error,
     brokers::broker_configs,
     cluster::{AttemptError, ClusterClient},
 };
@@ -78,10 +79,7 @@ impl Member {
     }
 
     /// Joins the group, or its next generation, and returns the assigned partitions.
-    ///
-    /// # Errors
-    /// The message for the user.
-    pub(crate) async fn join(&mut self, cluster: &mut ClusterClient) -> Result<BTreeSet<i32>, String> {
+    pub(crate) async fn join(&mut self, cluster: &mut ClusterClient) -> Result<BTreeSet<i32>, Error> {
         Ok(self.join_topics(cluster).await?.remove(&self.topic).into_iter().flatten().collect())
     }
 
@@ -89,10 +87,11 @@ impl Member {
     pub(crate) async fn join_topics(
         &mut self,
         cluster: &mut ClusterClient,
-    ) -> Result<TopicPartitions, String> {
+    ) -> Result<TopicPartitions, Error> {
         loop {
             // Each rebalance has its own timeout.
-            if let Some(assigned) = cluster.retry(async |cluster| self.try_join(cluster).await).await? {
+            if let Some(assigned) = cluster.with_retries(async |cluster| self.try_join(cluster).await).await?
+            {
                 return Ok(assigned);
             }
         }
@@ -216,12 +215,9 @@ impl Member {
     }
 
     /// Renews the session. Returns false if this member must join again.
-    ///
-    /// # Errors
-    /// The message for the user.
-    pub(crate) async fn heartbeat(&mut self, cluster: &mut ClusterClient) -> Result<bool, String> {
+    pub(crate) async fn heartbeat(&mut self, cluster: &mut ClusterClient) -> Result<bool, Error> {
         if self.server_assignment.is_some() {
-            return cluster.retry(async |cluster| self.consumer_heartbeat(cluster).await).await;
+            return cluster.with_retries(async |cluster| self.consumer_heartbeat(cluster).await).await;
         }
         let request = HeartbeatRequest::default()
             .with_group_instance_id(self.instance.clone())
@@ -229,7 +225,7 @@ impl Member {
             .with_generation_id(self.membership.generation)
             .with_member_id(text(self.membership.member.clone()));
         let group = self.group.clone();
-        let response = cluster.retry(async |cluster| {
+        let response = cluster.with_retries(async |cluster| {
             let response = call_coordinator(cluster, &group, &request).await?;
             match ErrorCode(response.error_code) {
                 error if error.is_retriable() || error == ErrorCode::FENCED_INSTANCE_ID => {
@@ -246,39 +242,36 @@ impl Member {
     }
 
     /// Returns true if this member is the leader and must join again, because the group's topics have new partitions.
-    ///
-    /// # Errors
-    /// The message for the user.
-    pub(crate) async fn has_unassigned_partitions(
-        &self,
-        cluster: &mut ClusterClient,
-    ) -> Result<bool, String> {
+    pub(crate) async fn has_unassigned_partitions(&self, cluster: &mut ClusterClient) -> Result<bool, Error> {
         if self.assigned_counts.is_empty() {
             return Ok(false);
         }
-        let topics =
-            cluster.retry(async |cluster| cluster.existing_topics(self.assigned_counts.keys()).await).await?;
+        let topics = cluster
+            .with_retries(async |cluster| cluster.existing_topics(self.assigned_counts.keys()).await)
+            .await?;
         Ok(topics.iter().any(|topic| self.assigned_counts.get(&topic.name) < Some(&topic.partitions.len())))
     }
 
     /// Leaves the group, so that the other members need not wait for the end of the session.
-    ///
-    /// # Errors
-    /// The message for the user.
-    pub(crate) async fn leave(&self, cluster: &mut ClusterClient) -> Result<(), String> {
+    pub(crate) async fn leave(&self, cluster: &mut ClusterClient) -> Result<(), Error> {
         if self.membership == Membership::none()
             || (self.instance.is_some() && self.server_assignment.is_none())
         {
             return Ok(());
         } else if self.server_assignment.is_some() {
             return cluster
-                .retry(async |cluster| call_coordinator(cluster, &self.group, &self.last_heartbeat()).await)
+                .with_retries(async |cluster| {
+                    call_coordinator(cluster, &self.group, &self.last_heartbeat()).await
+                })
                 .await
                 .map(drop);
         }
         let member = MemberIdentity::default().with_member_id(text(self.membership.member.clone()));
         let request = LeaveGroupRequest::default().with_group_id(self.group_id()).with_members(vec![member]);
-        cluster.retry(async |cluster| call_coordinator(cluster, &self.group, &request).await).await.map(drop)
+        cluster
+            .with_retries(async |cluster| call_coordinator(cluster, &self.group, &request).await)
+            .await
+            .map(drop)
     }
 
     /// Checks the result of JoinGroup or SyncGroup. Returns false if the group has changed, and this member must join again.

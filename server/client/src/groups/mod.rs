@@ -21,7 +21,10 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT};
+use crate::{
+    Error,
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
+};
 
 pub(crate) use self::{
     coordinator::{call_coordinator, coordinator},
@@ -39,6 +42,7 @@ pub use self::{
     share_offsets::{ShareOffset, alter_share_offsets, share_offsets, share_start_offsets},
     streams::{StreamsDetails, StreamsMember, Subtopology},
 };
+pub use crate::released::groups::*;
 
 /// The groups of a cluster.
 #[derive(Clone, Debug)]
@@ -98,11 +102,11 @@ pub(crate) fn unknown(name: &str) -> AttemptError {
 }
 
 /// Deletes a group without members, with its offsets.
-pub async fn delete(cluster: &mut ClusterClient, name: &str) -> Result<(), String> {
+pub async fn try_delete(cluster: &mut ClusterClient, name: &str) -> Result<(), Error> {
     let subject = format!("group '{name}'");
     let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(name))]);
     let mut has_failed_attempt = false;
-    let deleted = cluster.retry(async |cluster| {
+    let deleted = cluster.with_retries(async |cluster| {
         let client = coordinator(cluster, name).await?.client;
         let response = client.call(&request, REQUEST_TIMEOUT).await;
         // A request without a response may have deleted the group.

@@ -20,6 +20,7 @@ use super::{
     share_offsets::{share_error, share_start_offsets},
 };
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     offsets::TopicPartition,
 };
@@ -77,11 +78,11 @@ impl OffsetDeletion {
     ///
     /// # Errors
     /// The group as a whole has failed, or a permission is missing.
-    pub async fn execute(
+    pub async fn try_execute(
         &self,
         cluster: &mut ClusterClient,
-    ) -> Result<BTreeMap<TopicPartition, Result<(), String>>, String> {
-        let deleted = cluster.retry(async |cluster| {
+    ) -> Result<BTreeMap<TopicPartition, Result<(), String>>, Error> {
+        let deleted = cluster.with_retries(async |cluster| {
             let codes = if self.is_share {
                 self.delete_start_offsets(cluster).await?
             } else {

@@ -11,7 +11,8 @@ use super::{
     status::{MirrorStatus, TopicStatus},
     wording::{self, some_of, topics_named},
 };
-use crate::offsets::TopicPartition;
+pub use crate::released::catch_up::*;
+use crate::{Error, offsets::TopicPartition};
 
 /// A source that is written to is always ahead. A mirror has caught up if it needs at most this time for the records that it
 /// lacks.
@@ -25,11 +26,11 @@ struct Round {
 
 /// Waits until the matching topics have all records that the source had at the call, and are close behind it. Returns the
 /// last status. Fails if a halted partition is not copied.
-pub async fn wait(
+pub async fn try_wait(
     session: &mut Session<'_>,
     patterns: &[String],
     limit: Option<Duration>,
-) -> Result<MirrorStatus, String> {
+) -> Result<MirrorStatus, Error> {
     wait_since(session, patterns, limit, session.now()).await
 }
 
@@ -39,11 +40,11 @@ pub(super) async fn wait_since(
     patterns: &[String],
     limit: Option<Duration>,
     mut begun: Moment,
-) -> Result<MirrorStatus, String> {
+) -> Result<MirrorStatus, Error> {
     let (wait, mut round) = (session.wait(limit), Round::default());
     loop {
         let elapsed = session.now().since(begun);
-        let status = session.status().await?;
+        let status = session.try_status().await?;
         let mut selected = status.clone();
         selected.topics = selection::in_states(&status, patterns, |state| state == MirrorState::Mirroring);
         let partitions = selected.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
@@ -58,28 +59,28 @@ pub(super) async fn wait_since(
         }
         let awaited = format!("the copy of {}", some_of(&behind));
         if let Some(problem) = problem(&selected) {
-            session.pause(wait, &format!("{awaited}: {problem}")).await?;
+            session.try_pause(wait, &format!("{awaited}: {problem}")).await?;
         } else if selected.lag() > 0 {
             let lagging = selected.topics.iter().filter(|topic| topic.lag() > 0).map(|topic| &topic.name);
             let text = format!("{}: copying {}", wording::lag(&selected), topics_named(lagging));
             session.operator.progress(&text, Some(fraction(&selected)));
-            session.sleep(wait, &format!("{awaited} ({})", wording::lag(&selected))).await?;
+            session.try_sleep(wait, &format!("{awaited} ({})", wording::lag(&selected))).await?;
         } else {
-            session.pause(wait, &format!("the source's ends of {}", some_of(&behind))).await?;
+            session.try_pause(wait, &format!("the source's ends of {}", some_of(&behind))).await?;
         }
     }
 }
 
 /// Waits for a complete import of the groups' offsets that begins now. After the client's timeout, the status has the error.
-pub async fn offsets(session: &mut Session<'_>) -> Result<MirrorStatus, String> {
+pub async fn try_offsets(session: &mut Session<'_>) -> Result<MirrorStatus, Error> {
     let wait = session.wait(Some(session.cluster.timeout));
     loop {
-        let status = session.import_offsets().await?;
+        let status = session.try_import_offsets().await?;
         let is_complete = status.groups.error.is_none() && !status.misses_groups;
         if is_complete || status.copies().next().is_none() {
             return Ok(status);
         }
-        if session.pause(wait, "the import of the groups' offsets").await.is_err() {
+        if session.try_pause(wait, "the import of the groups' offsets").await.is_err() {
             return Ok(status);
         }
     }

@@ -20,14 +20,15 @@ use super::{
     source,
     wording::{counted, grouped, short_table},
 };
+pub use crate::released::check::*;
 use crate::{
-    acls,
+    Error, acls,
     terminal::{table::table, units::size},
 };
 
 /// Shows the topics and the findings of the mirror that `changes` would result in. Fails if a finding is an error.
-pub async fn run(session: &mut Session<'_>, changes: &Changes) -> Result<(), String> {
-    let (mut changes, existing) = (changes.clone(), session.find().await?);
+pub async fn try_run(session: &mut Session<'_>, changes: &Changes) -> Result<(), Error> {
+    let (mut changes, existing) = (changes.clone(), session.try_find().await?);
     // As a last wave.
     if changes.topics.is_empty() && existing.as_ref().is_some_and(|status| create::is_closed(&status.spec)) {
         changes.topics = vec![create::ALL.to_owned()];
@@ -65,10 +66,11 @@ pub(super) async fn examine(
     session: &mut Session<'_>,
     changes: &Changes,
     is_brief: bool,
-) -> Result<Vec<Difference>, String> {
-    let existing = session.find().await?;
+) -> Result<Vec<Difference>, Error> {
+    let existing = session.try_find().await?;
     let spec = changes.apply(&session.name, existing.as_ref())?;
-    let checked = session.cluster.retry(async |cluster| requests::check_source(cluster, &spec, true).await);
+    let checked =
+        session.cluster.with_retries(async |cluster| requests::check_source(cluster, &spec, true).await);
     let reports = Box::pin(checked).await?;
     let mut findings = findings(&reports);
     findings
@@ -98,7 +100,8 @@ pub(super) async fn examine(
     Err(format!(
         "the check has found {}: correct the above{exclusion}, and repeat the command",
         counted(errors.len(), "error")
-    ))
+    )
+    .into())
 }
 
 /// Returns each finding once. One that the first node lacks names its node.
@@ -161,7 +164,7 @@ fn show_source(session: &mut Session<'_>, report: &CheckReport, patterns: &[Stri
 }
 
 /// Returns the reason why a promotion with the operator's access could not create the fence.
-async fn check_fence(session: &mut Session<'_>, report: &CheckReport) -> Result<(), String> {
+async fn check_fence(session: &mut Session<'_>, report: &CheckReport) -> Result<(), Error> {
     let opened = source::open_briefly(
         session.cluster,
         &session.source_access,
@@ -169,11 +172,12 @@ async fn check_fence(session: &mut Session<'_>, report: &CheckReport) -> Result<
         &report.source_cluster,
     )
     .await;
-    let mut source = opened
-        .map_err(|problem| format!("a promotion needs --source-config with your own login: {problem}"))?;
+    let mut source = opened.map_err(|error| {
+        error.map(|problem| format!("a promotion needs --source-config with your own login: {problem}"))
+    })?;
     source.timeout = source::BRIEF_TIMEOUT;
     let is_known = session.allows_everyone.is_some();
-    let checked = source.retry(async |source| {
+    let checked = source.with_retries(async |source| {
         if !acls::has_authorizer(source).await? {
             return Ok(Some("the source has no authorizer, so a promotion cannot fence it: stop its producers first"));
         }
@@ -185,5 +189,5 @@ async fn check_fence(session: &mut Session<'_>, report: &CheckReport) -> Result<
         let acls = acls::of_topics(source, None).await?;
         Ok((!is_known && fence::are_open(source, &names, &acls).await?.is_none()).then_some(fence::UNKNOWN_ACCESS))
     });
-    Box::pin(checked).await.map_err(source::failed)?.map_or(Ok(()), |problem| Err(problem.to_owned()))
+    Box::pin(checked).await.map_err(source::failed)?.map_or(Ok(()), |problem| Err(problem.to_owned().into()))
 }

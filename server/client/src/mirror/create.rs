@@ -21,7 +21,8 @@ use super::{
     status::MirrorStatus,
     wording::{self, ROWS_MAX, counted},
 };
-use crate::terminal::shell::quoted;
+pub use crate::released::create::*;
+use crate::{Error, terminal::shell::quoted};
 
 /// Excluded when all topics are promoted. The other patterns remain for a later migration.
 pub(super) const ALL: &str = "*";
@@ -120,14 +121,14 @@ impl Changes {
 }
 
 /// Creates or changes the mirror, and adds the source's topics to it.
-pub async fn run(session: &mut Session<'_>, changes: &Changes) -> Result<(), String> {
-    let existing = session.find().await?;
+pub async fn try_run(session: &mut Session<'_>, changes: &Changes) -> Result<(), Error> {
+    let existing = session.try_find().await?;
     let spec = changes.apply(&session.name, existing.as_ref())?;
     let selection =
         |spec: &MirrorSpec| [&spec.topics, &spec.excluded_topics, &spec.departed_topics].map(Clone::clone);
     if existing.as_ref().is_none_or(|status| selection(&status.spec) != selection(&spec)) {
         let checked =
-            session.cluster.retry(async |cluster| requests::check_source(cluster, &spec, false).await);
+            session.cluster.with_retries(async |cluster| requests::check_source(cluster, &spec, false).await);
         let reports = Box::pin(checked).await?;
         if let Some(report) = reports.iter().find(|report| !report.source_cluster.is_empty()) {
             let differences = Box::pin(preview(session, (spec, existing), &changes.topics, report)).await?;
@@ -144,7 +145,7 @@ pub(super) async fn preview(
     (spec, existing): (MirrorSpec, Option<MirrorStatus>),
     patterns: &[String],
     report: &CheckReport,
-) -> Result<Vec<Difference>, String> {
+) -> Result<Vec<Difference>, Error> {
     let before = existing.as_ref().map(|status| status.spec.clone()).unwrap_or_default();
     let status = MirrorStatus { spec, ..existing.unwrap_or_default() };
     let mut source = source::open_briefly(
@@ -175,23 +176,24 @@ pub(super) async fn preview(
 }
 
 /// As [`run`], without the comparison.
-pub(super) async fn put(session: &mut Session<'_>, changes: &Changes) -> Result<(), String> {
-    let existing = session.find().await?;
+pub(super) async fn put(session: &mut Session<'_>, changes: &Changes) -> Result<(), Error> {
+    let existing = session.try_find().await?;
     let mut spec = changes.apply(&session.name, existing.as_ref())?;
     set_exposed(&mut spec, &changes.topics, session.accepted.contains(&DifferenceKind::Access));
     spec.source_allows_everyone =
         session.found_allows_everyone.or(session.allows_everyone).or(spec.source_allows_everyone);
     let is_changed = existing.as_ref().is_none_or(|status| status.spec != spec);
     if is_changed {
-        session.alter(MirrorAction::Put(spec.clone())).await?;
+        session.try_alter(MirrorAction::Put(spec.clone())).await?;
     }
-    let (status, mut updates) = (session.status().await?, Vec::<(TopicOptions, Vec<_>)>::new());
+    let (status, mut updates) = (session.try_status().await?, Vec::<(TopicOptions, Vec<_>)>::new());
     if status.spec.waves.is_empty() && !spec.waves.is_empty() {
         return Err(format!(
             "mirror '{}' was changed without its options: {}",
             session.name,
             MirrorError::NoWaves
-        ));
+        )
+        .into());
     }
     for copy in
         status.copies().filter(|copy| copy.has_own_options && selection::matches(&changes.topics, &copy.name))
@@ -208,16 +210,14 @@ pub(super) async fn put(session: &mut Session<'_>, changes: &Changes) -> Result<
         (_, false) => "exists",
     };
     for (options, ids) in updates {
-        session.alter(MirrorAction::UpdateTopics(UpdateTopics::options(ids, options))).await?;
+        session.try_alter(MirrorAction::UpdateTopics(UpdateTopics::options(ids, options))).await?;
     }
     if let Err(problem) = refresh(session).await {
-        return Err(format!(
-            "mirror '{}' {verb}, but {problem}; see {}",
-            session.name,
-            session.command("check", "")
-        ));
+        return Err(problem.map(|problem| {
+            format!("mirror '{}' {verb}, but {problem}; see {}", session.name, session.command("check", ""))
+        }));
     }
-    let status = session.status().await?;
+    let status = session.try_status().await?;
     let copies = Vec::from_iter(status.copies().cloned());
     session.operator.show(&format!(
         "mirror '{}' {verb}, and copies {}",
@@ -253,8 +253,8 @@ fn set_exposed(spec: &mut MirrorSpec, patterns: &[String], is_accepted: bool) {
 }
 
 /// Lets the controller compare the topics, partitions and configs with the source now.
-pub(super) async fn refresh(session: &mut Session<'_>) -> Result<(), String> {
-    session.alter(MirrorAction::Refresh(NoOp {})).await
+pub(super) async fn refresh(session: &mut Session<'_>) -> Result<(), Error> {
+    session.try_alter(MirrorAction::Refresh(NoOp {})).await
 }
 
 /// Returns whether the mirror adds no further topics.
@@ -268,20 +268,20 @@ pub(super) async fn close(
     session: &mut Session<'_>,
     status: &MirrorStatus,
     patterns: &[String],
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let spec = closed(status, patterns);
-    if spec == status.spec { Ok(()) } else { session.alter(MirrorAction::Put(spec)).await }
+    if spec == status.spec { Ok(()) } else { session.try_alter(MirrorAction::Put(spec)).await }
 }
 
 /// Lets a closed mirror add new topics again.
-pub(super) async fn reopen(session: &mut Session<'_>, status: &MirrorStatus) -> Result<(), String> {
+pub(super) async fn reopen(session: &mut Session<'_>, status: &MirrorStatus) -> Result<(), Error> {
     if !is_closed(&status.spec) {
         return Ok(());
     }
     let mut spec = status.spec.clone();
     spec.excluded_topics.retain(|excluded| excluded != ALL);
     exclude_promoted(&mut spec, status);
-    session.alter(MirrorAction::Put(spec)).await
+    session.try_alter(MirrorAction::Put(spec)).await
 }
 
 /// Returns the command that excludes `topic`, and keeps the other exclusions.

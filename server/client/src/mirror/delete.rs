@@ -14,11 +14,16 @@ use super::{
     wording::{ROWS_MAX, counted, topics_named},
 };
 
-use crate::terminal::shell::quoted;
+pub use crate::released::delete::*;
+use crate::{Error, terminal::shell::quoted};
 
 /// Removes the matching topics, or without patterns the mirror. Copies are deleted, which needs `deletes_topics`.
-pub async fn run(session: &mut Session<'_>, patterns: &[String], deletes_topics: bool) -> Result<(), String> {
-    let Some(status) = session.find().await? else {
+pub async fn try_run(
+    session: &mut Session<'_>,
+    patterns: &[String],
+    deletes_topics: bool,
+) -> Result<(), Error> {
+    let Some(status) = session.try_find().await? else {
         session.operator.show(&format!("source '{}' has no mirror", session.name));
         return Ok(());
     };
@@ -28,7 +33,8 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], deletes_topics:
         return Err(format!(
             "the return of topic {} is unfinished: repeat {command}, or add --abort",
             topic.name
-        ));
+        )
+        .into());
     }
     if let Some((name, _)) =
         status.leftovers.iter().find(|(_, one)| patterns.is_empty() && !one.saved_configs.is_empty())
@@ -36,7 +42,7 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], deletes_topics:
         let command = session.command("promote", &format!("--abort --topics {name}"));
         return Err(format!(
             "an unfinished return has left temporary configs on topic {name} of the source: {command} restores them"
-        ));
+        ).into());
     }
     let (copies, kept): (Vec<_>, Vec<_>) = topics.iter().cloned().partition(|topic| topic.state.is_copy());
     if !copies.is_empty() && !deletes_topics {
@@ -45,15 +51,16 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], deletes_topics:
             topics_named(selection::names(&copies)),
             session.command("promote", ""),
             session.command("failover", "")
-        ));
+        )
+        .into());
     }
     let mut source = None;
     if copies.iter().any(TopicStatus::has_fence_acls) {
-        let opened = session.open_source(&status).await.map_err(|problem| {
+        let opened = session.try_open_source(&status).await.map_err(|problem| {
             let command = session.command("failover", "");
-            format!(
+            problem.map(|problem| format!(
                 "an unfinished promotion has fenced the source; {problem}; if it is lost, run {command} first"
-            )
+            ))
         });
         source = Some(opened?);
     }
@@ -63,11 +70,11 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], deletes_topics:
         let mut stopped = copies.clone();
         stopped.retain(|topic| topic.state != MirrorState::FailingOver);
         // A delayed promotion is rejected from then on.
-        session.set_state(MirrorState::Mirroring, &stopped).await?;
-        Box::pin(fence::remove(session, source, &copies)).await?;
+        session.try_set_state(MirrorState::Mirroring, &stopped).await?;
+        Box::pin(fence::try_remove(session, source, &copies)).await?;
     }
     let ids = topics.iter().filter(|_| !patterns.is_empty()).map(|topic| topic.id).collect();
-    session.alter(MirrorAction::Remove(Remove::new(ids, !copies.is_empty()))).await?;
+    session.try_alter(MirrorAction::Remove(Remove::new(ids, !copies.is_empty()))).await?;
     session.operator.record(StepResult::Removed { deleted: &copies, kept: &kept });
     session.operator.show(&match patterns {
         [] => format!("deleted mirror '{}'", session.name),

@@ -13,11 +13,12 @@ use super::{
     stop,
     wording::{counted, extent, short_table, some_of, topic_lag, topics_named},
 };
-use crate::terminal::units::duration;
+pub use crate::released::failover::*;
+use crate::{Error, terminal::units::duration};
 
 /// Promotes the matching copies, after their open transactions are aborted. `limit` applies to the wait for their leaders.
-pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration) -> Result<(), String> {
-    let status = session.status().await?;
+pub async fn try_run(session: &mut Session<'_>, patterns: &[String], limit: Duration) -> Result<(), Error> {
+    let status = session.try_status().await?;
     let selected = selection::select(&status, patterns)?;
     let topics = selection::in_states(&status, patterns, MirrorState::is_copy);
     if topics.is_empty() {
@@ -36,16 +37,21 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration
     session.operator.warn("records and offsets that were not copied are missing here, and a transaction may be torn across partitions");
     let denied = fence::locally_denied(session, &topics).await?;
     session.operator.confirm()?;
-    session.set_state(MirrorState::FailingOver, &topics).await?;
+    session.try_set_state(MirrorState::FailingOver, &topics).await?;
     let wait = session.wait(Some(limit));
     let again = session.command("failover", &selection::arguments(patterns, ""));
     let remedy = format!("; repeat {again}, or select the topics that have leaders with --topics");
     let settled = loop {
-        let (_, settled) = stop::settle(session, &topics, wait).await.map_err(|problem| problem + &remedy)?;
+        let (_, settled) = stop::settle(session, &topics, wait)
+            .await
+            .map_err(|error| error.map(|problem| problem + &remedy))?;
         if stop::promote(session, &settled).await? {
             break settled;
         }
-        session.pause(wait, "new leaders").await.map_err(|problem| problem + &remedy)?;
+        session
+            .try_pause(wait, "new leaders")
+            .await
+            .map_err(|error| error.map(|problem| problem + &remedy))?;
     };
     show_aborted(session, &settled);
     session.operator.record(StepResult::FailedOver(&settled));

@@ -27,8 +27,9 @@ use super::{
     status::{self, TopicStatus},
     wording::topics_named,
 };
+pub use crate::released::fence::*;
 use crate::{
-    acls,
+    Error, acls,
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, is_allowed, topics_request},
 };
 
@@ -52,12 +53,12 @@ pub struct Plan {
 }
 
 /// Returns the changes that `topics` still need. `allows_everyone` is the operator's value of [`ALLOW_EVERYONE`].
-pub async fn plan(
+pub async fn try_plan(
     source: &mut ClusterClient,
     topics: &[TopicStatus],
     allows_everyone: Option<bool>,
-) -> Result<Plan, String> {
-    let planned = source.retry(async |source| {
+) -> Result<Plan, Error> {
+    let planned = source.with_retries(async |source| {
         if !acls::has_authorizer(source).await? {
             let unrecorded = topics.iter().filter(|topic| topic.fence != Some(Fence::default()));
             let records = unrecorded.map(|topic| (topic.id, Some(Fence::default()))).collect();
@@ -88,28 +89,28 @@ pub(super) async fn may_alter(source: &mut ClusterClient) -> Result<bool, Attemp
 }
 
 /// Records the fence in the metadata, and then creates its ACLs.
-pub async fn create(
+pub async fn try_create(
     session: &mut Session<'_>,
     source: &mut ClusterClient,
     plan: &Plan,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     if !plan.records.is_empty() {
-        session.alter(MirrorAction::SetFences(SetFences::new(plan.records.iter().copied()))).await?;
+        session.try_alter(MirrorAction::SetFences(SetFences::new(plan.records.iter().copied()))).await?;
     }
     let opening = Vec::from_iter(plan.opened.iter().map(|topic| allow_all(topic)));
     let denying = Vec::from_iter(plan.denied.iter().map(|topic| deny_write(topic)));
     for acls in opening.chunks(ACLS_PER_REQUEST).chain(denying.chunks(ACLS_PER_REQUEST)) {
-        Box::pin(acls::add(source, acls)).await.map_err(source::failed)?;
+        Box::pin(acls::try_add(source, acls)).await.map_err(source::failed)?;
     }
     Ok(())
 }
 
 /// Returns the brokers of the source that do not list DENY Write for all `topics` yet.
-pub async fn unfenced_brokers(
+pub async fn try_unfenced_brokers(
     source: &mut ClusterClient,
     topics: &[TopicStatus],
-) -> Result<Vec<i32>, String> {
-    let listed = source.retry(async |source| {
+) -> Result<Vec<i32>, Error> {
+    let listed = source.with_retries(async |source| {
         let mut unfenced = Vec::new();
         for node in source.brokers().await? {
             let acls = BTreeSet::from_iter(acls::of_topics(source, Some(node)).await?);
@@ -133,11 +134,11 @@ pub fn describe_removal(topics: &[TopicStatus]) -> Vec<String> {
 }
 
 /// Deletes the recorded ACLs of `topics` in the source, and then their records.
-pub async fn remove(
+pub async fn try_remove(
     session: &mut Session<'_>,
     source: &mut ClusterClient,
     topics: &[TopicStatus],
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let recorded = topics.iter().flat_map(|topic| acls(&topic.name, topic.fence.unwrap_or_default()));
     delete(source, recorded.collect()).await.map_err(source::failed)?;
     forget(session, topics, |_| true).await
@@ -148,13 +149,13 @@ pub(super) async fn forget(
     session: &mut Session<'_>,
     topics: &[TopicStatus],
     is_removed: fn(&TopicStatus) -> bool,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let fenced = topics.iter().filter(|topic| topic.fence.is_some() && is_removed(topic));
     let fenced = Vec::from_iter(fenced.map(|topic| (topic.id, None)));
     if fenced.is_empty() {
         return Ok(());
     }
-    session.alter(MirrorAction::SetFences(SetFences::new(fenced))).await
+    session.try_alter(MirrorAction::SetFences(SetFences::new(fenced))).await
 }
 
 /// The fences of this cluster that the source has created, when it was promoted as a mirror of this one.
@@ -171,17 +172,17 @@ impl OldFences {
         session: &mut Session<'_>,
         source: &mut ClusterClient,
         topics: &[TopicStatus],
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let denied = locally_denied(session, topics).await?;
         if denied.is_empty() {
             return Ok(Self::default());
         }
         let request = topics_request(Some(Vec::new()));
-        let own = Box::pin(session.cluster.retry(async |cluster| cluster.send(&request).await))
+        let own = Box::pin(session.cluster.with_retries(async |cluster| cluster.send(&request).await))
             .await?
             .cluster_id
             .unwrap_or_default();
-        let listed = source.retry(async |source| match status::describe(source, None).await {
+        let listed = source.with_retries(async |source| match status::describe(source, None).await {
             // Kafka has no mirrors.
             Err(AttemptError::Fatal(_)) => Ok(Vec::new()),
             listed => listed,
@@ -217,13 +218,13 @@ impl OldFences {
         &self,
         session: &mut Session<'_>,
         source: &mut ClusterClient,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let Some((mirror, ids)) = self.records.as_ref().filter(|_| !self.acls.is_empty()) else {
             return Ok(());
         };
         delete(session.cluster, self.acls.clone()).await?;
         let action = MirrorAction::SetFences(SetFences::new(ids.iter().map(|id| (*id, None))));
-        Box::pin(requests::alter(source, mirror, action)).await.map(drop).map_err(source::failed)
+        Box::pin(requests::try_alter(source, mirror, action)).await.map(drop).map_err(source::failed)
     }
 }
 
@@ -231,8 +232,8 @@ impl OldFences {
 pub(super) async fn locally_denied(
     session: &mut Session<'_>,
     topics: &[TopicStatus],
-) -> Result<Vec<String>, String> {
-    let listed = session.cluster.retry(async |cluster| {
+) -> Result<Vec<String>, Error> {
+    let listed = session.cluster.with_retries(async |cluster| {
         if acls::has_authorizer(cluster).await? {
             acls::of_topics(cluster, None).await
         } else {
@@ -248,11 +249,11 @@ pub(super) async fn locally_denied(
 }
 
 /// Deletes the ACLs of fences, each DENY before its ALLOW.
-pub(super) async fn delete(cluster: &mut ClusterClient, acls: Vec<Acl>) -> Result<(), String> {
+pub(super) async fn delete(cluster: &mut ClusterClient, acls: Vec<Acl>) -> Result<(), Error> {
     let (denying, opening): (Vec<_>, Vec<_>) =
         acls.into_iter().partition(|acl| acl.permission == PermissionType::Deny);
     for acls in denying.chunks(ACLS_PER_REQUEST).chain(opening.chunks(ACLS_PER_REQUEST)) {
-        Box::pin(acls::remove(cluster, acls)).await?;
+        Box::pin(acls::try_remove(cluster, acls)).await?;
     }
     Ok(())
 }

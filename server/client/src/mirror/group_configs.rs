@@ -12,6 +12,7 @@ use quorate_protocol::{
 };
 
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     mirror::{
         status::MirrorStatus,
@@ -41,7 +42,7 @@ pub(super) async fn changes(
     source: &mut ClusterClient,
     status: &MirrorStatus,
     group: &str,
-) -> Result<Merged, String> {
+) -> Result<Merged, Error> {
     let records = status
         .topics
         .iter()
@@ -50,17 +51,13 @@ pub(super) async fn changes(
     Ok(merge(&describe(ours, group).await?, &describe(source, group).await?, &promoted))
 }
 
-pub(super) async fn alter(
-    source: &mut ClusterClient,
-    group: &str,
-    changes: &Overrides,
-) -> Result<(), String> {
+pub(super) async fn alter(source: &mut ClusterClient, group: &str, changes: &Overrides) -> Result<(), Error> {
     let values = changes
         .iter()
         .map(|(key, value)| (key.as_str(), Some(value.as_str()).filter(|value| !value.is_empty())));
     let resource = config_changes(GROUP, group, &Vec::from_iter(values));
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let altered = source.retry(async |source| {
+    let altered = source.with_retries(async |source| {
         source.send_to_controller(&request).await?.responses.iter().try_for_each(|result| {
             let subject = format!("the configs of group '{group}' in the source");
             AttemptError::check(ErrorCode(result.error_code), &subject, result.error_message.as_deref())
@@ -81,12 +78,12 @@ pub(super) fn merge(ours: &Configs, theirs: &Configs, promoted: &Overrides) -> M
     Merged { changes, kept }
 }
 
-pub(super) async fn describe(cluster: &mut ClusterClient, group: &str) -> Result<Configs, String> {
+pub(super) async fn describe(cluster: &mut ClusterClient, group: &str) -> Result<Configs, Error> {
     let resource =
         DescribeConfigsResource::default().with_resource_type(GROUP).with_resource_name(text(group));
     let request =
         DescribeConfigsRequest::default().with_resources(vec![resource.with_configuration_keys(None)]);
-    let described = cluster.retry(async |cluster| {
+    let described = cluster.with_retries(async |cluster| {
         let mut configs = BTreeMap::new();
         for result in cluster.send(&request).await?.results {
             let subject = format!("the configs of group '{group}'");

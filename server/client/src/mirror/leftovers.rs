@@ -9,7 +9,7 @@ use quorate_metadata::mirror::{
 };
 
 use super::{fence, session::Session, source, status::MirrorStatus, topic_configs, wording::topics_named};
-use crate::cluster::ClusterClient;
+use crate::{Error, cluster::ClusterClient};
 
 /// The names of one request, which has at most 1 MiB.
 const NAMES_PER_REQUEST: usize = 3000;
@@ -42,9 +42,9 @@ impl Leftovers {
         &self,
         session: &mut Session<'_>,
         source: &mut ClusterClient,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let existing =
-            Box::pin(source.retry(async |source| source.existing_topics(self.0.keys()).await)).await;
+            Box::pin(source.with_retries(async |source| source.existing_topics(self.0.keys()).await)).await;
         let existing = existing.map_err(source::failed)?;
         let saved = existing
             .iter()
@@ -53,7 +53,7 @@ impl Leftovers {
         let acls = self.0.iter().flat_map(|(name, leftover)| fence::acls(name, leftover.fence));
         fence::delete(source, acls.collect()).await.map_err(source::failed)?;
         for names in Vec::from_iter(self.0.keys().cloned()).chunks(NAMES_PER_REQUEST) {
-            session.alter(MirrorAction::ForgetLeftovers(TopicNames::new(names.to_vec()))).await?;
+            session.try_alter(MirrorAction::ForgetLeftovers(TopicNames::new(names.to_vec()))).await?;
         }
         Ok(())
     }

@@ -18,18 +18,20 @@ use super::{
     verify,
     wording::{counted, topics_named},
 };
-use crate::{brokers::describe_configs, cluster::AttemptError};
+pub use crate::released::migrate::*;
+use crate::{Error, brokers::describe_configs, cluster::AttemptError};
 
 /// Moves the topics of `changes` here. They replace those of `options`.
-pub async fn run(session: &mut Session<'_>, changes: &Changes, options: &Options) -> Result<(), String> {
+pub async fn try_run(session: &mut Session<'_>, changes: &Changes, options: &Options) -> Result<(), Error> {
     let options = Options { topics: changes.topics.clone(), ..options.clone() };
     let (patterns, mut changes) = (&options.topics, changes.clone());
     session.allows_everyone = options.allows_everyone.or(session.allows_everyone);
     let mut is_copied = false;
-    if let Some(status) = session.find().await? {
+    if let Some(status) = session.try_find().await? {
         check_options(&status, &changes)?;
-        let listed =
-            Vec::from_iter(source::list_topics(&mut session.open_source(&status).await?).await?.into_keys());
+        let listed = Vec::from_iter(
+            source::list_topics(&mut session.try_open_source(&status).await?).await?.into_keys(),
+        );
         let unselected = Unselected::new(&status, &changes, &listed);
         comparison::require(session, &unselected.differences)?;
         let leaves_others = patterns.is_empty() && session.accepted.contains(&DifferenceKind::Topics);
@@ -48,7 +50,7 @@ pub async fn run(session: &mut Session<'_>, changes: &Changes, options: &Options
             if options.verifies_all {
                 Box::pin(verify::records(session, patterns)).await?;
             }
-            return Box::pin(promote::run(session, &options)).await;
+            return Box::pin(promote::try_run(session, &options)).await;
         }
     }
     let begun = session.now();
@@ -66,7 +68,7 @@ pub async fn run(session: &mut Session<'_>, changes: &Changes, options: &Options
             false => Box::pin(verify::recent(session, &status, &copies)).await?,
         }
     }
-    Box::pin(promote::run(session, &options)).await
+    Box::pin(promote::try_run(session, &options)).await
 }
 
 /// An exclusion keeps a topic from being copied, and not from being promoted.
@@ -166,20 +168,20 @@ async fn follow_returned(
     session: &mut Session<'_>,
     returned: &[TopicStatus],
     options: &Options,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let names = selection::names(returned);
     session.operator.show(&format!(
         "The applications of {} have returned to the source, so a resync comes first.",
         topics_named(&names)
     ));
-    resync::run(session, &names, options.wait_timeout).await
+    resync::try_run(session, &names, options.wait_timeout).await
 }
 
 /// The brokers of a new cluster register one after the other. If too few do, the check reports that.
-async fn await_brokers(session: &mut Session<'_>, changes: &Changes) -> Result<(), String> {
+async fn await_brokers(session: &mut Session<'_>, changes: &Changes) -> Result<(), Error> {
     let wait = session.wait(Some(session.cluster.timeout));
     loop {
-        let counted_brokers = session.cluster.retry(async |cluster| {
+        let counted_brokers = session.cluster.with_retries(async |cluster| {
             let brokers = cluster.brokers().await?;
             let node =
                 *brokers.first().ok_or_else(|| AttemptError::Retriable("no broker is running".to_owned()))?;
@@ -194,7 +196,7 @@ async fn await_brokers(session: &mut Session<'_>, changes: &Changes) -> Result<(
         let needed = chosen.or(default).unwrap_or(1);
         if running >= needed
             || session
-                .pause(wait, &format!("{}, of which {running} run", counted(needed, "broker")))
+                .try_pause(wait, &format!("{}, of which {running} run", counted(needed, "broker")))
                 .await
                 .is_err()
         {

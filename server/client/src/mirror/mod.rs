@@ -37,6 +37,7 @@ mod testing;
 pub use self::{
     difference_kind::DifferenceKind,
     operator::{Operator, StepResult},
-    requests::alter,
+    requests::try_alter,
     session::{Session, Wait},
 };
+pub use crate::released::mirror::*;

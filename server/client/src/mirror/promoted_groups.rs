@@ -10,6 +10,7 @@ use quorate_metadata::mirror::{
 
 use super::{group_configs, session::Session, source, status::TopicStatus, topic_configs::Overrides};
 use crate::{
+    Error,
     cluster::ClusterClient,
     groups::{self, Position},
     offsets::TopicPartition,
@@ -26,7 +27,7 @@ pub(super) async fn record(
     source: &mut ClusterClient,
     topics: &[TopicStatus],
     groups: &BTreeMap<String, Position>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     // Without `quorate.mirror.version` a topic has no records of its promotion.
     let topics = topics.iter().filter(|topic| topic.copied_configs.is_some());
     let mut records =
@@ -34,7 +35,7 @@ pub(super) async fn record(
     if groups.is_empty() || records.is_empty() {
         return Ok(());
     }
-    let listed = source.retry(groups::list).await.map_err(source::failed)?.groups;
+    let listed = source.with_retries(groups::list).await.map_err(source::failed)?.groups;
     for (name, group) in groups {
         let mut promoted = PromotedGroup::default();
         if listed.get(name).is_some_and(group_configs::moves_with) {
@@ -62,7 +63,7 @@ pub(super) async fn record(
             bytes += topic.encoded_len();
             request.topics.push(topic);
         }
-        session.alter(MirrorAction::UpdateTopics(request)).await?;
+        session.try_alter(MirrorAction::UpdateTopics(request)).await?;
     }
     Ok(())
 }

@@ -13,6 +13,7 @@ use quorate_protocol::{
 
 pub use crate::records::Chunk;
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, TopicDescription, subject},
     offsets::{EARLIEST, Isolation, LATEST, PARTITIONS_PER_REQUEST, TopicPartition},
     records::Fetch,
@@ -43,8 +44,10 @@ impl Reader {
     ///
     /// # Errors
     /// The message for the user, as for the other methods.
-    pub async fn open(cluster: &mut ClusterClient, names: &[String]) -> Result<Self, String> {
-        Ok(Self { topics: Box::pin(cluster.retry(async |cluster| describe(cluster, names).await)).await? })
+    pub async fn try_open(cluster: &mut ClusterClient, names: &[String]) -> Result<Self, Error> {
+        Ok(Self {
+            topics: Box::pin(cluster.with_retries(async |cluster| describe(cluster, names).await)).await?,
+        })
     }
 
     /// In order of their names.
@@ -57,13 +60,13 @@ impl Reader {
     }
 
     /// Returns a bound of all partitions.
-    pub async fn offsets(
+    pub async fn try_offsets(
         &mut self,
         cluster: &mut ClusterClient,
         bound: Bound,
-    ) -> Result<BTreeMap<TopicPartition, i64>, String> {
+    ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         let mut is_retry = false;
-        let listed = cluster.retry(async |cluster| {
+        let listed = cluster.with_retries(async |cluster| {
             self.update(cluster, &mut is_retry).await?;
             offsets(cluster, &self.topics, bound).await
         });
@@ -72,15 +75,15 @@ impl Reader {
 
     /// Reads about 1 MB from each of some distinct partitions, from all leaders concurrently. Returns the chunks in the order
     /// of `wanted`, with `None` for an offset that is out of range.
-    pub async fn read(
+    pub async fn try_read(
         &mut self,
         cluster: &mut ClusterClient,
         wanted: &[(TopicPartition, i64)],
         is_read_committed: bool,
-    ) -> Result<Vec<Option<Chunk>>, String> {
+    ) -> Result<Vec<Option<Chunk>>, Error> {
         let mut is_retry = false;
         let isolation = if is_read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
-        let read = cluster.retry(async |cluster| {
+        let read = cluster.with_retries(async |cluster| {
             self.update(cluster, &mut is_retry).await?;
             Fetch::new(isolation, PARTITION_BYTES_MAX).run(cluster, &self.topics, wanted).await
         });

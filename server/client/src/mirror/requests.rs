@@ -19,7 +19,10 @@ use quorate_protocol::{
     mirror::{AlterMirrorRequest, CheckMirrorRequest, DescribeMirrorsRequest},
 };
 
-use crate::cluster::{AttemptError, CONNECT_TIMEOUT, ClusterClient, is_denial};
+use crate::{
+    Error,
+    cluster::{AttemptError, CONNECT_TIMEOUT, ClusterClient, is_denial},
+};
 
 /// For a request that waits for the source.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -47,10 +50,10 @@ pub(super) struct Reports {
 ///
 /// # Errors
 /// The message for the user. After a timeout, the change may have been made.
-pub async fn alter(cluster: &mut ClusterClient, name: &str, action: MirrorAction) -> Result<u64, String> {
+pub async fn try_alter(cluster: &mut ClusterClient, name: &str, action: MirrorAction) -> Result<u64, Error> {
     let mut request = AlterMirrorRequest::default();
     request.request = MirrorRequest::new(name, action).encode_to_vec().into();
-    let altered = cluster.retry(async |cluster| {
+    let altered = cluster.with_retries(async |cluster| {
         let response = cluster.send_own(&request, MetadataVersion::Mirrors, SOURCE_TIMEOUT).await?;
         check(response.error, name, response.message)?;
         Ok(response.index)

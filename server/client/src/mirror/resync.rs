@@ -23,7 +23,8 @@ use super::{
     status::{MirrorStatus, PartitionStatus, TopicStatus},
     wording::{counted, short_table, some_of, topics_named},
 };
-use crate::offsets::TopicPartition;
+pub use crate::released::resync::*;
+use crate::{Error, offsets::TopicPartition};
 
 /// The remedies that a run has applied. None is repeated, so that a cause that remains ends the run.
 #[derive(Default)]
@@ -43,11 +44,11 @@ struct Plan {
 }
 
 /// Resyncs the matching topics. `limit` applies to each wait for their comparison with the source.
-pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration) -> Result<(), String> {
-    session.status().await?;
+pub async fn try_run(session: &mut Session<'_>, patterns: &[String], limit: Duration) -> Result<(), Error> {
+    session.try_status().await?;
     // The remedy of a halt may be the cause of this error.
     if let Err(problem) = create::refresh(session).await {
-        session.operator.warn(&problem);
+        session.operator.warn(&problem.message);
     }
     let mut followed = 0;
     // The notices name only some of many conflicts.
@@ -73,7 +74,7 @@ pub async fn run(session: &mut Session<'_>, patterns: &[String], limit: Duration
         Some((topic.id, record))
     }));
     if !resynced.topics.is_empty() {
-        session.alter(MirrorAction::SetReturns(resynced)).await?;
+        session.try_alter(MirrorAction::SetReturns(resynced)).await?;
     }
     if followed + rounds == 0 {
         session.operator.show("nothing to resync: no partition is halted");
@@ -91,8 +92,8 @@ async fn follow(
     session: &mut Session<'_>,
     patterns: &[String],
     includes_promoted: bool,
-) -> Result<usize, String> {
-    let status = session.status().await?;
+) -> Result<usize, Error> {
+    let status = session.try_status().await?;
     let conflicts =
         selection::conflicts(&status, patterns).filter(|notice| status.topic(&notice.topic).is_none());
     let (live, conflicts): (Vec<_>, Vec<_>) =
@@ -100,7 +101,8 @@ async fn follow(
     let [mut live, conflicts] =
         [live, conflicts].map(|notices| Vec::from_iter(notices.iter().map(|notice| notice.topic.clone())));
     let local =
-        Box::pin(session.cluster.retry(async |cluster| cluster.existing_topics(&conflicts).await)).await?;
+        Box::pin(session.cluster.with_retries(async |cluster| cluster.existing_topics(&conflicts).await))
+            .await?;
     let known = status
         .topics
         .iter()
@@ -112,7 +114,9 @@ async fn follow(
     promoted.retain(|_| includes_promoted && is_meant);
     if let Some(topic) = promoted.iter().find(|topic| topic.is_being_returned()) {
         let command = session.command("return", "");
-        return Err(format!("the return of topic {} is unfinished: {command} completes it", topic.name));
+        return Err(
+            format!("the return of topic {} is unfinished: {command} completes it", topic.name).into()
+        );
     }
     if patterns.is_empty() {
         live.extend(promoted.extract_if(.., |topic| topic.state.is_writable()).map(|topic| topic.name));
@@ -126,7 +130,7 @@ async fn follow(
             && local.is_empty()
             && status.copies().all(|topic| topic.halts().next().is_none())
         {
-            true => return Err(format!("no partition is halted. The promoted {problem}")),
+            true => return Err(format!("no partition is halted. The promoted {problem}").into()),
             false => session.operator.warn(&format!("the promoted {problem}")),
         }
     }
@@ -147,10 +151,10 @@ async fn follow(
     }
     let returning =
         Vec::from_iter(promoted.iter().filter(|topic| topic.state == MirrorState::Returning).cloned());
-    session.set_state(MirrorState::Returned, &returning).await?;
-    if let Err(problem) = session.alter(MirrorAction::Follow(topic_ids(session, ids))).await {
+    session.try_set_state(MirrorState::Returned, &returning).await?;
+    if let Err(problem) = session.try_alter(MirrorAction::Follow(topic_ids(session, ids))).await {
         // The controller rejects this if only the response was lost.
-        return session.set_state(MirrorState::Returning, &returning).await.and(Err(problem));
+        return session.try_set_state(MirrorState::Returning, &returning).await.and(Err(problem));
     }
     fence::forget(session, &promoted, |topic| !topic.has_fence_acls()).await?;
     if promoted.iter().any(TopicStatus::has_fence_acls) {
@@ -174,10 +178,10 @@ async fn compared(
     patterns: &[String],
     applied: &Applied,
     limit: Duration,
-) -> Result<MirrorStatus, String> {
+) -> Result<MirrorStatus, Error> {
     let wait = session.wait(Some(limit));
     loop {
-        let status = session.status().await?;
+        let status = session.try_status().await?;
         let mut pending = Vec::new();
         for topic in selection::in_states(&status, patterns, |state| state == MirrorState::Mirroring) {
             let open =
@@ -189,7 +193,7 @@ async fn compared(
         }
         let problem = catch_up::problem(&status).map(|problem| format!(": {problem}")).unwrap_or_default();
         session
-            .pause(wait, &format!("the comparison of {} with the source{problem}", some_of(pending)))
+            .try_pause(wait, &format!("the comparison of {} with the source{problem}", some_of(pending)))
             .await?;
     }
 }
@@ -276,7 +280,7 @@ impl Applied {
 }
 
 impl Plan {
-    async fn apply(self, session: &mut Session<'_>, topics: &[TopicStatus]) -> Result<(), String> {
+    async fn apply(self, session: &mut Session<'_>, topics: &[TopicStatus]) -> Result<(), Error> {
         if !self.dropped.is_empty() {
             session
                 .operator
@@ -289,13 +293,13 @@ impl Plan {
         }
         let name = |id: &Id| topics.iter().find(|topic| topic.id == *id).map(|topic| topic.name.as_str());
         if !self.recreated.is_empty() {
-            session.alter(MirrorAction::Recreate(topic_ids(session, self.recreated.clone()))).await?;
+            session.try_alter(MirrorAction::Recreate(topic_ids(session, self.recreated.clone()))).await?;
         }
         for topic in self.recreated.iter().filter_map(name) {
             session.operator.record(StepResult::Dropped { topic, from: None });
         }
         if !self.resumed.is_empty() {
-            session.alter(MirrorAction::Resume(Resume::new(self.resumed.clone()))).await?;
+            session.try_alter(MirrorAction::Resume(Resume::new(self.resumed.clone()))).await?;
         }
         for (id, index, offset) in self.resumed {
             if let Some(offset) = offset

@@ -17,7 +17,7 @@ use super::{
     status::{MirrorStatus, Overview, TopicStatus},
     wording::{self, ROWS_MAX, some_of},
 };
-use crate::{cluster::ClusterClient, terminal::units::duration};
+use crate::{Error, cluster::ClusterClient, terminal::units::duration};
 
 /// A wait polls after a tenth of its time so far, within these limits.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
@@ -69,45 +69,45 @@ impl<'a> Session<'a> {
     }
 
     /// Describes the mirror, with all changes of this session. It is an error if there is none.
-    pub async fn status(&mut self) -> Result<MirrorStatus, String> {
+    pub async fn try_status(&mut self) -> Result<MirrorStatus, Error> {
         let overview = self.overview(false).await?;
         self.expect_mirror(overview)
     }
 
     /// As [`Session::status`], after each broker has imported the offsets of the groups once more.
-    pub async fn import_offsets(&mut self) -> Result<MirrorStatus, String> {
+    pub async fn try_import_offsets(&mut self) -> Result<MirrorStatus, Error> {
         let overview = self.overview(true).await?;
         self.expect_mirror(overview)
     }
 
     /// Returns `None` if the source is defined, and has no mirror.
-    pub async fn find(&mut self) -> Result<Option<MirrorStatus>, String> {
+    pub async fn try_find(&mut self) -> Result<Option<MirrorStatus>, Error> {
         let mut overview = self.overview(false).await?;
         if overview.mirrors.is_empty() && !overview.unused_sources.contains(&self.name) {
-            return Err(self.unknown_source(&overview));
+            return Err(self.unknown_source(&overview).into());
         }
         Ok(overview.mirrors.pop())
     }
 
     /// Changes the mirror, with retries.
-    pub async fn alter(&mut self, action: MirrorAction) -> Result<(), String> {
-        self.index = self.index.max(Box::pin(requests::alter(self.cluster, &self.name, action)).await?);
+    pub async fn try_alter(&mut self, action: MirrorAction) -> Result<(), Error> {
+        self.index = self.index.max(Box::pin(requests::try_alter(self.cluster, &self.name, action)).await?);
         Ok(())
     }
 
     /// Changes the state of all `topics` or of none, except to [`MirrorState::Promoted`].
-    pub async fn set_state(&mut self, state: MirrorState, topics: &[TopicStatus]) -> Result<(), String> {
+    pub async fn try_set_state(&mut self, state: MirrorState, topics: &[TopicStatus]) -> Result<(), Error> {
         if topics.is_empty() {
             return Ok(());
         }
         let topics = topics.iter().map(|topic| TopicEnds::new(topic.id, [])).collect();
-        self.alter(MirrorAction::SetState(SetState::new(state, topics))).await
+        self.try_alter(MirrorAction::SetState(SetState::new(state, topics))).await
     }
 
     /// Connects to the source with the operator's login, and checks its cluster id.
-    pub async fn open_source(&self, status: &MirrorStatus) -> Result<ClusterClient, String> {
+    pub async fn try_open_source(&self, status: &MirrorStatus) -> Result<ClusterClient, Error> {
         let (servers, id) = (&status.bootstrap_servers, &status.source_cluster);
-        Box::pin(source::open(self.cluster, &self.source_access, servers, id)).await
+        Box::pin(source::try_open(self.cluster, &self.source_access, servers, id)).await
     }
 
     /// Returns a command line for this mirror, in quotes: `'quorate mirror VERB NAME FLAGS ARGUMENTS'`.
@@ -138,39 +138,40 @@ impl<'a> Session<'a> {
     }
 
     /// Shows `waiting for {awaited}`, and sleeps until the next poll. Fails after the limit, or an interruption.
-    pub async fn pause(&mut self, wait: Wait, awaited: &str) -> Result<(), String> {
+    pub async fn try_pause(&mut self, wait: Wait, awaited: &str) -> Result<(), Error> {
         self.operator.progress(&format!("waiting for {awaited}"), None);
-        self.sleep(wait, awaited).await
+        self.try_sleep(wait, awaited).await
     }
 
     /// As [`Session::pause`], and shows nothing.
-    pub async fn sleep(&mut self, wait: Wait, awaited: &str) -> Result<(), String> {
+    pub async fn try_sleep(&mut self, wait: Wait, awaited: &str) -> Result<(), Error> {
         let elapsed = self.now().since(wait.begun);
         if let Some(limit) = wait.limit.filter(|limit| elapsed >= *limit) {
-            return Err(format!("timed out after {} while waiting for {awaited}", duration(limit)));
+            return Err(format!("timed out after {} while waiting for {awaited}", duration(limit)).into());
         }
         self.cluster.runtime.clock.sleep((elapsed / 10).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
-        self.check_interrupt()
+        Ok(self.check_interrupt()?)
     }
 
     pub fn check_interrupt(&mut self) -> Result<(), String> {
         if self.operator.is_interrupted() { Err("interrupted".to_owned()) } else { Ok(()) }
     }
 
-    async fn overview(&mut self, imports_offsets: bool) -> Result<Overview, String> {
+    async fn overview(&mut self, imports_offsets: bool) -> Result<Overview, Error> {
         check_name(&self.name)?;
         let options = DescribeOptions { mirror: &self.name, imports_offsets, index_min: self.index };
-        let described = self.cluster.retry(async |cluster| requests::describe(cluster, options).await);
+        let described = self.cluster.with_retries(async |cluster| requests::describe(cluster, options).await);
         Ok(Overview::merge(Box::pin(described).await?))
     }
 
-    fn expect_mirror(&self, mut overview: Overview) -> Result<MirrorStatus, String> {
+    fn expect_mirror(&self, mut overview: Overview) -> Result<MirrorStatus, Error> {
         match overview.mirrors.pop() {
             Some(status) => Ok(status),
             None if overview.unused_sources.contains(&self.name) => {
-                Err(format!("source '{}' has no mirror: run {}", self.name, self.command("create", "")))
+                Err(format!("source '{}' has no mirror: run {}", self.name, self.command("create", ""))
+                    .into())
             }
-            None => Err(self.unknown_source(&overview)),
+            None => Err(self.unknown_source(&overview).into()),
         }
     }
 

@@ -5,7 +5,9 @@ use std::{collections::BTreeMap, time::Duration};
 use quorate_consensus::runtime::Runtime;
 use quorate_protocol::errors::ErrorCode;
 
+pub use crate::released::source::*;
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, TopicDescription, topics_request},
     config::ClientConfig,
 };
@@ -30,12 +32,12 @@ pub struct SourceAccess {
 ///
 /// # Errors
 /// The source does not respond, or has another id than `cluster_id`.
-pub async fn open(
+pub async fn try_open(
     cluster: &ClusterClient,
     access: &SourceAccess,
     bootstrap_servers: &[String],
     cluster_id: &str,
-) -> Result<ClusterClient, String> {
+) -> Result<ClusterClient, Error> {
     let servers = access.config.bootstrap_servers().unwrap_or_else(|| bootstrap_servers.join(","));
     if servers.is_empty() {
         return Err(
@@ -48,7 +50,7 @@ pub async fn open(
     source.denial_remedy =
         Some("add --source-config with the login of an administrator of the source".to_owned());
     source.pool.is_administrator = true;
-    let identified = source.retry(async |source| {
+    let identified = source.with_retries(async |source| {
         // Later connections are checked against the id of the first response.
         source.identify_cluster().await?;
         let found = source.send(&topics_request(Some(Vec::new()))).await?.cluster_id.unwrap_or_default();
@@ -69,22 +71,24 @@ pub(super) async fn open_briefly(
     access: &SourceAccess,
     bootstrap_servers: &[String],
     cluster_id: &str,
-) -> Result<ClusterClient, String> {
+) -> Result<ClusterClient, Error> {
     let brief = ClusterClient::new("", BRIEF_TIMEOUT, cluster.runtime.clone());
-    let mut source = Box::pin(open(&brief, access, bootstrap_servers, cluster_id)).await?;
+    let mut source = Box::pin(try_open(&brief, access, bootstrap_servers, cluster_id)).await?;
     source.timeout = cluster.timeout;
     Ok(source)
 }
 
-pub(super) async fn list_topics(source: &mut ClusterClient) -> Result<Listing, String> {
-    let listed = source.retry(async |source| source.metadata(&topics_request(None)).await);
+pub(super) async fn list_topics(source: &mut ClusterClient) -> Result<Listing, Error> {
+    let listed = source.with_retries(async |source| source.metadata(&topics_request(None)).await);
     Ok(Box::pin(listed).await.map_err(failed)?.into_iter().collect())
 }
 
 /// Attributes the error of a request to the source, and replaces the flags that its remedy names.
-pub fn failed(problem: String) -> String {
-    let problem = problem
-        .replace("--command-config", "--source-config")
-        .replace("--bootstrap-server", "bootstrap.servers in --source-config");
-    format!("the source: {problem}")
+pub fn failed(error: Error) -> Error {
+    error.map(|problem| {
+        let problem = problem
+            .replace("--command-config", "--source-config")
+            .replace("--bootstrap-server", "bootstrap.servers in --source-config");
+        format!("the source: {problem}")
+    })
 }

@@ -12,6 +12,7 @@ use super::{
     status::{MirrorStatus, TopicStatus},
     wording::some_of,
 };
+use crate::Error;
 
 const IMAGE_DELAY: Duration = Duration::from_millis(200);
 
@@ -21,9 +22,9 @@ pub(super) async fn settle(
     session: &mut Session<'_>,
     topics: &[TopicStatus],
     wait: Wait,
-) -> Result<(MirrorStatus, Vec<TopicStatus>), String> {
+) -> Result<(MirrorStatus, Vec<TopicStatus>), Error> {
     loop {
-        let status = session.status().await?;
+        let status = session.try_status().await?;
         let current = |topic: &TopicStatus| {
             let found = status
                 .topic(&topic.name)
@@ -35,21 +36,21 @@ pub(super) async fn settle(
         if unsettled.is_empty() {
             return Ok((status, topics));
         }
-        session.pause(wait, &format!("{}; 'quorate doctor' names the cause", some_of(unsettled))).await?;
+        session.try_pause(wait, &format!("{}; 'quorate doctor' names the cause", some_of(unsettled))).await?;
     }
 }
 
 /// Promotes settled topics. Returns false if their leaders or partitions have changed since.
-pub(super) async fn promote(session: &mut Session<'_>, topics: &[TopicStatus]) -> Result<bool, String> {
+pub(super) async fn promote(session: &mut Session<'_>, topics: &[TopicStatus]) -> Result<bool, Error> {
     let ends = ends(topics.iter());
     let Err(problem) =
-        session.alter(MirrorAction::SetState(SetState::new(MirrorState::Promoted, ends.clone()))).await
+        session.try_alter(MirrorAction::SetState(SetState::new(MirrorState::Promoted, ends.clone()))).await
     else {
         return Ok(true);
     };
     // The brokers may not have the image yet that the controller has compared.
     session.cluster.runtime.clock.sleep(IMAGE_DELAY).await;
-    let status = session.status().await?;
+    let status = session.try_status().await?;
     let now = Vec::from_iter(topics.iter().filter_map(|topic| status.topic(&topic.name)));
     if now.len() == topics.len() && now.iter().all(|topic| topic.state == MirrorState::Promoted) {
         return Ok(true);

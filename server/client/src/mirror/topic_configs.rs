@@ -12,6 +12,7 @@ use quorate_protocol::{
 };
 
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, is_denial},
     resource_configs::config_changes,
 };
@@ -34,11 +35,12 @@ pub(super) struct Config {
 pub(super) async fn describe(
     cluster: &mut ClusterClient,
     topics: &[String],
-) -> Result<BTreeMap<String, Configs>, String> {
+) -> Result<BTreeMap<String, Configs>, Error> {
     let mut described = BTreeMap::new();
     for topics in topics.chunks(TOPICS_PER_REQUEST) {
-        described
-            .extend(cluster.retry(async |cluster| by_topic(cluster.send(&request(topics)).await?)).await?);
+        described.extend(
+            cluster.with_retries(async |cluster| by_topic(cluster.send(&request(topics)).await?)).await?,
+        );
     }
     Ok(described)
 }
@@ -68,7 +70,7 @@ pub(super) fn assignments(overrides: &Overrides) -> String {
     Vec::from_iter(overrides.iter().map(|(key, value)| format!("{key}={value}"))).join(", ")
 }
 
-pub(super) async fn alter(cluster: &mut ClusterClient, changes: &[(&str, &Overrides)]) -> Result<(), String> {
+pub(super) async fn alter(cluster: &mut ClusterClient, changes: &[(&str, &Overrides)]) -> Result<(), Error> {
     let changes = Vec::from_iter(changes.iter().filter(|(_, overrides)| !overrides.is_empty()));
     for changes in changes.chunks(TOPICS_PER_REQUEST) {
         let resources = changes.iter().map(|(topic, overrides)| {
@@ -81,7 +83,7 @@ pub(super) async fn alter(cluster: &mut ClusterClient, changes: &[(&str, &Overri
             config_changes(TOPIC, topic, &Vec::from_iter(values))
         });
         let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
-        let altered = cluster.retry(async |cluster| {
+        let altered = cluster.with_retries(async |cluster| {
             cluster.send_to_controller(&request).await?.responses.iter().try_for_each(|result| {
                 let subject = format!("the configs of topic '{}' in the source", result.resource_name);
                 AttemptError::check(ErrorCode(result.error_code), &subject, result.error_message.as_deref())
@@ -96,10 +98,10 @@ pub(super) async fn alter(cluster: &mut ClusterClient, changes: &[(&str, &Overri
 pub(super) async fn await_applied(
     cluster: &mut ClusterClient,
     changes: &[(&str, &Overrides)],
-) -> Result<(), String> {
+) -> Result<(), Error> {
     for changes in changes.chunks(TOPICS_PER_REQUEST) {
         let request = request(&Vec::from_iter(changes.iter().map(|(topic, _)| (*topic).to_owned())));
-        let applied = cluster.retry(async |cluster| {
+        let applied = cluster.with_retries(async |cluster| {
             for node in cluster.brokers().await? {
                 let described = by_topic(cluster.send_to(node, &request).await?)?;
                 let value = |topic: &str, key: &str| Some(&described.get(topic)?.get(key)?.value);

@@ -10,6 +10,7 @@ use quorate_protocol::{
 
 use super::requests::{PARTITIONS_PER_REQUEST, check};
 use crate::{
+    Error,
     cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient},
     offsets::TopicPartition,
 };
@@ -19,7 +20,7 @@ pub(crate) async fn elect(
     cluster: &mut ClusterClient,
     election: Election,
     partitions: &[TopicPartition],
-) -> Result<BTreeMap<TopicPartition, ErrorCode>, String> {
+) -> Result<BTreeMap<TopicPartition, ErrorCode>, Error> {
     let mut unavailable = BTreeMap::new();
     for partitions in partitions.chunks(PARTITIONS_PER_REQUEST) {
         let topics = partitions.chunk_by(|a, b| a.0 == b.0).filter_map(|partitions| {
@@ -30,7 +31,8 @@ pub(crate) async fn elect(
             .with_election_type(election as i8)
             .with_topic_partitions(Some(topics.collect()))
             .with_timeout_ms(CONTROLLER_TIMEOUT_MS);
-        unavailable.extend(cluster.retry(async |cluster| send(cluster, election, &request).await).await?);
+        unavailable
+            .extend(cluster.with_retries(async |cluster| send(cluster, election, &request).await).await?);
     }
     Ok(unavailable)
 }

@@ -14,6 +14,7 @@ pub use self::{
     obstacles::{obstacle, stopped_brokers},
     of_topic::Reassignment,
     planner::Assignments,
-    requests::{Move, adding_replicas, cancel, ongoing, require_all_topics, running_brokers},
-    throttle::remove_throttle,
+    requests::{Move, adding_replicas, ongoing, require_all_topics, running_brokers, try_cancel},
+    throttle::try_remove_throttle,
 };
+pub use crate::released::reassign::*;

@@ -11,6 +11,7 @@ use super::{
     throttle,
 };
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, TopicDescription},
     disks::full_directories,
     terminal::plural::plural,
@@ -92,7 +93,7 @@ impl Reassignment {
     }
 
     /// Starts the moves, and does not wait for them. A throttle, in bytes per second, stays until it is removed.
-    pub async fn start(&self, cluster: &mut ClusterClient, throttle: Option<i64>) -> Result<(), String> {
+    pub async fn try_start(&self, cluster: &mut ClusterClient, throttle: Option<i64>) -> Result<(), Error> {
         if let Some(rate) = throttle.filter(|_| !self.moves.is_empty()) {
             throttle::set(cluster, &self.brokers, &[self.others.as_slice(), &self.moves].concat(), rate)
                 .await?;
@@ -105,7 +106,7 @@ impl Present {
     async fn read(cluster: &mut ClusterClient, name: &str) -> Result<Self, AttemptError> {
         let own = async |cluster: &mut ClusterClient| {
             let moves = requests::ongoing(cluster).await?.into_iter().filter(|one| one.topic == name);
-            Ok(BTreeMap::from_iter(moves.map(|one| (one.index, one))))
+            Ok::<_, AttemptError>(BTreeMap::from_iter(moves.map(|one| (one.index, one))))
         };
         // The first list brings the broker's metadata up to date, and the second shows that no move has changed since.
         let ongoing = own(cluster).await?;

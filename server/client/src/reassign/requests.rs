@@ -17,6 +17,7 @@ use quorate_protocol::{
 
 use super::planner::{Assignments, Broker, Brokers, MinIsrs};
 use crate::{
+    Error,
     cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, TopicDescription},
     offsets::TopicPartition,
 };
@@ -188,7 +189,7 @@ pub(crate) async fn assignments(
 }
 
 /// Starts moves that keep the replication factor, also if another client has changed it since the plan.
-pub(crate) async fn start(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), String> {
+pub(crate) async fn start(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), Error> {
     start_with(cluster, moves, false).await
 }
 
@@ -196,28 +197,30 @@ pub(super) async fn start_with(
     cluster: &mut ClusterClient,
     moves: &[Move],
     may_change_factor: bool,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     for request in reassignment_requests(moves, |one| Some(one.to.iter().copied().map(BrokerId).collect())) {
         let request = request.with_allow_replication_factor_change(may_change_factor);
-        cluster.retry(async |cluster| send_reassignments(cluster, &request).await).await?;
+        cluster.with_retries(async |cluster| send_reassignments(cluster, &request).await).await?;
     }
     Ok(())
 }
 
 /// Cancels as many of the moves as the controller permits, and fails with the first refusal.
-pub async fn cancel(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), String> {
+pub async fn try_cancel(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), Error> {
     let mut first_refusal = None;
     for request in reassignment_requests(moves, |_| None) {
-        let refusal = cluster.retry(async |cluster| match send_reassignments(cluster, &request).await {
-            Err(AttemptError::Fatal(refusal)) => Ok(Some(refusal)),
-            sent => sent.map(|()| None),
-        });
+        let refusal =
+            cluster.with_retries(async |cluster| match send_reassignments(cluster, &request).await {
+                Err(AttemptError::Fatal(refusal)) => Ok(Some(refusal)),
+                sent => sent.map(|()| None),
+            });
         first_refusal = first_refusal.or(refusal.await?);
     }
     first_refusal.map_or(Ok(()), |refusal| {
         Err(format!(
             "{refusal}; 'quorate rebalance --cancel --dry-run' lists the reassignments that continue"
-        ))
+        )
+        .into())
     })
 }
 

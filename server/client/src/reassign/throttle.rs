@@ -13,6 +13,7 @@ use super::{
     requests::{self, Move, by_topic, check, topic_configs},
 };
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     resource_configs::config_changes,
 };
@@ -38,7 +39,7 @@ pub(crate) async fn set(
     brokers: &Brokers,
     moves: &[Move],
     bytes_per_second: i64,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let replicas = by_topic(moves).map(|(topic, moves)| {
         // An added replica may become the leader while another one is still copying.
         let lists = [list(moves, |one| one.from.iter().chain(one.adding())), list(moves, Move::adding)];
@@ -48,17 +49,17 @@ pub(crate) async fn set(
 }
 
 /// Removes the throttle from all topics: the moves of an interrupted command may have completed, and be in no plan.
-pub(crate) async fn remove(cluster: &mut ClusterClient, brokers: &Brokers) -> Result<(), String> {
-    let topics = cluster.retry(throttled_topics).await?;
+pub(crate) async fn remove(cluster: &mut ClusterClient, brokers: &Brokers) -> Result<(), Error> {
+    let topics = cluster.with_retries(throttled_topics).await?;
     let replicas = topics.iter().map(|topic| resource(TOPIC, topic, REPLICAS, [None, None]));
     alter(cluster, rates(brokers, None).chain(replicas).collect()).await
 }
 
 /// Removes the throttle from one topic, and from the brokers unless another topic has one.
-pub(crate) async fn remove_from(cluster: &mut ClusterClient, topic: &str) -> Result<(), String> {
-    let is_last = cluster.retry(throttled_topics).await?.iter().all(|throttled| throttled == topic)
-        && !cluster.retry(requests::has_hidden_topics).await?;
-    let brokers = if is_last { cluster.retry(requests::brokers).await? } else { Brokers::new() };
+pub(crate) async fn remove_from(cluster: &mut ClusterClient, topic: &str) -> Result<(), Error> {
+    let is_last = cluster.with_retries(throttled_topics).await?.iter().all(|throttled| throttled == topic)
+        && !cluster.with_retries(requests::has_hidden_topics).await?;
+    let brokers = if is_last { cluster.with_retries(requests::brokers).await? } else { Brokers::new() };
     alter(cluster, rates(&brokers, None).chain([resource(TOPIC, topic, REPLICAS, [None, None])]).collect())
         .await
 }
@@ -73,11 +74,11 @@ pub(crate) async fn is_throttled(cluster: &mut ClusterClient, topic: &str) -> Re
 }
 
 /// Removes the throttle from all brokers and topics. Returns false, and changes nothing, if no topic has one.
-pub async fn remove_throttle(cluster: &mut ClusterClient) -> Result<bool, String> {
-    if cluster.retry(throttled_topics).await?.is_empty() {
+pub async fn try_remove_throttle(cluster: &mut ClusterClient) -> Result<bool, Error> {
+    if cluster.with_retries(throttled_topics).await?.is_empty() {
         return Ok(false);
     }
-    let brokers = cluster.retry(requests::brokers).await?;
+    let brokers = cluster.with_retries(requests::brokers).await?;
     remove(cluster, &brokers).await.map(|()| true)
 }
 
@@ -88,8 +89,8 @@ pub(crate) async fn throttled_topics(cluster: &mut ClusterClient) -> Result<Vec<
 }
 
 /// Returns whether a throttle lists a replica of one of `nodes`.
-pub(crate) async fn names_any(cluster: &mut ClusterClient, nodes: &[i32]) -> Result<bool, String> {
-    let lists = cluster.retry(async |cluster| topic_configs(cluster, &REPLICAS).await).await?;
+pub(crate) async fn names_any(cluster: &mut ClusterClient, nodes: &[i32]) -> Result<bool, Error> {
+    let lists = cluster.with_retries(async |cluster| topic_configs(cluster, &REPLICAS).await).await?;
     let replicas = lists.values().flatten().flat_map(|list| items(list));
     let mut named = replicas.filter_map(|replica| replica.split_once(':')?.1.parse::<i32>().ok());
     Ok(named.any(|node| nodes.contains(&node)))
@@ -100,10 +101,10 @@ fn rates(brokers: &Brokers, bytes_per_second: Option<i64>) -> impl Iterator<Item
     brokers.keys().map(move |node| resource(BROKER, &node.to_string(), RATES, values.clone()))
 }
 
-async fn alter(cluster: &mut ClusterClient, resources: Vec<AlterConfigsResource>) -> Result<(), String> {
+async fn alter(cluster: &mut ClusterClient, resources: Vec<AlterConfigsResource>) -> Result<(), Error> {
     for resources in resources.chunks(RESOURCES_PER_REQUEST) {
         let request = IncrementalAlterConfigsRequest::default().with_resources(resources.to_vec());
-        let altered = cluster.retry(async |cluster| {
+        let altered = cluster.with_retries(async |cluster| {
             let results = cluster.send_to_controller(&request).await?.responses;
             results
                 .iter()

@@ -19,7 +19,10 @@ use super::{
     append::{Append, Appended, append, request_limit},
     partitioner::partition_of,
 };
-use crate::cluster::{AttemptError, ClusterClient, TopicDescription};
+use crate::{
+    Error,
+    cluster::{AttemptError, ClusterClient, TopicDescription},
+};
 
 /// The name and the value of a record header.
 pub type Header = (Vec<u8>, Option<Vec<u8>>);
@@ -120,10 +123,10 @@ impl<'a> Producer<'a> {
     }
 
     /// [`REQUEST_LIMIT`] of any broker. Retriable errors are left to the first write.
-    pub(crate) async fn any_request_limit(&mut self) -> Result<u64, String> {
+    pub(crate) async fn any_request_limit(&mut self) -> Result<u64, Error> {
         let mut bytes = default_request_limit();
         let nodes = match self.cluster.brokers().await {
-            Err(AttemptError::Fatal(problem)) => return Err(problem),
+            Err(AttemptError::Fatal(problem)) => return Err(problem.into()),
             nodes => nodes.unwrap_or_default(),
         };
         if let Some(node) = nodes.first().copied()
@@ -138,12 +141,12 @@ impl<'a> Producer<'a> {
     ///
     /// # Errors
     /// The message for the user. Some of the records may have been written.
-    pub async fn write(&mut self, records: Vec<NewRecord>) -> Result<(), String> {
+    pub async fn try_write(&mut self, records: Vec<NewRecord>) -> Result<(), Error> {
         self.write_encoded(EncodedRecords::new(records, self.compression)?).await.map(drop)
     }
 
     /// As [`Producer::write`].
-    pub(crate) async fn write_encoded(&mut self, encoded: EncodedRecords) -> Result<WriteReport, String> {
+    pub(crate) async fn write_encoded(&mut self, encoded: EncodedRecords) -> Result<WriteReport, Error> {
         let topic = self.describe().await?;
         let count = topic.partitions.len();
         let key = encoded.records.first().and_then(|record| record.key.as_ref());
@@ -158,10 +161,11 @@ impl<'a> Producer<'a> {
     }
 
     /// Prepares a write: describes the topic, and allocates a producer id if it needs one.
-    pub(crate) async fn describe(&mut self) -> Result<TopicDescription, String> {
+    pub(crate) async fn describe(&mut self) -> Result<TopicDescription, Error> {
         (self.was_too_large, self.was_invalid) = (false, false);
         let name = self.topic.clone();
-        let topic = self.cluster.retry(async |cluster| cluster.topic(&name, self.auto_create).await).await?;
+        let topic =
+            self.cluster.with_retries(async |cluster| cluster.topic(&name, self.auto_create).await).await?;
         // After Metadata, so that a retry can ask brokers that are no bootstrap servers.
         if self.producer.is_none() && self.acks == -1 {
             self.producer = Some(self.allocate_producer_id().await?);
@@ -176,7 +180,7 @@ impl<'a> Producer<'a> {
         &mut self,
         topic: &TopicDescription,
         mut batches: Vec<(i32, EncodedRecords)>,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Error> {
         self.in_doubt.clear();
         if batches.len() > 1 {
             let prepared =
@@ -196,7 +200,8 @@ impl<'a> Producer<'a> {
         for (partition, encoded) in batches {
             was_split |= match self.write_in_parts(topic, partition, encoded).await {
                 Err(problem) if !self.in_doubt.is_empty() => {
-                    return Err(format!("{problem}; unacknowledged records may have been written"));
+                    return Err(problem
+                        .map(|problem| format!("{problem}; unacknowledged records may have been written")));
                 }
                 written => written?,
             };
@@ -210,7 +215,7 @@ impl<'a> Producer<'a> {
         topic: &TopicDescription,
         partition: i32,
         encoded: EncodedRecords,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Error> {
         // Before the first batch, the description may be older than the producer id, or lack the leaders of a new topic.
         let mut described = Some(topic).filter(|_| !self.written.is_empty());
         // The next batch is the last element.
@@ -224,11 +229,12 @@ impl<'a> Producer<'a> {
                     return Err(format!(
                         "{problem}; the value has {} bytes",
                         values.map(Vec::len).sum::<usize>()
-                    ));
+                    )
+                    .into());
                 }
                 Appended::Invalid(problem) if records.len() == 1 || !self.isolates_invalid => {
                     self.was_invalid = records.len() == 1;
-                    return Err(problem);
+                    return Err(problem.into());
                 }
                 Appended::TooLarge(_) | Appended::Invalid(_) => {
                     let second = records.split_off(records.len() / 2);
@@ -240,12 +246,12 @@ impl<'a> Producer<'a> {
         Ok(written > 1)
     }
 
-    async fn allocate_producer_id(&mut self) -> Result<(ProducerId, i16), String> {
+    async fn allocate_producer_id(&mut self) -> Result<(ProducerId, i16), Error> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(None)
             .with_transaction_timeout_ms(i32::MAX);
         let request = request.with_producer_id((-1).into()).with_producer_epoch(-1);
-        let allocated = self.cluster.retry(async |cluster| {
+        let allocated = self.cluster.with_retries(async |cluster| {
             let response = cluster.send(&request).await?;
             match ErrorCode(response.error_code) {
                 ErrorCode::NONE => Ok((ProducerId(response.producer_id.0), response.producer_epoch)),
@@ -266,9 +272,9 @@ impl<'a> Producer<'a> {
         batch: Vec<u8>,
         count: usize,
         mut described: Option<&TopicDescription>,
-    ) -> Result<Appended, String> {
+    ) -> Result<Appended, Error> {
         let mut prepared = self.prepare(partition, batch)?;
-        let appended = self.cluster.retry(async |cluster| {
+        let appended = self.cluster.with_retries(async |cluster| {
             let topic = match described.take() {
                 Some(topic) => topic,
                 None => &cluster.topic(&self.topic, false).await?,

@@ -9,6 +9,7 @@ use super::{
     outcome::{Outcome, by_markers},
 };
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, TopicDescription, subject},
     offsets::{Isolation, list_offsets},
     status::is_tiered,
@@ -35,23 +36,17 @@ pub struct OpenTransactions {
 
 impl TopicReader {
     /// Describes an existing topic.
-    ///
-    /// # Errors
-    /// The message for the user.
-    pub async fn open(cluster: &mut ClusterClient, name: &str) -> Result<Self, String> {
-        Ok(Self { topic: cluster.retry(async |cluster| cluster.topic(name, false).await).await? })
+    pub async fn try_open(cluster: &mut ClusterClient, name: &str) -> Result<Self, Error> {
+        Ok(Self { topic: cluster.with_retries(async |cluster| cluster.topic(name, false).await).await? })
     }
 
     /// As [`list_offsets`], by partition.
-    ///
-    /// # Errors
-    /// The message for the user.
-    pub async fn offsets(
+    pub async fn try_offsets(
         &mut self,
         cluster: &mut ClusterClient,
         partitions: &[i32],
         timestamp: i64,
-    ) -> Result<BTreeMap<i32, i64>, String> {
+    ) -> Result<BTreeMap<i32, i64>, Error> {
         let partitions = partitions.iter().map(|index| (self.topic.name.clone(), *index)).collect();
         let found = self.retry(cluster, async |reader, cluster| {
             list_offsets(cluster, slice::from_ref(&reader.topic), &partitions, timestamp).await
@@ -60,16 +55,13 @@ impl TopicReader {
     }
 
     /// Reads `max_bytes`, or one larger batch. Returns `None` if `offset` is not in the log.
-    ///
-    /// # Errors
-    /// The message for the user.
-    pub async fn read(
+    pub async fn try_read(
         &mut self,
         cluster: &mut ClusterClient,
         partition: i32,
         offset: i64,
         max_bytes: i32,
-    ) -> Result<Option<FetchedBatches>, String> {
+    ) -> Result<Option<FetchedBatches>, Error> {
         self.retry(cluster, async |reader, cluster| {
             reader.read_once(cluster, partition, offset, max_bytes).await
         })
@@ -80,9 +72,9 @@ impl TopicReader {
         &mut self,
         cluster: &mut ClusterClient,
         attempt: impl AsyncFn(&Self, &mut ClusterClient) -> Result<T, AttemptError>,
-    ) -> Result<T, String> {
+    ) -> Result<T, Error> {
         let mut is_retry = false;
-        let result = cluster.retry(async |cluster| {
+        let result = cluster.with_retries(async |cluster| {
             if std::mem::replace(&mut is_retry, true) {
                 self.topic = describe_again(cluster, &self.topic).await?;
             }
@@ -187,7 +179,7 @@ impl OpenTransactions {
         cluster: &mut ClusterClient,
         reader: &mut TopicReader,
         partitions: &[i32],
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let mut now = reader
             .retry(cluster, async |reader, cluster| reader.open_transactions(cluster, partitions).await)
             .await?;

@@ -1,6 +1,7 @@
 //! The configs of a topic.
 
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     resource_configs::{self, Config, Resource},
 };
@@ -55,10 +56,10 @@ pub async fn describe_configs(
 }
 
 /// Applies all changes or none. A key without a value is deleted, so that the topic inherits it.
-pub async fn alter_configs(
+pub async fn try_alter_configs(
     cluster: &mut ClusterClient,
     name: &str,
     changes: &[(&str, Option<&str>)],
-) -> Result<(), String> {
-    resource_configs::alter(cluster, &Resource::Topic(name.to_owned()), changes).await
+) -> Result<(), Error> {
+    resource_configs::try_alter(cluster, &Resource::Topic(name.to_owned()), changes).await
 }

@@ -11,7 +11,10 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use crate::cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, Change, ClusterClient};
+use crate::{
+    Error,
+    cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, Change, ClusterClient},
+};
 
 /// A topic for [`create`]. `None` stands for the default of the cluster.
 pub fn new_topic(
@@ -33,10 +36,10 @@ pub fn new_topic(
 /// Creates a topic.
 ///
 /// Returns the number of partitions and the replication factor; `None` if an attempt without a result has created the topic.
-pub async fn create(
+pub async fn try_create(
     cluster: &mut ClusterClient,
     topic: CreatableTopic,
-) -> Result<Option<(i32, i16)>, String> {
+) -> Result<Option<(i32, i16)>, Error> {
     let subject = format!("topic '{}'", topic.name.as_str());
     let timeout_ms = i32::try_from(cluster.timeout.as_millis()).unwrap_or(i32::MAX);
     let request = CreateTopicsRequest::default()
@@ -51,9 +54,9 @@ async fn send_creation(
     cluster: &mut ClusterClient,
     request: &CreateTopicsRequest,
     subject: &str,
-) -> Result<Option<(i32, i16)>, String> {
+) -> Result<Option<(i32, i16)>, Error> {
     let change = Change::new(cluster, subject.to_owned(), ErrorCode::TOPIC_ALREADY_EXISTS);
-    let created = cluster.retry(async |cluster| {
+    let created = cluster.with_retries(async |cluster| {
         let result = cluster.send_to_controller(request).await?.topics.pop();
         let result =
             result.ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
@@ -67,9 +70,9 @@ async fn send_creation(
 }
 
 /// Raises the number of partitions of a topic to `total`.
-pub async fn add_partitions(cluster: &mut ClusterClient, name: &str, total: i32) -> Result<(), String> {
+pub async fn try_add_partitions(cluster: &mut ClusterClient, name: &str, total: i32) -> Result<(), Error> {
     // The request for an unknown topic would be retried.
-    cluster.retry(async |cluster| cluster.topic(name, false).await).await?;
+    cluster.with_retries(async |cluster| cluster.topic(name, false).await).await?;
     let topic =
         CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(total).with_assignments(None);
     let request =
@@ -86,14 +89,14 @@ pub async fn add_partitions(cluster: &mut ClusterClient, name: &str, total: i32)
 }
 
 /// Deletes a topic by its id, so that a retry cannot delete a topic that was created again.
-pub async fn delete(cluster: &mut ClusterClient, name: &str) -> Result<(), String> {
-    let id = cluster.retry(async |cluster| cluster.topic(name, false).await).await?.id;
+pub async fn try_delete(cluster: &mut ClusterClient, name: &str) -> Result<(), Error> {
+    let id = cluster.with_retries(async |cluster| cluster.topic(name, false).await).await?.id;
     let topic = DeleteTopicState::default().with_name(None).with_topic_id(id.0);
     let request =
         DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(CONTROLLER_TIMEOUT_MS);
     let subject = format!("topic '{name}'");
     let change = Change::new(cluster, subject.clone(), ErrorCode::UNKNOWN_TOPIC_ID);
-    let deleted = cluster.retry(async |cluster| {
+    let deleted = cluster.with_retries(async |cluster| {
         let response = cluster.send_to_controller(&request).await?;
         response.responses.iter().try_for_each(|result| match ErrorCode(result.error_code) {
             ErrorCode::NONE => Ok(()),

@@ -8,7 +8,8 @@ pub(crate) mod retention;
 
 pub(crate) use self::adoption::adopt;
 pub use self::{
-    configs::{TopicConfig, alter_configs, describe_configs, parse_config},
-    lifecycle::{add_partitions, create, delete, new_topic},
+    configs::{TopicConfig, describe_configs, parse_config, try_alter_configs},
+    lifecycle::{new_topic, try_add_partitions, try_create, try_delete},
     record_deletion::{Before, DeletedRange, RecordDeletion},
 };
+pub use crate::released::topics::*;

@@ -21,6 +21,7 @@ use quorate_protocol::{
 
 use super::configs::describe_configs;
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, PartitionDescription, error_text},
     offsets::{EARLIEST, LATEST, PARTITIONS_PER_REQUEST, list_offsets},
 };
@@ -139,19 +140,20 @@ impl RecordDeletion {
     ///
     /// # Errors
     /// No partition has a result, for example after a denial.
-    pub async fn execute(
+    pub async fn try_execute(
         &self,
         cluster: &mut ClusterClient,
-    ) -> Result<BTreeMap<i32, Result<i64, String>>, String> {
+    ) -> Result<BTreeMap<i32, Result<i64, String>>, Error> {
         let (mut results, mut transient) = (Results::new(), BTreeMap::new());
-        let outcome =
-            cluster.retry(async |cluster| self.attempt(cluster, &mut results, &mut transient).await).await;
+        let outcome = cluster
+            .with_retries(async |cluster| self.attempt(cluster, &mut results, &mut transient).await)
+            .await;
         if let Err(problem) = outcome {
             if results.is_empty() {
                 return Err(problem);
             }
             for index in self.partitions.keys() {
-                let problem = transient.remove(index).unwrap_or_else(|| problem.clone());
+                let problem = transient.remove(index).unwrap_or_else(|| problem.to_string());
                 results.entry(*index).or_insert(Err(problem));
             }
         }

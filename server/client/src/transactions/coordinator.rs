@@ -8,7 +8,10 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use crate::cluster::{AttemptError, ClusterClient, CoordinatorKey};
+use crate::{
+    Error,
+    cluster::{AttemptError, ClusterClient, CoordinatorKey},
+};
 
 /// Describes the ongoing or last transaction of an id. An unknown id is an error.
 pub async fn describe(cluster: &mut ClusterClient, id: &str) -> Result<TransactionState, AttemptError> {
@@ -24,22 +27,22 @@ pub async fn describe(cluster: &mut ClusterClient, id: &str) -> Result<Transacti
 
 /// Aborts the ongoing transaction of an id in all its partitions, and fences its producer, as the start of another one does.
 /// After a timeout or an EndTxn, the producer could continue with its next transaction.
-pub async fn abort(cluster: &mut ClusterClient, id: &str) -> Result<(), String> {
+pub async fn try_abort(cluster: &mut ClusterClient, id: &str) -> Result<(), Error> {
     let key = CoordinatorKey::Transaction(id);
-    let described = cluster.retry(async |cluster| describe(cluster, id).await).await?;
+    let described = cluster.with_retries(async |cluster| describe(cluster, id).await).await?;
     match described.transaction_state.as_str() {
         "Ongoing" => {}
         state @ ("PrepareCommit" | "PrepareAbort") => {
             return Err(format!(
                 "{key} is in the state {state}, and ends when all its partitions accept records; 'quorate doctor' checks them"
-            ));
+            ).into());
         }
-        state => return Err(format!("{key} has no ongoing transaction: its state is {state}")),
+        state => return Err(format!("{key} has no ongoing transaction: its state is {state}").into()),
     }
     let mut request = InitProducerIdRequest::default()
         .with_transactional_id(Some(described.transactional_id))
         .with_transaction_timeout_ms(described.transaction_timeout_ms);
-    let fenced = cluster.retry(async |cluster| {
+    let fenced = cluster.with_retries(async |cluster| {
         let error = ErrorCode(key.call(cluster, &request).await?.error_code);
         match error {
             // `transaction.max.timeout.ms` was lowered. No transaction will use this timeout.

@@ -5,6 +5,7 @@ use super::{
     partitions::{OpenTransaction, Owner, abort_hanging, open_in},
 };
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     terminal::shell::quoted,
 };
@@ -17,7 +18,7 @@ pub async fn abort_all_hanging(
     partition: Option<i32>,
     on_abort: fn(&OpenTransaction),
 ) -> Result<usize, String> {
-    abort_each_hanging(cluster, topic, partition, on_abort).await
+    Ok(abort_each_hanging(cluster, topic, partition, on_abort).await?)
 }
 
 /// Like [`abort_all_hanging`], with a closure.
@@ -26,10 +27,10 @@ pub(crate) async fn abort_each_hanging(
     topic: &str,
     partition: Option<i32>,
     mut on_abort: impl FnMut(&OpenTransaction),
-) -> Result<usize, String> {
+) -> Result<usize, Error> {
     let mut aborted = 0;
     // Each attempt reads the open transactions again, because a repeated marker could end a later one.
-    let first_owner = cluster.retry(async |cluster| {
+    let first_owner = cluster.with_retries(async |cluster| {
         let mut first_owner = None;
         for (open, owner) in open_in(cluster, topic, partition).await? {
             match owner {
@@ -51,10 +52,10 @@ pub(crate) async fn abort_each_hanging(
             "no transaction is hanging; to abort the first open one in all its partitions: quorate transaction abort {}{}",
             if id.starts_with('-') { "-- " } else { "" },
             quoted(&id)
-        )),
+        ).into()),
         Some(_) => {
             Err("no transaction is hanging; the first open one has an id that this user may not describe"
-                .to_owned())
+                .to_owned().into())
         }
     }
 }

@@ -6,7 +6,7 @@ mod list;
 mod partitions;
 
 pub use self::{
-    coordinator::{abort, describe},
+    coordinator::{describe, try_abort},
     hanging::abort_all_hanging,
     list::{
         ListedTransaction, OPEN_STATES, TransactionList, describe_listed, list, list_in_states,
@@ -15,3 +15,4 @@ pub use self::{
     partitions::{OpenTransaction, Owner, abort_hanging, open_in},
 };
 pub(crate) use self::{hanging::abort_each_hanging, partitions::open_at};
+pub use crate::released::transactions::*;

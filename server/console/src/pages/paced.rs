@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use quorate_client::{AttemptError, ClusterClient};
 
 use super::access::permitted;
-use crate::{context::Context, ui};
+use crate::{context::Context, error::Error, ui};
 
 /// The partitions, groups or other entries that a page requests per tick, on average.
 const ENTRIES_PER_TICK: usize = 2000;
@@ -26,11 +26,11 @@ impl<T: 'static> Paced<T> {
     pub(super) async fn request(
         context: &mut Context,
         mut attempt: impl AsyncFnMut(&mut ClusterClient) -> Result<(T, usize), AttemptError>,
-    ) -> Result<Option<Rc<Self>>, String> {
+    ) -> Result<Option<Rc<Self>>, Error> {
         let repeats = context.memory.get::<Vec<Rc<Self>>>();
         if repeats.is_empty()
             && let Some((value, entries)) =
-                context.cluster.retry(async |cluster| permitted(attempt(cluster).await)).await?
+                context.cluster.with_retries(async |cluster| permitted(attempt(cluster).await)).await?
         {
             let (received_ms, unresponsive) =
                 (context.clock.wall_ms(), context.cluster.unresponsive_brokers());

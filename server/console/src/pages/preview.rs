@@ -8,7 +8,6 @@ use std::{
 use maud::Markup;
 
 use crate::{
-    context::Context,
     error::Error,
     params::Params,
     ui::{self, Form, Page},
@@ -18,10 +17,10 @@ const FIELD: &str = "preview";
 
 /// Appends the preview with its form, or the reason why there is none. The error of a submission takes precedence, because it
 /// tells whether the change may have been made.
-pub(super) fn append(mut page: Page, preview: Result<Markup, Error>, form: &Form, context: &Context) -> Page {
+pub(super) fn append(mut page: Page, preview: Result<Markup, Error>, form: &Form) -> Page {
     let error = match preview {
         Ok(preview) => return page.fixed(preview),
-        Err(error) => context.classify(error),
+        Err(error) => error,
     };
     let reason = if error.remedy().is_some() {
         page.status = error.status;

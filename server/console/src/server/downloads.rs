@@ -56,7 +56,6 @@ impl Downloads {
                 }
                 result = (file.write)(&mut context, &mut download) => result,
             };
-            let result = result.map_err(|error| context.classify(error));
             // A browser that still does not read gets a closed connection.
             let _ = clock.timeout(file.timeout, download.finish(result)).await;
         });

@@ -136,7 +136,7 @@ impl Logins {
 /// Logs in once, and keeps the connection for the first page.
 async fn verify(session: &Session) -> Result<(), Error> {
     let (mut client, created) = session.clients.take(Duration::ZERO);
-    let result = client.retry(ClusterClient::brokers).await;
+    let result = client.with_retries(ClusterClient::brokers).await;
     if session.clients.config.was_login_rejected() {
         return Err(Error::new(StatusCode::FORBIDDEN, "login failed: wrong user, password or mechanism"));
     }

@@ -70,7 +70,7 @@ async fn fail(context: &mut Context) -> Result<Page, Error> {
         "outage" => AttemptError::Retriable,
         _ => AttemptError::Fatal,
     };
-    Ok(context.cluster.retry(async |_| Err(error(format!("failed on {}", thread_name())))).await?)
+    Ok(context.cluster.with_retries(async |_| Err(error(format!("failed on {}", thread_name())))).await?)
 }
 
 fn thread_name() -> String {

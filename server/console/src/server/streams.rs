@@ -92,7 +92,7 @@ impl Source {
             Self::Custom(stream) => {
                 let mut context = visit.context(Mode::Stream).0;
                 if let Err(error) = stream(&mut context, events).await {
-                    send_error(&context.classify(error), events).await;
+                    send_error(&error, events).await;
                 }
             }
         }

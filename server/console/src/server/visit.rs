@@ -165,7 +165,7 @@ async fn run_in<T>(
     };
     Ok(result.map_err(|error| {
         let is_outcome_unknown = error.cause.is_some() && context.cluster.is_outcome_unknown();
-        Error { is_outcome_unknown, ..context.classify(error) }
+        Error { is_outcome_unknown, ..error }
     }))
 }
 

@@ -9,17 +9,17 @@ use serde_json::{Value, json};
 
 use super::args::{AclArgs, AclCommand};
 use crate::{
-    acls,
+    Error, acls,
     cluster::ClusterClient,
     terminal::{Output, table::Row},
 };
 
-pub(super) async fn run(command: &AclCommand, cluster: &mut ClusterClient) -> Result<Output, String> {
+pub(super) async fn run(command: &AclCommand, cluster: &mut ClusterClient) -> Result<Output, Error> {
     match command {
         AclCommand::Add(args) => {
             let added = bindings::of(args)?;
             added.iter().try_for_each(acls::check_effective)?;
-            acls::add(cluster, &added).await?;
+            acls::try_add(cluster, &added).await?;
             let lines = added.iter().map(|acl| format!("added: {acl}"));
             Ok(Output::lines(json!({ "acls": items(&added) }), lines))
         }
@@ -29,22 +29,23 @@ pub(super) async fn run(command: &AclCommand, cluster: &mut ClusterClient) -> Re
     }
 }
 
-async fn remove(cluster: &mut ClusterClient, args: &AclArgs, all: bool) -> Result<Output, String> {
+async fn remove(cluster: &mut ClusterClient, args: &AclArgs, all: bool) -> Result<Output, Error> {
     let principal = Principal::user(&args.user);
-    let existing = cluster.retry(async |cluster| acls::list(cluster, Some(principal.as_str())).await).await?;
+    let existing =
+        cluster.with_retries(async |cluster| acls::list(cluster, Some(principal.as_str())).await).await?;
     let named = if all { existing.clone() } else { bindings::of(args)? };
     if !named.iter().any(|acl| existing.contains(acl)) {
-        return Err(format!("{principal} has no such ACL; 'quorate acl list' lists all ACLs"));
+        return Err(format!("{principal} has no such ACL; 'quorate acl list' lists all ACLs").into());
     }
-    acls::remove(cluster, &named).await?;
+    acls::try_remove(cluster, &named).await?;
     let (removed, missing): (Vec<_>, Vec<_>) = named.iter().partition(|acl| existing.contains(acl));
     let verb = |acl| if existing.contains(acl) { "removed" } else { "not found" };
     let lines = named.iter().map(|acl| format!("{}: {acl}", verb(acl)));
     Ok(Output::lines(json!({ "acls": items(removed), "missing_acls": items(missing) }), lines))
 }
 
-async fn list(cluster: &mut ClusterClient, only: Option<Principal>) -> Result<Output, String> {
-    let mut acls = cluster.retry(async |cluster| acls::list(cluster, None).await).await?;
+async fn list(cluster: &mut ClusterClient, only: Option<Principal>) -> Result<Output, Error> {
+    let mut acls = cluster.with_retries(async |cluster| acls::list(cluster, None).await).await?;
     if let Some(only) = only {
         acls.retain(|acl| acl.principal == only.as_str() || acl.principal == WILDCARD_PRINCIPAL);
     }

@@ -4,18 +4,19 @@ use quorate_security::Principal;
 use serde_json::json;
 
 use crate::{
+    Error,
     acls::{self, Question, add_command},
     cluster::ClusterClient,
     commands::args::WhyArgs,
     terminal::{Output, table::list},
 };
 
-pub(super) async fn run(cluster: &mut ClusterClient, args: &WhyArgs) -> Result<Output, String> {
+pub(super) async fn run(cluster: &mut ClusterClient, args: &WhyArgs) -> Result<Output, Error> {
     let WhyArgs { user, operation, resource, host, .. } = args;
     let principal = Principal::user(user);
     let command = add_command(principal.as_str(), operation.name(), resource.0.name(), &resource.1);
     let question = Question { principal, operation: *operation, resource: resource.clone(), host: *host };
-    let explanation = cluster.retry(async |cluster| acls::why(cluster, &question).await).await?;
+    let explanation = cluster.with_retries(async |cluster| acls::why(cluster, &question).await).await?;
     let decisions = explanation.reasons.iter().map(|(reason, nodes)| {
         let remedy = reason.lacks_acl.then_some(&command);
         json!({ "brokers": nodes, "allowed": reason.is_allowed, "text": reason.text, "remedy": remedy })

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use self::rules::{Partition, Quorum, State, Verdict, Voter};
 use super::{Context, args::CanStopArgs};
 use crate::{
+    Error,
     brokers::describe_configs,
     cluster::{
         AttemptError, ClusterClient,
@@ -31,10 +32,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// Several of the longest intervals between the heartbeats of a broker, or those of Raft.
 const CONTACT_AGE_MS_MAX: i64 = 3000;
 
-pub(super) async fn run(args: &CanStopArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(super) async fn run(args: &CanStopArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     cx.out.set(json!({ "can_stop": false }));
     let mut is_announced = false;
-    let checked = cx.cluster.retry(async |cluster| {
+    let checked = cx.cluster.with_retries(async |cluster| {
         let state = read(cluster).await?;
         if let Some(node) = args.nodes.iter().find(|node| !state.nodes.contains(node)) {
             let known = list(&state.nodes);

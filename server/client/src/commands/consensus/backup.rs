@@ -10,27 +10,28 @@ use std::{
 use serde_json::json;
 
 use crate::{
+    Error,
     backup::{self, cluster_id},
     commands::Context,
     terminal::{json, output, plural::plural},
 };
 
-pub(super) async fn run(path: &Path, cx: &mut Context<'_>) -> Result<(), String> {
+pub(super) async fn run(path: &Path, cx: &mut Context<'_>) -> Result<(), Error> {
     let is_stdout = matches!(path.to_str(), Some("-" | "/dev/stdout"));
     let is_pipe = is_stdout || path.metadata().is_ok_and(|existing| existing.file_type().is_fifo());
     let name = if is_stdout { "standard output".to_owned() } else { path.display().to_string() };
     if json::is_on() && (is_stdout || is_same_file(path, Path::new("/dev/stdout"))) {
-        return Err("the backup and --json cannot share standard output: name a file".to_owned());
+        return Err("the backup and --json cannot share standard output: name a file".into());
     }
     // The terminal of `kubectl exec -t` or `docker exec -t` changes the bytes.
     if is_stdout && io::stdout().is_terminal() {
-        return Err("standard output is a terminal: redirect it, and run 'exec' without -t".to_owned());
+        return Err("standard output is a terminal: redirect it, and run 'exec' without -t".into());
     }
     // A rename would replace the device or the link itself.
     if !is_pipe && path.symlink_metadata().is_ok_and(|existing| !existing.is_file()) {
-        return Err(format!("cannot write {name}: it is not a regular file or a pipe"));
+        return Err(format!("cannot write {name}: it is not a regular file or a pipe").into());
     }
-    let file = cx.cluster.retry(backup::take).await?;
+    let file = cx.cluster.with_retries(backup::take).await?;
     let send = |pipe: &mut dyn Write| pipe.write_all(&file.content).and_then(|()| pipe.flush());
     let written = match () {
         () if is_stdout => send(&mut io::stdout()),

@@ -15,6 +15,7 @@ use quorate_protocol::{
 use serde_json::{Value, json};
 
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     commands::{Context, adopt, args::ResumeCleanupArgs},
     resource_configs::config_changes,
@@ -27,8 +28,8 @@ use crate::{
 
 const SUBJECT: &str = "the pause of the cleanup";
 
-pub(crate) async fn run(args: &ResumeCleanupArgs, cx: &mut Context<'_>) -> Result<(), String> {
-    let was_paused = cx.cluster.retry(is_paused).await?;
+pub(crate) async fn run(args: &ResumeCleanupArgs, cx: &mut Context<'_>) -> Result<(), Error> {
+    let was_paused = cx.cluster.with_retries(is_paused).await?;
     cx.out.set(
         json!({ "dry_run": args.dry_run, "paused": was_paused, "topics": [], "problem": null, "effects": [] }),
     );
@@ -45,7 +46,7 @@ pub(crate) async fn run(args: &ResumeCleanupArgs, cx: &mut Context<'_>) -> Resul
     if !args.yes {
         confirm()?;
     }
-    cx.cluster.retry(resume).await?;
+    cx.cluster.with_retries(resume).await?;
     cx.out.print(Output::line(json!({ "paused": false }), "Retention and compaction are resumed."));
     Ok(())
 }
@@ -67,10 +68,10 @@ async fn is_paused(cluster: &mut ClusterClient) -> Result<bool, AttemptError> {
     Ok(values.any(|value| value.trim().eq_ignore_ascii_case("true")))
 }
 
-async fn print_lost_topics(args: &ResumeCleanupArgs, cx: &mut Context<'_>) -> Result<(), String> {
+async fn print_lost_topics(args: &ResumeCleanupArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let mut request = AdoptTopicsRequest::default();
     request.dry_run = true;
-    let lost = cx.cluster.retry(async |cluster| topics::adopt(cluster, &request).await).await?;
+    let lost = cx.cluster.with_retries(async |cluster| topics::adopt(cluster, &request).await).await?;
     let topics = Vec::from_iter(lost.topics.iter().map(adopt::topic_json));
     cx.out.set(json!({ "topics": topics, "problem": lost.missing_brokers }));
     if let Some(missing) = &lost.missing_brokers {
@@ -88,13 +89,13 @@ async fn print_lost_topics(args: &ResumeCleanupArgs, cx: &mut Context<'_>) -> Re
     Ok(())
 }
 
-async fn print_cleanup(cx: &mut Context<'_>) -> Result<(), String> {
-    let mut topics = cx.cluster.retry(async |cluster| cluster.topics(None, false).await).await?;
+async fn print_cleanup(cx: &mut Context<'_>) -> Result<(), Error> {
+    let mut topics = cx.cluster.with_retries(async |cluster| cluster.topics(None, false).await).await?;
     topics.sort_by(|a, b| a.name.cmp(&b.name));
-    let (sizes, mut is_affected) = (cx.cluster.retry(retention::sizes).await?, false);
+    let (sizes, mut is_affected) = (cx.cluster.with_retries(retention::sizes).await?, false);
     for topic in topics.iter().filter(|topic| !is_internal(&topic.name)) {
         // Each attempt has the current leaders.
-        let cleanup = cx.cluster.retry(async |cluster| {
+        let cleanup = cx.cluster.with_retries(async |cluster| {
             let topic = cluster.topic(&topic.name, false).await?;
             retention::estimate(cluster, &topic, &sizes).await
         });
@@ -113,7 +114,7 @@ async fn print_cleanup(cx: &mut Context<'_>) -> Result<(), String> {
     Ok(())
 }
 
-fn effect_json(topic: &str, cleanup: &Result<Cleanup, String>) -> Value {
+fn effect_json(topic: &str, cleanup: &Result<Cleanup, Error>) -> Value {
     let known = cleanup.as_ref().ok();
     let (retention_ms, records) = known.and_then(|cleanup| cleanup.by_time).unzip();
     let (retention_bytes, bytes) = known.and_then(|cleanup| cleanup.by_size).unzip();
@@ -125,7 +126,7 @@ fn effect_json(topic: &str, cleanup: &Result<Cleanup, String>) -> Value {
         "retention_bytes": retention_bytes,
         "excess_bytes": bytes,
         "leaderless_partition_count": known.map(|cleanup| cleanup.without_leader),
-        "error": cleanup.as_ref().err(),
+        "error": cleanup.as_ref().err().map(|error| &error.message),
     })
 }
 

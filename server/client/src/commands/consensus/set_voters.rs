@@ -6,6 +6,7 @@ use quorate_protocol::{endpoint::Endpoint, errors::ErrorCode};
 use serde_json::{Value, json};
 
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, is_denial},
     commands::{Context, args::SetVotersArgs},
     quorum::{self, Member, QuorumStatus, Role},
@@ -20,13 +21,13 @@ enum Step<'a> {
     Remove(i32),
 }
 
-pub(crate) async fn run(args: &SetVotersArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(crate) async fn run(args: &SetVotersArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let wanted: Voters<'_> = args.voters.iter().map(|(node, endpoint)| (*node, endpoint)).collect();
     if wanted.len() < args.voters.len() {
-        return Err("the list has a node id twice".to_owned());
+        return Err("the list has a node id twice".into());
     }
     cx.out.set(json!({ "dry_run": args.dry_run, "changes": [] }));
-    cx.cluster.retry(async |cluster| converge(args, &wanted, cluster, cx.out).await).await
+    cx.cluster.with_retries(async |cluster| converge(args, &wanted, cluster, cx.out).await).await
 }
 
 /// Plans each step from the current voters, because nodes may join by themselves, and a response may be lost.

@@ -12,6 +12,7 @@ use super::{
     status::switch_fields,
 };
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     commands::{
         Context,
@@ -27,7 +28,7 @@ const WATCH_TIMEOUT_MIN: Duration = Duration::from_secs(15);
 /// Running nodes follow a new log within this time, so `finalize` names a missing one only after it.
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
-pub(super) async fn run(args: &SwitchArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(super) async fn run(args: &SwitchArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let request = SwitchBackendRequest {
         action: match (args.dry_run, args.prepare_only) {
             (true, _) => SwitchAction::DryRun,
@@ -43,7 +44,7 @@ pub(super) async fn run(args: &SwitchArgs, cx: &mut Context<'_>) -> Result<(), S
     cx.out.set(json!({ "backend": backend, "generation": number, "dry_run": args.dry_run, "step": null }));
     let mut print = |step: SwitchStep, line| cx.out.print(Output::line(json!({ "step": step.name() }), line));
     let outcome = watch(cx.cluster, Progress::new(number, request.action)).await.map_err(|error| {
-        let error = error.trim_end_matches('.');
+        let error = error.message.trim_end_matches('.');
         format!("{error}. The switch continues without this command, see: quorate consensus status{flags}")
     })?;
     match outcome {
@@ -62,28 +63,29 @@ pub(super) async fn run(args: &SwitchArgs, cx: &mut Context<'_>) -> Result<(), S
         Outcome::Rehearsed => {
             print(SwitchStep::Rehearsed, format!("dry run passed: the cluster can switch to {backend}"));
         }
-        Outcome::Failed(reason) => return Err(reason),
+        Outcome::Failed(reason) => return Err(reason.into()),
     }
     Ok(())
 }
 
-pub(super) async fn cancel(cluster: &mut ClusterClient) -> Result<Output, String> {
+pub(super) async fn cancel(cluster: &mut ClusterClient) -> Result<Output, Error> {
     let request = SwitchBackendRequest { action: SwitchAction::Cancel, ..SwitchBackendRequest::default() };
     connect(cluster).await?;
-    cluster.retry(async |cluster| switch::request(cluster, &request).await).await?;
-    let cancelled = cluster.retry(switch::report).await?.switch.ok_or("the controller reports no switch")?;
+    cluster.with_retries(async |cluster| switch::request(cluster, &request).await).await?;
+    let cancelled =
+        cluster.with_retries(switch::report).await?.switch.ok_or("the controller reports no switch")?;
     let (target, source) = (&cancelled.target.backend, &cancelled.source_backend);
     let line = format!("cancelled the switch to {target}: the cluster continues on {source}");
     Ok(Output::line(switch_fields(&cancelled), line))
 }
 
-pub(super) async fn finalize(args: &FinalizeArgs, cluster: &mut ClusterClient) -> Result<Output, String> {
+pub(super) async fn finalize(args: &FinalizeArgs, cluster: &mut ClusterClient) -> Result<Output, Error> {
     let nodes = args.abandon.iter().copied().map(NodeId).collect();
     let request =
         SwitchBackendRequest { action: SwitchAction::Finalize, nodes, ..SwitchBackendRequest::default() };
     connect(cluster).await?;
     let (begun, mut printed) = (cluster.runtime.clock.now(), String::new());
-    let finalized = cluster.retry(async |cluster| {
+    let finalized = cluster.with_retries(async |cluster| {
         let result = switch::request(cluster, &request).await;
         if let Err(AttemptError::Retriable(reason)) = &result
             && *reason != printed
@@ -95,23 +97,23 @@ pub(super) async fn finalize(args: &FinalizeArgs, cluster: &mut ClusterClient) -
         result
     });
     let number = finalized.await?;
-    let backend = cluster.retry(switch::report).await?.backend;
+    let backend = cluster.with_retries(switch::report).await?.backend;
     let fields = json!({ "backend": backend, "generation": number, "step": SwitchStep::Finalized.name() });
     Ok(Output::line(fields, format!("finalized generation {number} on {backend}")))
 }
 
 /// Returns a first report, and requests the addresses of all brokers, so that the command outlives the first one.
-async fn connect(cluster: &mut ClusterClient) -> Result<NodeReport, String> {
-    let report = cluster.retry(switch::report).await?;
+async fn connect(cluster: &mut ClusterClient) -> Result<NodeReport, Error> {
+    let report = cluster.with_retries(switch::report).await?;
     // A controller listener does not serve Metadata. The bootstrap servers remain then.
     drop(cluster.brokers().await);
     Ok(report)
 }
 
 /// Returns the number of the generation that the switch creates.
-async fn begin(cluster: &mut ClusterClient, request: &SwitchBackendRequest) -> Result<u64, String> {
+async fn begin(cluster: &mut ClusterClient, request: &SwitchBackendRequest) -> Result<u64, Error> {
     let before = connect(cluster).await?.switch.map_or(0, |switch| switch.target.number);
-    let begun = cluster.retry(async |cluster| {
+    let begun = cluster.with_retries(async |cluster| {
         // An attempt without a response may have begun a switch. If that is over, a retry would begin another one, even after
         // a cancellation.
         let ended = switch::report(cluster).await?.switch.filter(|switch| switch.step.is_over());
@@ -124,11 +126,11 @@ async fn begin(cluster: &mut ClusterClient, request: &SwitchBackendRequest) -> R
 }
 
 /// Prints the steps of a switch until it has an outcome. The active controller limits the time of the preparation.
-async fn watch(cluster: &mut ClusterClient, mut progress: Progress) -> Result<Outcome, String> {
+async fn watch(cluster: &mut ClusterClient, mut progress: Progress) -> Result<Outcome, Error> {
     cluster.timeout = cluster.timeout.max(WATCH_TIMEOUT_MIN);
     let mut signals = Signals::new().map_err(|error| error.to_string())?;
     loop {
-        let poll = cluster.retry(async |cluster| {
+        let poll = cluster.with_retries(async |cluster| {
             let observation = switch::observe(cluster).await?;
             for line in progress.new_lines(&observation.report) {
                 outputln!("{line}");
@@ -136,7 +138,7 @@ async fn watch(cluster: &mut ClusterClient, mut progress: Progress) -> Result<Ou
             progress.outcome(&observation)
         });
         let outcome = tokio::select! { biased;
-            () = signals.wait_for_shutdown() => return Err("interrupted".to_owned()),
+            () = signals.wait_for_shutdown() => return Err("interrupted".into()),
             outcome = poll => outcome?,
         };
         match outcome {

@@ -7,6 +7,7 @@ use quorate_protocol::errors::ErrorCode;
 
 use super::{offsets, reader::Reader};
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     groups::{commit_offsets, fetch_offsets, member::Member},
     offsets::{EARLIEST, Isolation, LATEST},
@@ -18,15 +19,12 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads and prints the assigned partitions from their committed offsets, and commits the offsets of the printed records.
 /// Partitions without a committed offset are read from `start`, an offset or a timestamp of ListOffsets.
-///
-/// # Errors
-/// The message for the user.
 pub(super) async fn consume(
     cluster: ClusterClient,
     reader: Reader,
     group: &str,
     start: i64,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let mut signals = Signals::new().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     let member = Member::new(group, &reader.topic.name);
     let next_heartbeat = cluster.runtime.clock.now();
@@ -42,7 +40,7 @@ pub(super) async fn consume(
         outcome.and(committed).and(left)
     };
     tokio::select! { biased;
-        _ = signals.next() => Err(format!("interrupted before this member has left group '{group}'")),
+        _ = signals.next() => Err(format!("interrupted before this member has left group '{group}'").into()),
         finished = finish => finished,
     }
 }
@@ -58,7 +56,7 @@ struct GroupConsumer {
 }
 
 impl GroupConsumer {
-    async fn read(&mut self) -> Result<(), String> {
+    async fn read(&mut self) -> Result<(), Error> {
         loop {
             self.join().await?;
             while !self.reader.is_complete() {
@@ -84,14 +82,14 @@ impl GroupConsumer {
     }
 
     /// Joins the group, and continues at the committed offsets of the assigned partitions.
-    async fn join(&mut self) -> Result<(), String> {
+    async fn join(&mut self) -> Result<(), Error> {
         // The partitions may belong to other members from now on.
         self.reader.assign(BTreeMap::new(), BTreeMap::new());
         let assigned = self.member.join(&mut self.cluster).await?;
         self.next_heartbeat = self.cluster.runtime.clock.now().plus(HEARTBEAT_INTERVAL);
         let (group, topic) = (&self.member.group, &self.member.topic);
         let isolation = self.reader.isolation;
-        let found = self.cluster.retry(async |cluster| {
+        let found = self.cluster.with_retries(async |cluster| {
             let committed = fetch_offsets(cluster, group, isolation).await?;
             let starts = offsets(cluster, topic, &assigned, EARLIEST, isolation).await?;
             let ends = offsets(cluster, topic, &assigned, LATEST, isolation).await?;
@@ -128,7 +126,7 @@ impl GroupConsumer {
     }
 
     /// Commits the positions that have changed.
-    async fn commit(&mut self) -> Result<(), String> {
+    async fn commit(&mut self) -> Result<(), Error> {
         let positions = self.reader.positions().iter();
         let changed = positions.filter(|(index, at)| self.committed.get(index) != Some(at));
         let changed: BTreeMap<i32, i64> = changed.map(|(index, at)| (*index, *at)).collect();
@@ -138,9 +136,9 @@ impl GroupConsumer {
         let topics = std::slice::from_ref(&self.reader.topic);
         let offsets = changed.iter().map(|(index, at)| ((self.member.topic.clone(), *index), *at)).collect();
         let (group, membership) = (&self.member.group, &self.member.membership);
-        let committed = self
-            .cluster
-            .retry(async |cluster| commit_offsets(cluster, (group, membership), topics, &offsets).await);
+        let committed = self.cluster.with_retries(async |cluster| {
+            commit_offsets(cluster, (group, membership), topics, &offsets).await
+        });
         match committed.await? {
             ErrorCode::NONE => self.committed.extend(changed),
             ErrorCode::UNKNOWN_MEMBER_ID
@@ -150,7 +148,7 @@ impl GroupConsumer {
                     "group '{group}' has rebalanced before the last offsets were committed: some records will be read again"
                 );
             }
-            error => return Err(format!("group '{group}': the offsets were not committed: {error}")),
+            error => return Err(format!("group '{group}': the offsets were not committed: {error}").into()),
         }
         Ok(())
     }

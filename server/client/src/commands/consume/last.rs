@@ -16,6 +16,7 @@ use super::{
     output::{FULL_BYTES, print_lines},
 };
 use crate::{
+    Error,
     cluster::ClusterClient,
     offsets::{EARLIEST, Isolation},
     records::{
@@ -65,7 +66,7 @@ impl Search<'_> {
         ranges: BTreeMap<i32, Range<i64>>,
         count: usize,
         formatter: &mut Formatter,
-    ) -> Result<Vec<Place>, String> {
+    ) -> Result<Vec<Place>, Error> {
         let share = |total: usize| (total / ranges.len().max(1)).max(STEP_MIN);
         let (step, matches_max) = (i64::try_from(share(count)).unwrap_or(i64::MAX), share(MATCHES_MAX));
         let cursor = |(partition, unread)| Cursor { partition, unread, step, matches: VecDeque::new() };
@@ -93,7 +94,7 @@ impl Search<'_> {
         &mut self,
         mut places: &[Place],
         formatter: &mut Formatter,
-    ) -> Result<u64, String> {
+    ) -> Result<u64, Error> {
         let (mut lines, mut printed) = (Vec::new(), 0);
         while !places.is_empty() {
             let mut bytes = 0;
@@ -128,7 +129,7 @@ impl Search<'_> {
         cursor: &mut Cursor,
         matches_max: usize,
         formatter: &mut Formatter,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let Cursor { partition, unread, step, matches } = cursor;
         while matches.is_empty() && !unread.is_empty() {
             let from = unread.end.saturating_sub(*step).max(unread.start);
@@ -156,7 +157,7 @@ impl Search<'_> {
     async fn read_again(
         &mut self,
         places: &[Place],
-    ) -> Result<BTreeMap<(i32, i64), (i64, Outcome, Vec<u8>)>, String> {
+    ) -> Result<BTreeMap<(i32, i64), (i64, Outcome, Vec<u8>)>, Error> {
         let mut offsets = BTreeMap::<i32, Vec<i64>>::new();
         for place in places {
             offsets.entry(place.partition).or_default().push(place.offset);
@@ -185,10 +186,11 @@ impl Search<'_> {
         partition: i32,
         range: Range<i64>,
         mut visit: impl AsyncFnMut(&StoredRecord<'_>, Outcome),
-    ) -> Result<i64, String> {
-        let Some(fetched) = self.topic.read(self.cluster, partition, range.start, FETCH_BYTES).await? else {
+    ) -> Result<i64, Error> {
+        let Some(fetched) = self.topic.try_read(self.cluster, partition, range.start, FETCH_BYTES).await?
+        else {
             // Retention has moved the start of the log, or a truncation its end.
-            let starts = self.topic.offsets(self.cluster, &[partition], EARLIEST).await?;
+            let starts = self.topic.try_offsets(self.cluster, &[partition], EARLIEST).await?;
             return Ok(starts.into_values().find(|start| *start > range.start).unwrap_or(range.end));
         };
         let invalid = |error| invalid_records(&self.topic.topic.name, partition, error);

@@ -18,16 +18,14 @@ use self::{
 };
 use super::args::{ConsumeArgs, Layout};
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     offsets::{EARLIEST, Isolation, LATEST, TopicPartition, list_visible_offsets},
     records::TopicReader,
 };
 
 /// Reads and prints records until the end of each partition, or without end with `--follow`.
-///
-/// # Errors
-/// The message for the user.
-pub(crate) async fn run(args: &ConsumeArgs, mut cluster: ClusterClient) -> Result<(), String> {
+pub(crate) async fn run(args: &ConsumeArgs, mut cluster: ClusterClient) -> Result<(), Error> {
     let start = match args.offset.as_str() {
         "beginning" => EARLIEST,
         "end" => LATEST,
@@ -40,11 +38,11 @@ pub(crate) async fn run(args: &ConsumeArgs, mut cluster: ClusterClient) -> Resul
     if args.share.is_some() && args.print.has_filter() && !args.discard_unmatched {
         // A released record would return at once, until the delivery count limit discards it too.
         return Err("a share group cannot leave the records that do not match to other members: pass --discard-unmatched \
-                    to accept them without printing them, or search the topic without --share".to_owned());
+                    to accept them without printing them, or search the topic without --share".into());
     }
     let formatter = formatter(args)?;
-    let topic = cluster.retry(async |cluster| cluster.topic(&args.topic, false).await).await?;
-    let outcome = match (&args.group, &args.share) {
+    let topic = cluster.with_retries(async |cluster| cluster.topic(&args.topic, false).await).await?;
+    match (&args.group, &args.share) {
         (Some(group), _) => {
             group::consume(cluster, Reader::new(topic, args, formatter.for_member())?, group, start).await
         }
@@ -52,11 +50,6 @@ pub(crate) async fn run(args: &ConsumeArgs, mut cluster: ClusterClient) -> Resul
             Box::pin(share::consume(cluster, topic, args, group, formatter.for_member())).await
         }
         (None, None) => read_selected(cluster, Reader::new(topic, args, formatter)?, args, start).await,
-    };
-    match outcome {
-        // The reader of the standard output has closed it.
-        Err(problem) if problem.is_empty() => Ok(()),
-        outcome => outcome,
     }
 }
 
@@ -77,7 +70,7 @@ async fn read_selected(
     mut reader: Reader,
     args: &ConsumeArgs,
     start: i64,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let selected: BTreeSet<i32> =
         reader.topic.select(args.partition)?.iter().map(|partition| partition.index).collect();
     let (name, mut topic) = (&args.topic, TopicReader { topic: reader.topic.clone() });
@@ -85,7 +78,9 @@ async fn read_selected(
         Vec::from_iter(selected.iter().copied().filter(|_| reader.formatter.is_jsonl() && !args.follow));
     reader.open.add(&mut cluster, &mut topic, &exported).await?;
     let mut find = async |timestamp, isolation| {
-        cluster.retry(async |cluster| offsets(cluster, name, &selected, timestamp, isolation).await).await
+        cluster
+            .with_retries(async |cluster| offsets(cluster, name, &selected, timestamp, isolation).await)
+            .await
     };
     let mut positions = if start >= 0 {
         selected.iter().map(|index| (*index, start)).collect()
@@ -99,7 +94,8 @@ async fn read_selected(
         if let Some((partition, end)) = beyond {
             return Err(format!(
                 "partition {partition} of topic '{name}': offset {start} is beyond the log end offset {end}"
-            ));
+            )
+            .into());
         }
         if args.isolation == Isolation::ReadCommitted {
             ends = find(LATEST, args.isolation).await?;
@@ -132,12 +128,12 @@ async fn read_selected(
 }
 
 /// Reads added partitions from their beginning, as all their records are new.
-async fn assign_added_partitions(cluster: &mut ClusterClient, reader: &mut Reader) -> Result<(), String> {
+async fn assign_added_partitions(cluster: &mut ClusterClient, reader: &mut Reader) -> Result<(), Error> {
     let added: BTreeSet<i32> = (0..).take(reader.partition_count).skip(reader.positions().len()).collect();
     if !added.is_empty() {
         let name = &reader.topic.name;
         let mut positions = cluster
-            .retry(async |cluster| offsets(cluster, name, &added, EARLIEST, reader.isolation).await)
+            .with_retries(async |cluster| offsets(cluster, name, &added, EARLIEST, reader.isolation).await)
             .await?;
         positions.extend(reader.positions());
         reader.assign(positions, BTreeMap::new());

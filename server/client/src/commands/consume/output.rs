@@ -2,11 +2,12 @@
 
 use std::{
     fs::File,
-    io::{Write as _, stdout},
+    io::{self, Write as _, stdout},
     os::fd::AsFd as _,
 };
 
 use crate::{
+    Error, FailureCause,
     records::StoredRecord,
     terminal::{escape::escaped_bytes, output::record_error},
 };
@@ -20,11 +21,16 @@ pub(super) fn unbuffered_stdout() -> Result<File, String> {
     output.map(File::from).map_err(|error| format!("cannot write to standard output: {error}"))
 }
 
-/// Empties whole lines into standard output. The error is empty, as the command reports it at its end.
-pub(in crate::commands) fn print_lines(lines: &mut Vec<u8>) -> Result<(), String> {
+/// Empties whole lines into standard output.
+pub(in crate::commands) fn print_lines(lines: &mut Vec<u8>) -> Result<(), Error> {
     let written = stdout().write_all(lines);
     lines.clear();
-    written.map_err(record_error).map_err(|()| String::new())
+    written.map_err(closed)
+}
+
+pub(super) fn closed(error: io::Error) -> Error {
+    record_error(error);
+    Error::new(FailureCause::OutputClosed, "standard output is closed")
 }
 
 /// Appends a value as a line. Unless it `escapes`, as for a terminal, these are its exact bytes.

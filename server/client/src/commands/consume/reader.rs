@@ -7,9 +7,10 @@ use quorate_protocol::{batch::Batch, errors::ErrorCode};
 use super::{
     formatter::{Formatter, Marks},
     line_buffer::LineBuffer,
-    output::unbuffered_stdout,
+    output::{closed, unbuffered_stdout},
 };
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, TopicDescription, subject},
     commands::args::ConsumeArgs,
     offsets::{Isolation, TopicPartition},
@@ -18,7 +19,6 @@ use crate::{
         rotation::{MAX_BYTES, Rotation},
         visible_records,
     },
-    terminal::output::record_error,
 };
 
 /// The partitions of a topic that a command reads.
@@ -81,11 +81,8 @@ impl Reader {
     }
 
     /// Fetches and prints the next records.
-    ///
-    /// # Errors
-    /// The message for the user, which is empty if the standard output is closed.
-    pub(super) async fn read(&mut self, cluster: &mut ClusterClient) -> Result<(), String> {
-        let (mut topic, chunks) = cluster.retry(async |cluster| self.fetch(cluster).await).await?;
+    pub(super) async fn read(&mut self, cluster: &mut ClusterClient) -> Result<(), Error> {
+        let (mut topic, chunks) = cluster.with_retries(async |cluster| self.fetch(cluster).await).await?;
         for ((name, partition), chunk) in chunks {
             let at = self.positions.get(&partition).copied().unwrap_or_default();
             let is_transactional = |batch: Batch<'_>| batch.header().attributes.is_transactional();
@@ -94,14 +91,14 @@ impl Reader {
                 Some(chunk)
                     if self.formatter.marks == Marks::Binding && chunk.batches().any(is_transactional) =>
                 {
-                    topic.read(cluster, partition, at, MAX_BYTES).await?.unwrap_or_default()
+                    topic.try_read(cluster, partition, at, MAX_BYTES).await?.unwrap_or_default()
                 }
                 Some(chunk) => chunk.fetched,
                 None => {
                     return Err(format!(
                         "{}: offset {at} is out of range; use --offset beginning to read from the log start offset",
                         subject(&name, partition)
-                    ));
+                    ).into());
                 }
             };
             let (mut lines, mut printed) = (LineBuffer::default(), Ok(()));
@@ -142,7 +139,7 @@ impl Reader {
         partition: i32,
         (batch, outcome): (&Batch<'_>, Outcome),
         lines: &mut LineBuffer,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let payload = visible_records(
             batch,
             self.isolation == Isolation::ReadCommitted && outcome != Outcome::Committed,
@@ -176,8 +173,8 @@ impl Reader {
         Ok(())
     }
 
-    fn flush(&mut self, partition: i32, lines: &mut LineBuffer) -> Result<(), String> {
+    fn flush(&mut self, partition: i32, lines: &mut LineBuffer) -> Result<(), Error> {
         let position = self.positions.entry(partition).or_default();
-        lines.flush(&self.output, position).map_err(record_error).map_err(|()| String::new())
+        lines.flush(&self.output, position).map_err(closed)
     }
 }

@@ -18,6 +18,7 @@ use super::{
     report::{Checked, Passed, Problem},
 };
 use crate::{
+    Error,
     cluster::{
         ADD_LISTENER, AttemptError, ClusterClient, LACKS_LISTENER, PartitionDescription, TopicDescription,
         describe_quorum::{describe_request, is_missing, metadata_partition, tagged_report, warnings},
@@ -48,7 +49,7 @@ pub(super) async fn controller(
     if brokers.iter().all(|broker| broker.client.version(ApiKey::DESCRIBE_QUORUM).is_none()) {
         return Ok(Passed::warning("not checked: the cluster uses ZooKeeper"));
     }
-    let quorum = cluster.retry(async |cluster| {
+    let quorum = cluster.with_retries(async |cluster| {
         let quorum = cluster.send_to_controller(&describe_request()).await?;
         let partition = metadata_partition(&quorum).map_err(AttemptError::Retriable)?;
         Ok((
@@ -94,7 +95,7 @@ fn missing_voter(quorum: &PartitionData) -> Option<i32> {
 }
 
 pub(super) async fn brokers(cluster: &mut ClusterClient) -> Checked {
-    let found = cluster.retry(unavailable_brokers).await.map_err(Problem::unexpected)?;
+    let found = cluster.with_retries(unavailable_brokers).await.map_err(Problem::unexpected)?;
     Ok(if found.is_empty() { Passed::ok("all are running") } else { Passed::warning(found.join(". ")) })
 }
 
@@ -141,13 +142,15 @@ pub(super) async fn disks(brokers: &[Broker], out: &mut Printer) -> Checked {
 }
 
 pub(super) async fn partitions(cluster: &mut ClusterClient, out: &mut Printer) -> Checked {
-    let topics = cluster.retry(async |cluster| cluster.topics(None, false).await);
+    let topics = cluster.with_retries(async |cluster| cluster.topics(None, false).await);
     let mut topics = topics.await.map_err(Problem::unexpected)?;
     if let Some(node) = cluster.broker_without_listener(&topics) {
         return Err(Problem::new(format!("broker {node} {LACKS_LISTENER}"), ADD_LISTENER));
     }
-    let adding =
-        cluster.retry(adding_replicas).await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
+    let adding = cluster
+        .with_retries(adding_replicas)
+        .await
+        .map_err(|error| Problem::new(error, START_CONTROLLERS))?;
     let lowered = lowered_min_isr(cluster, &topics, &adding).await.map_err(Problem::unexpected)?;
     for topic in &mut topics {
         for partition in &mut topic.partitions {
@@ -161,12 +164,12 @@ pub(super) async fn partitions(cluster: &mut ClusterClient, out: &mut Printer) -
         if degraded.is_empty() {
             continue;
         }
-        let min_isr = cluster.retry(async |cluster| min_isr(cluster, &topic.name).await);
+        let min_isr = cluster.with_retries(async |cluster| min_isr(cluster, &topic.name).await);
         let min_isr = min_isr.await.map_err(Problem::unexpected)?;
         for partition in degraded {
             let name = format!("{}-{}", topic.name, partition.index);
             if partition.leader < 0 {
-                let running = cluster.retry(running_brokers).await.map_err(Problem::unexpected)?;
+                let running = cluster.with_retries(running_brokers).await.map_err(Problem::unexpected)?;
                 return Err(Problem::new(
                     format!("{name} has no leader"),
                     restore_leader(partition, &running),
@@ -182,7 +185,7 @@ pub(super) async fn partitions(cluster: &mut ClusterClient, out: &mut Printer) -
     }
     let remedy =
         "the log of the leader names the cause and the remedy: its files may be damaged, denied or removed";
-    cluster.retry(read_sole_leaders).await.map_err(|error| Problem::new(error, remedy))?;
+    cluster.with_retries(read_sole_leaders).await.map_err(|error| Problem::new(error, remedy))?;
     let summary = format!("{} of {total} are under-replicated", under_replicated.len());
     let remedy = under_replicated
         .first()
@@ -222,7 +225,7 @@ async fn lowered_min_isr(
     cluster: &mut ClusterClient,
     topics: &[TopicDescription],
     adding: &BTreeMap<TopicPartition, Vec<i32>>,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, Error> {
     for topic in topics {
         let kept = topic.partitions.iter().filter_map(|partition| {
             let adding =
@@ -230,7 +233,7 @@ async fn lowered_min_isr(
             Some((partition.replicas.len().saturating_sub(adding.len()), partition.index, adding))
         });
         let Some((kept, index, adding)) = kept.min() else { continue };
-        let min_isr = cluster.retry(async |cluster| min_isr(cluster, &topic.name).await).await?;
+        let min_isr = cluster.with_retries(async |cluster| min_isr(cluster, &topic.name).await).await?;
         if kept < min_isr {
             return Ok(Some(format!(
                 "{}-{index} acknowledges records with {}, below {MIN_ISR}={min_isr}, until the brokers {} have caught up: start \

@@ -16,6 +16,7 @@ use self::{
     report::{Passed, report},
 };
 use crate::{
+    Error,
     cluster::ClusterClient,
     terminal::{Printer, signals::Signals},
 };
@@ -24,7 +25,7 @@ use crate::{
 ///
 /// # Errors
 /// Names the check that has failed.
-pub(super) async fn run(cluster: ClusterClient, out: &mut Printer) -> Result<(), String> {
+pub(super) async fn run(cluster: ClusterClient, out: &mut Printer) -> Result<(), Error> {
     // Each check fills in its own fields.
     out.set(json!({
         "checks": [], "cluster_id": null, "endpoints": [], "certificate_expiry_ms": null, "controller": null, "tiers": null,
@@ -35,7 +36,7 @@ pub(super) async fn run(cluster: ClusterClient, out: &mut Printer) -> Result<(),
     outcome
 }
 
-async fn check_all(mut cluster: ClusterClient, out: &mut Printer) -> Result<(), String> {
+async fn check_all(mut cluster: ClusterClient, out: &mut Printer) -> Result<(), Error> {
     let address = cluster.bootstrap_servers.first().ok_or("bootstrap.servers has no address")?;
     let client = report("connection", brokers::connect(&cluster, address).await, out)?;
     if let Some(login) = security::login(&cluster) {
@@ -75,13 +76,13 @@ async fn check_all(mut cluster: ClusterClient, out: &mut Printer) -> Result<(), 
     }
     let mut signals = Signals::new().map_err(|error| error.to_string())?;
     let outcome = tokio::select! { biased;
-        _ = signals.next() => Err("interrupted".to_owned()),
+        _ = signals.next() => Err("interrupted".into()),
         outcome = exercise(&mut probe, &brokers, out) => outcome,
     };
     outcome.and(report("cleanup", probe.delete().await, out))
 }
 
-async fn exercise(probe: &mut Probe, brokers: &[Broker], out: &mut Printer) -> Result<(), String> {
+async fn exercise(probe: &mut Probe, brokers: &[Broker], out: &mut Printer) -> Result<(), Error> {
     let topic = report("topic", probe.create(brokers).await, out)?;
     let skews = report("produce", probe.produce(&topic).await, out)?;
     report("fetch", probe.fetch(&topic).await, out)?;

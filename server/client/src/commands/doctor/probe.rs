@@ -25,6 +25,7 @@ use super::{
     report::{Checked, Passed, Problem},
 };
 use crate::{
+    Error,
     cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, TopicDescription},
     commands::access::DOCTOR_PREFIX,
     groups::{call_coordinator, commit_offsets, committed_offsets, coordinator, member::Member},
@@ -62,7 +63,7 @@ impl Probe {
     /// Deletes the topic before it exists, as only the active controller's `delete.topic.enable` counts.
     pub(super) async fn is_deletion_disabled(&mut self) -> Result<bool, Problem> {
         let request = delete_request(&self.name);
-        let disabled = self.cluster.retry(async |cluster| {
+        let disabled = self.cluster.with_retries(async |cluster| {
             let result = cluster.send_to_controller(&request).await?.responses.pop();
             match result.map_or(ErrorCode::NONE, |result| ErrorCode(result.error_code)) {
                 ErrorCode::TOPIC_DELETION_DISABLED => Ok(true),
@@ -74,7 +75,7 @@ impl Probe {
     }
 
     pub(super) async fn create(&mut self, brokers: &[Broker]) -> Checked<TopicDescription> {
-        let registered = self.cluster.retry(requests::brokers).await.map_err(Problem::unexpected)?;
+        let registered = self.cluster.with_retries(requests::brokers).await.map_err(Problem::unexpected)?;
         let (cordoned, brokers): (Vec<_>, Vec<_>) =
             brokers.iter().partition(|broker| registered.get(&broker.id).is_some_and(|one| one.is_cordoned));
         let (noun, verb) =
@@ -94,7 +95,7 @@ impl Probe {
         // At least two replicas, to test the connections between the brokers.
         let count = replicas.unwrap_or(brokers.len()).max(2).min(brokers.len());
         let request = create_request(&self.name, &brokers, count);
-        let created = self.cluster.retry(async |cluster| {
+        let created = self.cluster.with_retries(async |cluster| {
             self.is_creation_pending = true;
             let response = cluster.send_to_controller(&request).await?;
             self.is_creation_pending =
@@ -115,7 +116,7 @@ impl Probe {
     }
 
     /// Returns the active controller's `default.replication.factor`; `None` if there are too few brokers for it.
-    async fn default_replicas(&mut self) -> Result<Option<usize>, String> {
+    async fn default_replicas(&mut self) -> Result<Option<usize>, Error> {
         let topic = CreatableTopic::default()
             .with_name(topic_name(self.name.clone()))
             .with_num_partitions(1)
@@ -124,7 +125,7 @@ impl Probe {
             .with_topics(vec![topic])
             .with_validate_only(true)
             .with_timeout_ms(CONTROLLER_TIMEOUT_MS);
-        let validated = self.cluster.retry(async |cluster| {
+        let validated = self.cluster.with_retries(async |cluster| {
             let result = cluster.send_to_controller(&request).await?.topics.pop().unwrap_or_default();
             match ErrorCode(result.error_code) {
                 ErrorCode::INVALID_REPLICATION_FACTOR => Ok(None),
@@ -144,8 +145,9 @@ impl Probe {
         let batch = Bytes::from(batch.map_err(Problem::unexpected)?);
         let mut skews = ClockSkews::new();
         for partition in &topic.partitions {
-            let produced =
-                self.cluster.retry(async |cluster| produce(cluster, topic, partition.index, &batch).await);
+            let produced = self
+                .cluster
+                .with_retries(async |cluster| produce(cluster, topic, partition.index, &batch).await);
             skews.extend([produced.await.map_err(|error| Problem::new(error, REMEDY))?]);
         }
         Ok(Passed::ok(format!("to {} with acks=all", plural(skews.len(), "broker"))).with(skews))
@@ -153,7 +155,8 @@ impl Probe {
 
     pub(super) async fn fetch(&mut self, topic: &TopicDescription) -> Checked {
         for partition in &topic.partitions {
-            let fetched = self.cluster.retry(async |cluster| fetch(cluster, topic, partition.index).await);
+            let fetched =
+                self.cluster.with_retries(async |cluster| fetch(cluster, topic, partition.index).await);
             fetched.await.map_err(Problem::unexpected)?;
         }
         Ok(Passed::ok(format!("{} as written", plural(topic.partitions.len(), "record"))))
@@ -163,12 +166,12 @@ impl Probe {
         const REMEDY: &str = "start the missing brokers; in a new cluster, offsets.topic.replication.factor must not \
             exceed the number of brokers that are not cordoned";
         let Self { cluster, name, member, .. } = self;
-        let found = cluster.retry(async |cluster| coordinator(cluster, name).await);
+        let found = cluster.with_retries(async |cluster| coordinator(cluster, name).await);
         let node = found.await.map_err(|error| Problem::new(error, REMEDY))?.node;
         let member = member.insert(Member::new(name, name));
         member.join(cluster).await.map_err(Problem::unexpected)?;
         let offsets = BTreeMap::from([((name.clone(), 0), 1)]);
-        let committed = cluster.retry(async |cluster| {
+        let committed = cluster.with_retries(async |cluster| {
             let code =
                 commit_offsets(cluster, (name, &member.membership), slice::from_ref(topic), &offsets).await?;
             AttemptError::check(code, "OffsetCommit", None)?;
@@ -194,12 +197,12 @@ impl Probe {
         Ok(Passed::ok(format!("no topic or group {name} remains")))
     }
 
-    async fn delete_group(&mut self) -> Result<(), String> {
+    async fn delete_group(&mut self) -> Result<(), Error> {
         let Some(member) = &self.member else { return Ok(()) };
         member.leave(&mut self.cluster).await?;
         let request =
             DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(self.name.clone()))]);
-        let deleted = self.cluster.retry(async |cluster| {
+        let deleted = self.cluster.with_retries(async |cluster| {
             let response = call_coordinator(cluster, &self.name, &request).await?;
             response.results.iter().try_for_each(|result| match ErrorCode(result.error_code) {
                 ErrorCode::GROUP_ID_NOT_FOUND => Ok(()),
@@ -209,9 +212,9 @@ impl Probe {
         deleted.await
     }
 
-    async fn delete_topic(&mut self) -> Result<(), String> {
+    async fn delete_topic(&mut self) -> Result<(), Error> {
         let request = delete_request(&self.name);
-        let deleted = self.cluster.retry(async |cluster| {
+        let deleted = self.cluster.with_retries(async |cluster| {
             let response = cluster.send_to_controller(&request).await?;
             response.responses.iter().try_for_each(|result| match ErrorCode(result.error_code) {
                 ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Ok(()),

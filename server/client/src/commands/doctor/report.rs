@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use serde_json::json;
 
-use crate::{commands::access::DENIAL_REMEDY, terminal::Printer};
+use crate::{Error, commands::access::DENIAL_REMEDY, terminal::Printer};
 
 pub(super) type Checked<T = ()> = Result<Passed<T>, Problem>;
 
@@ -60,7 +60,7 @@ impl Problem {
 }
 
 /// Prints the result of a check, and returns its value.
-pub(super) fn report<T>(check: &str, checked: Checked<T>, out: &mut Printer) -> Result<T, String> {
+pub(super) fn report<T>(check: &str, checked: Checked<T>, out: &mut Printer) -> Result<T, Error> {
     let check = checked.as_ref().err().and_then(|problem| problem.check).unwrap_or(check);
     let (status, text, remedy) = match &checked {
         Ok(passed) => (passed.status, &passed.summary, None),
@@ -69,5 +69,5 @@ pub(super) fn report<T>(check: &str, checked: Checked<T>, out: &mut Printer) -> 
     out.push("checks", json!({ "check": check, "status": status, "text": text, "remedy": remedy }));
     let lines = remedy.map_or(vec![(status, text)], |remedy| vec![("FAILED", text), ("remedy", remedy)]);
     lines.iter().for_each(|(label, text)| out.line(format!("{label:<8} {check:<11} {text}")));
-    checked.map(|passed| passed.value).map_err(|_| format!("the check '{check}' has failed"))
+    Ok(checked.map(|passed| passed.value).map_err(|_| format!("the check '{check}' has failed"))?)
 }

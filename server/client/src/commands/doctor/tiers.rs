@@ -20,7 +20,7 @@ use crate::{
 
 /// Returns `None` if the cluster does not use a bucket.
 pub(super) async fn check(cluster: &mut ClusterClient, out: &mut Printer) -> Option<Checked> {
-    match cluster.retry(async |cluster| status::node_tiers(cluster, REQUEST_TIMEOUT).await).await {
+    match cluster.with_retries(async |cluster| status::node_tiers(cluster, REQUEST_TIMEOUT).await).await {
         Ok(nodes) if nodes.is_empty() => None,
         Ok(nodes) => {
             let (sum, topics, backup_age_ms) = totals(&nodes);

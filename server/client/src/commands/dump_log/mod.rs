@@ -19,9 +19,10 @@ use super::{
     },
 };
 use crate::{
+    Error,
     offsets::Isolation,
     records::{Outcome, decompress, records_of},
-    terminal::{escape::escaped, plural::plural},
+    terminal::plural::plural,
 };
 
 /// Runs `quorate dump-log` on this thread.
@@ -33,14 +34,10 @@ pub fn dump_log(args: &DumpLogArgs) -> Result<(), String> {
     let runtime = runtime.map_err(|error| error.to_string())?;
     let outcome = runtime.block_on(run(args));
     runtime.shutdown_background();
-    match outcome {
-        // The reader of the standard output has closed it.
-        Err(problem) if problem.is_empty() => Ok(()),
-        outcome => outcome.map_err(escaped),
-    }
+    super::message_of(outcome)
 }
 
-async fn run(args: &DumpLogArgs) -> Result<(), String> {
+async fn run(args: &DumpLogArgs) -> Result<(), Error> {
     let partitions = files::list(&args.paths)?;
     let mut dump = Dump {
         args,
@@ -66,7 +63,9 @@ async fn run(args: &DumpLogArgs) -> Result<(), String> {
     }
     match dump.problems {
         0 => Ok(()),
-        count => Err(format!("found {} in the files, and read all valid batches", plural(count, "problem"))),
+        count => {
+            Err(format!("found {} in the files, and read all valid batches", plural(count, "problem")).into())
+        }
     }
 }
 
@@ -83,7 +82,7 @@ struct Dump<'a> {
 }
 
 impl Dump<'_> {
-    async fn print_partition(&mut self, found: &PartitionFiles) -> Result<(), String> {
+    async fn print_partition(&mut self, found: &PartitionFiles) -> Result<(), Error> {
         let (args, directory) = (self.args, found.directory.display());
         let (topic, partition) = found.partition();
         let layout = args.print.layout(args.json).unwrap_or(Layout::Details);
@@ -134,7 +133,7 @@ impl Dump<'_> {
         partition: i32,
         batch: &Batch<'_>,
         outcome: Outcome,
-    ) -> Result<Result<(), String>, String> {
+    ) -> Result<Result<(), String>, Error> {
         if outcome != Outcome::Committed && self.args.isolation == Isolation::ReadCommitted {
             let skipped = if outcome == Outcome::Aborted { &mut self.aborted } else { &mut self.unfinished };
             *skipped += u64::try_from(batch.header().count).unwrap_or(0);
@@ -161,7 +160,7 @@ impl Dump<'_> {
     }
 
     /// Prints a problem after the records before it.
-    fn report(&mut self, problem: &str) -> Result<(), String> {
+    fn report(&mut self, problem: &str) -> Result<(), Error> {
         print_lines(&mut self.lines)?;
         self.problems += 1;
         errorln!("quorate: {problem}");

@@ -7,15 +7,17 @@ use serde_json::json;
 
 use super::describe::offset_column;
 use crate::{
+    Error,
     commands::{Context, args::DeleteOffsetsArgs, fail_with_last},
     groups::OffsetDeletion,
     offsets::TopicPartition,
     terminal::{confirmation::confirm, json, plural::plural, table::table},
 };
 
-pub(super) async fn run(args: &DeleteOffsetsArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(super) async fn run(args: &DeleteOffsetsArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let (group, topics) = (&args.group, &args.scope.topics);
-    let plan = cx.cluster.retry(async |cluster| OffsetDeletion::plan(cluster, group, topics).await).await?;
+    let plan =
+        cx.cluster.with_retries(async |cluster| OffsetDeletion::plan(cluster, group, topics).await).await?;
     let (title, absent) = offset_column(plan.is_share());
     let rows = plan.offsets.iter().map(|((topic, index), offset)| {
         [topic.clone(), index.to_string(), if *offset < 0 { absent.to_owned() } else { offset.to_string() }]
@@ -42,7 +44,7 @@ pub(super) async fn run(args: &DeleteOffsetsArgs, cx: &mut Context<'_>) -> Resul
         );
         confirm()?;
     }
-    let results = plan.execute(cx.cluster).await?;
+    let results = plan.try_execute(cx.cluster).await?;
     cx.out.set(fields(&results));
     let mut problems = Vec::from_iter(results.values().filter_map(|result| result.clone().err()));
     cx.out.line(format!("deleted {}", offsets(results.len() - problems.len())));

@@ -16,16 +16,14 @@ use super::{
     fail_with_last,
 };
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     groups::{self, GroupList},
     terminal::{Output, Printer, json, plural::plural, table::tabulate},
 };
 
 /// Runs the command.
-///
-/// # Errors
-/// The message for the user.
-pub(crate) async fn run(command: &GroupCommand, cx: &mut Context<'_>) -> Result<(), String> {
+pub(crate) async fn run(command: &GroupCommand, cx: &mut Context<'_>) -> Result<(), Error> {
     match command {
         GroupCommand::List(args) => list(args, cx).await,
         GroupCommand::Describe(args) => describe(args, cx).await,
@@ -35,7 +33,7 @@ pub(crate) async fn run(command: &GroupCommand, cx: &mut Context<'_>) -> Result<
     }
 }
 
-async fn list(args: &GroupListArgs, cx: &mut Context<'_>) -> Result<(), String> {
+async fn list(args: &GroupListArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let groups = list_groups(cx).await?;
     let rows = groups.iter().map(|(name, group)| {
         row! { "group": name, "state": json::non_empty(&group.group_state), "type": json::non_empty(&group.group_type) }
@@ -48,8 +46,8 @@ async fn list(args: &GroupListArgs, cx: &mut Context<'_>) -> Result<(), String> 
 }
 
 /// Lists the groups, with a warning if some may be missing.
-async fn list_groups(cx: &mut Context<'_>) -> Result<BTreeMap<String, ListedGroup>, String> {
-    let GroupList { groups, is_complete } = cx.cluster.retry(groups::list).await?;
+async fn list_groups(cx: &mut Context<'_>) -> Result<BTreeMap<String, ListedGroup>, Error> {
+    let GroupList { groups, is_complete } = cx.cluster.with_retries(groups::list).await?;
     cx.out.set(json!({ "complete": is_complete }));
     if !is_complete {
         errorln!(
@@ -60,7 +58,7 @@ async fn list_groups(cx: &mut Context<'_>) -> Result<BTreeMap<String, ListedGrou
 }
 
 /// Describes each group. The error of one does not hide the others.
-async fn describe(args: &GroupDescribeArgs, cx: &mut Context<'_>) -> Result<(), String> {
+async fn describe(args: &GroupDescribeArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     cx.out.set(json!({ "groups": [], "complete": true, "failures": [] }));
     let names = if args.groups.is_empty() {
         list_groups(cx).await?.into_keys().collect()
@@ -70,7 +68,7 @@ async fn describe(args: &GroupDescribeArgs, cx: &mut Context<'_>) -> Result<(), 
     let (is_listed, mut problems) = (args.groups.is_empty(), Vec::new());
     for name in names {
         let mut has_timed_out = false;
-        let printed = cx.cluster.retry(async |cluster| {
+        let printed = cx.cluster.with_retries(async |cluster| {
             let printed = print_description(cluster, &name, is_listed, cx.out).await;
             has_timed_out = matches!(printed, Err(AttemptError::Retriable(_)));
             printed
@@ -109,11 +107,11 @@ async fn print_description(
 }
 
 /// Deletes each group. An error does not keep the other groups from being deleted.
-async fn delete(args: &GroupDeleteArgs, cx: &mut Context<'_>) -> Result<(), String> {
+async fn delete(args: &GroupDeleteArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     cx.out.set(json!({ "deleted_groups": [], "failures": [] }));
     let mut problems = Vec::new();
     for name in &args.groups {
-        match groups::delete(cx.cluster, name).await {
+        match groups::try_delete(cx.cluster, name).await {
             Ok(()) => {
                 cx.out.push("deleted_groups", json!(name));
                 cx.out.line(format!("deleted group '{name}'"));
@@ -125,9 +123,9 @@ async fn delete(args: &GroupDeleteArgs, cx: &mut Context<'_>) -> Result<(), Stri
 }
 
 /// Prints the problems of all groups but the last, which is the command's error.
-fn report(problems: Vec<(String, String)>, out: &mut Printer) -> Result<(), String> {
+fn report(problems: Vec<(String, Error)>, out: &mut Printer) -> Result<(), Error> {
     for (group, problem) in &problems {
-        out.push("failures", json!({ "group": group, "error": problem }));
+        out.push("failures", json!({ "group": group, "error": problem.message }));
     }
     fail_with_last(problems.into_iter().map(|(_, problem)| problem).collect())
 }

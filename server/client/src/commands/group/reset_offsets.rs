@@ -4,18 +4,16 @@ use serde_json::json;
 
 use super::describe::offset_column;
 use crate::{
+    Error,
     commands::{Context, args::ResetOffsetsArgs},
     groups::reset::Plan,
     terminal::{Output, json, plural::plural, table::cell_or},
 };
 
 /// Prints the old and new offsets, and commits the new ones with `--execute`.
-///
-/// # Errors
-/// The message for the user.
-pub(super) async fn run(args: &ResetOffsetsArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(super) async fn run(args: &ResetOffsetsArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let (group, target) = (&args.group, args.target.target());
-    let plan = cx.cluster.retry(async |cluster| {
+    let plan = cx.cluster.with_retries(async |cluster| {
         if args.share {
             Plan::for_share_group(cluster, group, &args.scope.topics, target).await
         } else {
@@ -36,7 +34,7 @@ pub(super) async fn run(args: &ResetOffsetsArgs, cx: &mut Context<'_>) -> Result
         outputln!("dry run: no offset was changed; commit the new offsets with --execute");
         return Ok(());
     }
-    plan.commit(cx.cluster).await?;
+    plan.try_commit(cx.cluster).await?;
     cx.out.line(format!("committed {} of group '{group}'", plural(plan.resets.len(), "offset")));
     Ok(())
 }

@@ -14,6 +14,7 @@ use super::{
     args::{MigrateArgs, MirrorArgs, MirrorCommand, PromotionArgs, SelectionArgs, SpecArgs, Start},
 };
 use crate::{
+    Error,
     cluster::ClusterClient,
     config::ClientConfig,
     mirror::{Session, check, create, create::Changes, delete, failover, migrate, promote, resync, verify},
@@ -23,7 +24,7 @@ use crate::{
 /// The least time for which a failover or a resync waits for leaders. A longer `--timeout` replaces it.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) async fn run(command: &MirrorCommand, cx: &mut Context<'_>) -> Result<(), String> {
+pub(super) async fn run(command: &MirrorCommand, cx: &mut Context<'_>) -> Result<(), Error> {
     use MirrorCommand as C;
     let (mirror, yes) = match command {
         C::Status(args) => return Box::pin(status::run(args, cx)).await,
@@ -38,22 +39,22 @@ pub(super) async fn run(command: &MirrorCommand, cx: &mut Context<'_>) -> Result
     let session = &mut session(mirror, Some(command), cx.cluster, &mut terminal)?;
     match command {
         C::Status(_) => Ok(()),
-        C::Check { selection, .. } => Box::pin(check::run(session, &selected(selection, now_ms))).await,
+        C::Check { selection, .. } => Box::pin(check::try_run(session, &selected(selection, now_ms))).await,
         C::Create { spec, .. } => {
-            Box::pin(create::run(session, &changes(spec, now_ms))).await?;
+            Box::pin(create::try_run(session, &changes(spec, now_ms))).await?;
             outputln!("{} shows the progress", session.command("status", ""));
             Ok(())
         }
-        C::Verify { topics, .. } => Box::pin(verify::run(session, topics)).await,
-        C::Promote { args, abort: true, .. } => Box::pin(promote::abort(session, &args.topics)).await,
+        C::Verify { topics, .. } => Box::pin(verify::try_run(session, topics)).await,
+        C::Promote { args, abort: true, .. } => Box::pin(promote::try_abort(session, &args.topics)).await,
         C::Promote { args, promotion, .. } => {
-            Box::pin(promote::run(session, &options(promotion, &args.topics))).await
+            Box::pin(promote::try_run(session, &options(promotion, &args.topics))).await
         }
-        C::Failover(args) => Box::pin(failover::run(session, &args.topics, limit)).await,
-        C::Resync(args) => Box::pin(resync::run(session, &args.topics, limit)).await,
+        C::Failover(args) => Box::pin(failover::try_run(session, &args.topics, limit)).await,
+        C::Resync(args) => Box::pin(resync::try_run(session, &args.topics, limit)).await,
         C::Return(args) => Box::pin(way_back::run(args, session)).await,
         C::Delete { args, delete_topics } => {
-            Box::pin(delete::run(session, &args.topics, *delete_topics)).await
+            Box::pin(delete::try_run(session, &args.topics, *delete_topics)).await
         }
     }?;
     let fields = results::end(session).await;
@@ -61,12 +62,12 @@ pub(super) async fn run(command: &MirrorCommand, cx: &mut Context<'_>) -> Result
     Ok(())
 }
 
-pub(super) async fn migrate(args: &MigrateArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(super) async fn migrate(args: &MigrateArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let changes = changes(&args.spec, cx.cluster.runtime.clock.wall_ms());
     let mut terminal = Terminal::new(cx.cluster.runtime.clock.clone(), args.yes, cx.out);
     let session = &mut session(&args.mirror, None, cx.cluster, &mut terminal)?;
     let options = promote::Options { verifies_all: args.verify, ..options(&args.promotion, &[]) };
-    migrate::run(session, &changes, &options).await?;
+    migrate::try_run(session, &changes, &options).await?;
     let fields = results::end(session).await;
     terminal.out.set(fields);
     Ok(())

@@ -40,7 +40,7 @@ pub(super) fn begin(source: &str, command: Option<&MirrorCommand>, out: &mut Pri
 /// Returns the state of the mirror after a procedure. The procedure has succeeded also if that cannot be read.
 pub(super) async fn end(session: &mut Session<'_>) -> Value {
     if json::is_on() {
-        match Box::pin(session.find()).await {
+        match Box::pin(session.try_find()).await {
             Ok(status) => return json!({ "mirror": status.as_ref().map(super::json::mirror) }),
             Err(problem) => session.operator.warn(&format!("cannot describe the mirror: {problem}")),
         }

@@ -6,6 +6,7 @@ use quorate_metadata::mirror::MirrorState;
 
 use super::{json, operator::Terminal};
 use crate::{
+    Error,
     commands::{Context, args::MirrorStatusArgs},
     mirror::{
         Session, catch_up,
@@ -21,7 +22,7 @@ use crate::{
 /// An idle source responds twice a second.
 const SOURCE_AGE_MS_MAX: u64 = 2000;
 
-pub(super) async fn run(args: &MirrorStatusArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(super) async fn run(args: &MirrorStatusArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let mut terminal = Terminal::new(cx.cluster.runtime.clock.clone(), false, cx.out);
     terminal.uses_stderr = args.cluster.json;
     let mut session = Session::new(cx.cluster, "", &mut terminal);
@@ -29,21 +30,25 @@ pub(super) async fn run(args: &MirrorStatusArgs, cx: &mut Context<'_>) -> Result
     let mut overview = Overview::default();
     if let Some(name) = &args.source {
         name.clone_into(&mut session.name);
-        overview.mirrors.push(session.status().await?);
+        overview.mirrors.push(session.try_status().await?);
     } else {
-        overview = session.cluster.retry(async |cluster| status::overview(cluster, None).await).await?;
+        overview =
+            session.cluster.with_retries(async |cluster| status::overview(cluster, None).await).await?;
     }
     let mut outcome = Ok(());
     for mirror in overview.mirrors.iter_mut().filter(|_| args.wait) {
         mirror.spec.name.clone_into(&mut session.name);
-        let waited = catch_up::wait(&mut session, &[], args.wait_timeout).await;
+        let waited = catch_up::try_wait(&mut session, &[], args.wait_timeout).await;
         // A partition that is copied under a halt gets no offsets of groups.
-        outcome = outcome.and(waited.and_then(|status| session.check_halts(&status.topics)));
-        *mirror =
-            if outcome.is_ok() { catch_up::offsets(&mut session).await? } else { session.status().await? };
+        outcome = outcome.and(waited.and_then(|status| Ok(session.check_halts(&status.topics)?)));
+        *mirror = if outcome.is_ok() {
+            catch_up::try_offsets(&mut session).await?
+        } else {
+            session.try_status().await?
+        };
         // A consumer that is started now would begin at its `auto.offset.reset`.
         if let Some(problem) = mirror.groups.error.as_ref().filter(|_| mirror.copies().next().is_some()) {
-            outcome = outcome.and(Err(format!("the offsets of groups are not imported: {problem}")));
+            outcome = outcome.and(Err(format!("the offsets of groups are not imported: {problem}").into()));
         }
     }
     drop(session);
@@ -54,7 +59,7 @@ pub(super) async fn run(args: &MirrorStatusArgs, cx: &mut Context<'_>) -> Result
         print(&overview, args);
     }
     if args.wait && overview.mirrors.is_empty() {
-        return Err("there is no mirror to wait for".to_owned());
+        return Err("there is no mirror to wait for".into());
     }
     outcome
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::{
+    Error,
     commands::args::MirrorArgs,
     mirror::{
         Session,
@@ -35,12 +36,12 @@ pub struct ReturnArgs {
     pub(crate) yes: bool,
 }
 
-pub(super) async fn run(args: &ReturnArgs, session: &mut Session<'_>) -> Result<(), String> {
+pub(super) async fn run(args: &ReturnArgs, session: &mut Session<'_>) -> Result<(), Error> {
     if args.abort {
-        return Box::pin(way_back::abort(session, &args.topics)).await;
+        return Box::pin(way_back::try_abort(session, &args.topics)).await;
     }
     let wait_timeout = args.wait_timeout;
-    Box::pin(way_back::run(
+    Box::pin(way_back::try_run(
         session,
         &Options { topics: args.topics.clone(), follow: args.follow, wait_timeout },
     ))

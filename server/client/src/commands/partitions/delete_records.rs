@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use crate::{
+    Error,
     commands::{Context, args::DeleteRecordsArgs},
     offsets::parse_time,
     terminal::{Printer, confirmation::confirm, plural::plural, table::table},
     topics::{Before, RecordDeletion},
 };
 
-pub(crate) async fn run(args: &DeleteRecordsArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(crate) async fn run(args: &DeleteRecordsArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let topic = &args.topic;
     let before = match (args.before_offset, &args.before_time) {
         (Some(offset), _) => Before::Offset(offset),
@@ -20,7 +21,7 @@ pub(crate) async fn run(args: &DeleteRecordsArgs, cx: &mut Context<'_>) -> Resul
     };
     let plan = cx
         .cluster
-        .retry(async |cluster| RecordDeletion::plan(cluster, topic, &args.partitions, before).await);
+        .with_retries(async |cluster| RecordDeletion::plan(cluster, topic, &args.partitions, before).await);
     let plan = plan.await?;
     let rows = plan.partitions.iter().map(|(index, range)| {
         [i64::from(*index), range.start, range.before, range.end, range.count()]
@@ -39,7 +40,7 @@ pub(crate) async fn run(args: &DeleteRecordsArgs, cx: &mut Context<'_>) -> Resul
         confirm()?;
     }
     // Also without records: the replicas may not have confirmed an interrupted deletion.
-    let results = plan.execute(cx.cluster).await?;
+    let results = plan.try_execute(cx.cluster).await?;
     let deleted = print_json(args, &plan, &results, cx.out);
     for (index, result) in &results {
         match result {
@@ -51,7 +52,8 @@ pub(crate) async fn run(args: &DeleteRecordsArgs, cx: &mut Context<'_>) -> Resul
     match results.values().filter(|result| result.is_err()).count() {
         0 => Ok(()),
         failed => {
-            Err(format!("the deletion has failed in {} of {}", failed, plural(results.len(), "partition")))
+            Err(format!("the deletion has failed in {} of {}", failed, plural(results.len(), "partition"))
+                .into())
         }
     }
 }

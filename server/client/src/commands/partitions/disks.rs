@@ -15,6 +15,7 @@ use quorate_protocol::{
 use serde_json::json;
 
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     commands::{
         Context,
@@ -33,16 +34,16 @@ use crate::{
 type Directory = (i32, DescribeLogDirsResult);
 
 /// Lists directories or replicas. The error of one broker does not hide the others.
-pub(crate) async fn describe(args: &DisksArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(crate) async fn describe(args: &DisksArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     // A mistyped name is an error.
-    cx.cluster.retry(async |cluster| cluster.topics(Some(&args.topics), false).await).await?;
-    let running = cx.cluster.retry(ClusterClient::brokers).await?;
+    cx.cluster.with_retries(async |cluster| cluster.topics(Some(&args.topics), false).await).await?;
+    let running = cx.cluster.with_retries(ClusterClient::brokers).await?;
     let mut nodes = if args.nodes.is_empty() { running } else { args.nodes.clone() };
     nodes.sort_unstable();
     nodes.dedup();
     let (mut directories, mut problems) = (Vec::new(), Vec::new());
     for node in nodes {
-        match cx.cluster.retry(async |cluster| directories_of(cluster, node, None).await).await {
+        match cx.cluster.with_retries(async |cluster| directories_of(cluster, node, None).await).await {
             Ok(own) => directories.extend(own.into_iter().map(|directory| (node, directory))),
             Err(problem) => problems.push(problem),
         }
@@ -119,10 +120,10 @@ fn replica_table(directories: &[Directory], topics: &[String]) -> Output {
     Output::table("replicas", ["TOPIC", "PARTITION", "BROKER", "DIRECTORY", "SIZE", "NOTE"], rows)
 }
 
-pub(crate) async fn move_replica(args: &MoveReplicaArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(crate) async fn move_replica(args: &MoveReplicaArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let MoveReplicaArgs { node, topic, partition, .. } = args;
     let subject = format!("{topic}-{partition} on broker {node}");
-    let path = cx.cluster.retry(async |cluster| start_move(args, cluster).await).await?;
+    let path = cx.cluster.with_retries(async |cluster| start_move(args, cluster).await).await?;
     cx.out.set(
         json!({ "topic": topic, "partition": partition, "broker": node, "log_dir": path, "complete": false }),
     );
@@ -133,7 +134,8 @@ pub(crate) async fn move_replica(args: &MoveReplicaArgs, cx: &mut Context<'_>) -
         return Ok(());
     }
     let (mut printed, mut polls) = (None, 0);
-    while let Some(bytes) = cx.cluster.retry(async |cluster| copied_bytes(args, &path, cluster).await).await?
+    while let Some(bytes) =
+        cx.cluster.with_retries(async |cluster| copied_bytes(args, &path, cluster).await).await?
     {
         if printed.replace(size(bytes)) != Some(size(bytes)) {
             outputln!("{subject}: copied {}", size(bytes));

@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::unhealthy::note_hidden_topics;
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, PartitionDescription},
     commands::{Context, args::ElectLeadersArgs},
     offsets::TopicPartition,
@@ -25,9 +26,9 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Partitions = BTreeMap<TopicPartition, PartitionDescription>;
 
-pub(crate) async fn run(args: &ElectLeadersArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(crate) async fn run(args: &ElectLeadersArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let election = if args.unclean { Election::Unclean } else { Election::Preferred };
-    let mut before = cx.cluster.retry(async |cluster| selected(args, cluster).await).await?;
+    let mut before = cx.cluster.with_retries(async |cluster| selected(args, cluster).await).await?;
     if args.topic.is_none() {
         note_hidden_topics(cx.cluster).await;
     }
@@ -58,7 +59,7 @@ pub(crate) async fn run(args: &ElectLeadersArgs, cx: &mut Context<'_>) -> Result
     };
     cx.cluster.timeout = METADATA_TIMEOUT;
     let mut after = Partitions::new();
-    let settled = cx.cluster.retry(async |cluster| {
+    let settled = cx.cluster.with_retries(async |cluster| {
         after = selected(args, cluster).await?;
         if after.iter().any(is_pending) { Err(AttemptError::Retriable(String::new())) } else { Ok(()) }
     });
@@ -70,7 +71,8 @@ pub(crate) async fn run(args: &ElectLeadersArgs, cx: &mut Context<'_>) -> Result
         0 => Ok(()),
         count => Err(format!(
             "the election has failed in {count} of {partitions}: start their brokers, and repeat it"
-        )),
+        )
+        .into()),
     }
 }
 

@@ -7,6 +7,7 @@ use quorate_protocol::{bodies::DescribeClusterRequest, tags::TAG_HIDDEN_TOPICS};
 use serde_json::json;
 
 use crate::{
+    Error,
     cluster::{ClusterClient, PartitionDescription, TopicDescription},
     commands::args::PartitionFilter,
     reassign::{Assignments, requests::configs_of},
@@ -19,11 +20,11 @@ pub(crate) async fn describe(
     topics: &[TopicDescription],
     adding: &Assignments,
     cluster: &mut ClusterClient,
-) -> Result<Output, String> {
+) -> Result<Output, Error> {
     let mut min_isrs = BTreeMap::new();
     if filter.under_min_isr {
         min_isrs = cluster
-            .retry(async |cluster| configs_of(cluster, topics, &[MIN_INSYNC_REPLICAS.name]).await)
+            .with_retries(async |cluster| configs_of(cluster, topics, &[MIN_INSYNC_REPLICAS.name]).await)
             .await?;
     }
     let mut rows = Vec::new();

@@ -9,7 +9,10 @@ use super::{
     input_lines::Lines,
     parser::{LineParser, ParsedLine},
 };
-use crate::records::producer::{EncodedRecords, WriteReport};
+use crate::{
+    Error,
+    records::producer::{EncodedRecords, WriteReport},
+};
 
 /// Keeps the first batches small, so that round robin spreads a short input over the partitions.
 const INITIAL_RECORDS_MAX: usize = 512;
@@ -71,10 +74,7 @@ pub(super) struct Batcher {
 impl Batcher {
     /// Waits for a line, and adds those that have been read already. Returns them with their estimated size before
     /// compression, or `None` at the end of the input. The error of a line follows the batch with the lines before it.
-    pub(super) async fn next(
-        &mut self,
-        limit: BatchLimit,
-    ) -> Result<Option<(EncodedRecords, usize)>, String> {
+    pub(super) async fn next(&mut self, limit: BatchLimit) -> Result<Option<(EncodedRecords, usize)>, Error> {
         let Some(first) = self.lines.next().await.transpose()? else { return Ok(None) };
         let overhead = overhead_bytes(&self.template);
         let (mut bytes, mut values) = (overhead + first.len(), vec![first]);
@@ -110,7 +110,7 @@ impl ParsingBatcher {
     pub(super) async fn next(
         &mut self,
         limit: BatchLimit,
-    ) -> Result<Option<(Vec<ParsedLine>, usize)>, String> {
+    ) -> Result<Option<(Vec<ParsedLine>, usize)>, Error> {
         self.problem.take().map_or(Ok(()), Err)?;
         let Some(first) = self.lines.next().await.transpose()? else { return Ok(None) };
         let (mut next, now_ms) = (Some(first), self.clock.wall_ms());

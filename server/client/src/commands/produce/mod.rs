@@ -19,6 +19,7 @@ use self::{
 };
 use super::args::{Input, ProduceArgs};
 use crate::{
+    Error,
     cluster::ClusterClient,
     records::{
         Header, Producer, Written, parse_header,
@@ -35,16 +36,16 @@ pub(crate) async fn run(
     args: &ProduceArgs,
     mut cluster: ClusterClient,
     out: &mut Printer,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let is_jsonl = args.input == Input::Jsonl;
     let has_separator = args.key_separator.is_some() || args.headers_separator.is_some();
     if is_jsonl && has_separator {
         return Err(
-            "--key-separator and --headers-separator are for plain lines, not for --input jsonl".to_owned()
+            "--key-separator and --headers-separator are for plain lines, not for --input jsonl".into()
         );
     }
     if !is_jsonl && (args.repartition || args.new_timestamps) {
-        return Err("--repartition and --new-timestamps need --input jsonl".to_owned());
+        return Err("--repartition and --new-timestamps need --input jsonl".into());
     }
     let encodes = is_jsonl || args.formats.is_given();
     let schemas = encodes.then(|| args.formats.schemas_of(&args.cluster)).transpose()?;
@@ -76,10 +77,10 @@ pub(crate) async fn run(
         Ok(()) if written == 0 => out.line("no records written: standard input is empty"),
         Ok(()) => {}
         Err(problem) if written == 0 && is_routed => {
-            return Err(format!("{problem}; no record is acknowledged"));
+            return Err(format!("{problem}; no record is acknowledged").into());
         }
         Err(problem) if written == 0 => return Err(problem),
-        Err(problem) => return Err(format!("{problem}; {}", progress.describe())),
+        Err(problem) => return Err(format!("{problem}; {}", progress.describe()).into()),
     }
     Ok(())
 }
@@ -91,13 +92,13 @@ async fn write_input(
     headers: &[Header],
     schemas: &Schemas,
     router: Option<&mut Router>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let key = encode_argument(args, schemas, Part::Key, args.key.as_deref()).await?;
     let template = NewRecord { key, headers: headers.to_vec(), ..NewRecord::default() };
     let clock = producer.cluster.runtime.clock.clone();
     if args.value.is_some() || args.tombstone {
         let value = encode_argument(args, schemas, Part::Value, args.value.as_deref()).await?;
-        return producer.write(vec![NewRecord { timestamp: clock.wall_ms(), value, ..template }]).await;
+        return producer.try_write(vec![NewRecord { timestamp: clock.wall_ms(), value, ..template }]).await;
     }
     let start = |limit| Lines::start(limit).map_err(|error| format!("cannot read standard input: {error}"));
     let limit = line_limit(producer).await?;
@@ -126,9 +127,9 @@ async fn write_input(
 
 /// Prepares each batch during the write of the one before. Only one is in flight, so that no line follows a rejected one.
 async fn write_batches<T>(
-    mut read: impl AsyncFnMut(BatchLimit) -> Result<Option<(T, usize)>, String>,
-    mut write: impl AsyncFnMut(T) -> Result<(Duration, WriteReport), String>,
-) -> Result<(), String> {
+    mut read: impl AsyncFnMut(BatchLimit) -> Result<Option<(T, usize)>, Error>,
+    mut write: impl AsyncFnMut(T) -> Result<(Duration, WriteReport), Error>,
+) -> Result<(), Error> {
     let mut limit = BatchLimit::default();
     let mut next = read(limit).await;
     while let Some((records, bytes)) = next? {
@@ -142,7 +143,7 @@ async fn write_batches<T>(
 }
 
 /// The size of the longest line that a request can contain.
-async fn line_limit(producer: &mut Producer<'_>) -> Result<SizeLimit, String> {
+async fn line_limit(producer: &mut Producer<'_>) -> Result<SizeLimit, Error> {
     let bytes = producer.any_request_limit().await?;
     Ok(match producer.compression.codec {
         Codec::None => SizeLimit { bytes, key: REQUEST_LIMIT },

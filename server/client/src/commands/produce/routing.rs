@@ -9,6 +9,7 @@ use quorate_protocol::builder::NewRecord;
 
 use super::{batching::record_bytes, parser::ParsedLine};
 use crate::{
+    Error,
     cluster::TopicDescription,
     records::{
         Producer,
@@ -88,7 +89,7 @@ impl Router {
         &mut self,
         producer: &mut Producer<'_>,
         mut lines: Vec<ParsedLine>,
-    ) -> Result<(Duration, WriteReport), String> {
+    ) -> Result<(Duration, WriteReport), Error> {
         let mut report = WriteReport { was_split: false, partitions: 1 };
         let Some(mut end) = lines.last().map(|line| line.number) else { return Ok((Duration::ZERO, report)) };
         let topic = producer.describe().await?;
@@ -118,13 +119,18 @@ impl Router {
                 Err(problem) => {
                     let failed = self.progress.stop(&batches, before, &counts(producer));
                     let is_rejected = producer.was_too_large || producer.was_invalid;
-                    return Err(if is_rejected { format!("line {failed}: {problem}") } else { problem });
+                    return Err(if is_rejected {
+                        format!("line {failed}: {problem}").into()
+                    } else {
+                        problem
+                    });
                 }
             }
             slowest = slowest.max(clock.now().since(begun));
         }
         self.progress.line = end;
-        outcome.map(|()| (slowest, report))
+        outcome?;
+        Ok((slowest, report))
     }
 
     /// Returns the batches in the order of their first lines.

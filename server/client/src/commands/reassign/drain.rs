@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::{Goal, Layout, execute, plan, report};
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     commands::{
         Context,
@@ -19,7 +20,7 @@ use crate::{
 const PLANS_MAX: usize = 10;
 
 /// Drains all brokers except those of `--keep`.
-pub(crate) async fn others(args: &DrainArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(crate) async fn others(args: &DrainArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let may_change = !args.check && !args.reassign.dry_run;
     let layout = Layout::read(cx.cluster).await?;
     let known = layout.brokers.keys().copied().chain(layout.replicas().map(|(_, node)| node));
@@ -30,7 +31,7 @@ pub(crate) async fn others(args: &DrainArgs, cx: &mut Context<'_>) -> Result<(),
     {
         // Such a broker was removed, except for the unregistration that ends its cordon.
         if may_change && !broker.is_running && layout.describe_replicas(&[node]).is_none() {
-            cx.cluster.retry(async |cluster| cordon::remove(cluster, node).await).await?;
+            cx.cluster.with_retries(async |cluster| cordon::remove(cluster, node).await).await?;
             outputln!("broker {node} is kept: deleted the cordon of its removal");
         } else {
             outputln!("broker {node} is kept, but {}", report::cordoned(node));
@@ -42,7 +43,8 @@ pub(crate) async fn others(args: &DrainArgs, cx: &mut Context<'_>) -> Result<(),
     }
     match layout.describe_replicas(&nodes) {
         Some(replicas) if args.check => {
-            Err(format!("{replicas}: move them with 'quorate broker drain --keep {}'", list(&args.keep)))
+            Err(format!("{replicas}: move them with 'quorate broker drain --keep {}'", list(&args.keep))
+                .into())
         }
         Some(_) => drain(&nodes, layout, &args.reassign, cx).await,
         // The moves of an interrupted drain have completed.
@@ -57,13 +59,13 @@ pub(crate) async fn others(args: &DrainArgs, cx: &mut Context<'_>) -> Result<(),
             if may_change {
                 cordon_all(cx, &nodes, &layout.brokers).await?;
             }
-            report::print_drained(&cx.cluster.retry(requests::brokers).await?, &nodes, false);
+            report::print_drained(&cx.cluster.with_retries(requests::brokers).await?, &nodes, false);
             Ok(())
         }
     }
 }
 
-pub(crate) async fn named(nodes: &[i32], args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(crate) async fn named(nodes: &[i32], args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let layout = Layout::read(cx.cluster).await?;
     check_known(cx.cluster, nodes, &layout).await?;
     begin_json(nodes, &layout, args.dry_run, cx.out);
@@ -82,7 +84,7 @@ async fn drain(
     mut layout: Layout,
     args: &ReassignArgs,
     cx: &mut Context<'_>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     for round in 0..PLANS_MAX {
         let plan = plan(Goal::Drain(nodes), layout, cx).await?;
         if args.dry_run {
@@ -104,14 +106,14 @@ async fn drain(
         };
         outputln!("{replicas}, placed there in the meantime");
     }
-    Err("new replicas keep being placed on a drained broker: stop the creation of topics, and repeat the command".to_owned())
+    Err("new replicas keep being placed on a drained broker: stop the creation of topics, and repeat the command".into())
 }
 
 /// Cordons the registered brokers among `nodes`. A cluster that refuses can be drained nevertheless.
-async fn cordon_all(cx: &mut Context<'_>, nodes: &[i32], brokers: &Brokers) -> Result<(), String> {
+async fn cordon_all(cx: &mut Context<'_>, nodes: &[i32], brokers: &Brokers) -> Result<(), Error> {
     let mut cordoned = Vec::new();
     for &node in nodes.iter().filter(|node| brokers.get(node).is_some_and(|broker| !broker.is_cordoned)) {
-        let refusal = cx.cluster.retry(async |cluster| match cordon::set(cluster, node).await {
+        let refusal = cx.cluster.with_retries(async |cluster| match cordon::set(cluster, node).await {
             Err(AttemptError::Fatal(refusal) | AttemptError::Denied(refusal)) => Ok(Some(refusal)),
             sent => sent.map(|()| None),
         });
@@ -128,13 +130,13 @@ async fn cordon_all(cx: &mut Context<'_>, nodes: &[i32], brokers: &Brokers) -> R
 }
 
 /// Rejects a mistyped node id. A broker that was unregistered during an interrupted drain may have left replicas or a throttle.
-async fn check_known(cluster: &mut ClusterClient, nodes: &[i32], layout: &Layout) -> Result<(), String> {
+async fn check_known(cluster: &mut ClusterClient, nodes: &[i32], layout: &Layout) -> Result<(), Error> {
     let is_known =
         |node: &i32| layout.brokers.contains_key(node) || layout.replicas().any(|(_, other)| other == *node);
     let Some(node) = nodes.iter().find(|node| !is_known(node)) else { return Ok(()) };
     let unknown = format!("broker {node} is not registered and has no replicas");
-    if cluster.retry(throttle::throttled_topics).await?.is_empty() {
-        return Err(format!("{unknown}: check its node.id"));
+    if cluster.with_retries(throttle::throttled_topics).await?.is_empty() {
+        return Err(format!("{unknown}: check its node.id").into());
     }
     outputln!("{unknown}");
     Ok(())

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::{
+    Error,
     cluster::ClusterClient,
     offsets::TopicPartition,
     reassign::{
@@ -22,10 +23,10 @@ pub(crate) struct Layout {
 
 impl Layout {
     /// Fails if the client may not describe all topics.
-    pub(crate) async fn read(cluster: &mut ClusterClient) -> Result<Self, String> {
-        let (original, targets) = cluster.retry(requests::assignments).await?;
-        cluster.retry(requests::require_all_topics).await?;
-        Ok(Self { brokers: cluster.retry(requests::brokers).await?, original, targets })
+    pub(crate) async fn read(cluster: &mut ClusterClient) -> Result<Self, Error> {
+        let (original, targets) = cluster.with_retries(requests::assignments).await?;
+        cluster.with_retries(requests::require_all_topics).await?;
+        Ok(Self { brokers: cluster.with_retries(requests::brokers).await?, original, targets })
     }
 
     /// Iterates over all replicas, also those that are being added or removed. Most appear twice.

@@ -17,6 +17,7 @@ use serde_json::json;
 pub(super) use self::{layout::Layout, progress::POLL_INTERVALS, report::print_cordoned};
 use super::{Context, args::ReassignArgs};
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     disks::{FREE_SPACE, full_directories},
     reassign::{
@@ -40,7 +41,7 @@ struct Plan {
     lacks_space: bool,
 }
 
-pub(super) async fn rebalance(args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(super) async fn rebalance(args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let layout = Layout::read(cx.cluster).await?;
     report::begin_json(args.dry_run, cx.out);
     let plan = plan(Goal::Rebalance, layout, cx).await?;
@@ -58,11 +59,11 @@ pub(super) async fn rebalance(args: &ReassignArgs, cx: &mut Context<'_>) -> Resu
 }
 
 /// Makes a plan, and prints it.
-async fn plan(goal: Goal<'_>, layout: Layout, cx: &mut Context<'_>) -> Result<Plan, String> {
+async fn plan(goal: Goal<'_>, layout: Layout, cx: &mut Context<'_>) -> Result<Plan, Error> {
     let Layout { mut brokers, original, targets } = layout;
     mark_full_brokers(cx.cluster, &mut brokers).await;
     let has_full = brokers.values().any(|broker| broker.is_disk_full);
-    let min_isrs = if has_full { cx.cluster.retry(requests::min_isrs).await? } else { MinIsrs::new() };
+    let min_isrs = if has_full { cx.cluster.with_retries(requests::min_isrs).await? } else { MinIsrs::new() };
     let redirected = planner::replace_full_targets(&brokers, &min_isrs, &original, &targets);
     let planned = match goal {
         Goal::Drain(nodes) => planner::drain(&brokers, &min_isrs, &redirected, nodes)?,
@@ -89,12 +90,12 @@ async fn execute(
     plan: &Plan,
     args: &ReassignArgs,
     cluster: &mut ClusterClient,
-) -> Result<BTreeMap<i32, String>, String> {
+) -> Result<BTreeMap<i32, String>, Error> {
     let Plan { brokers, planned, moves, .. } = plan;
     let executed = async {
         if let Some(rate) = args.throttle {
             throttle::set(cluster, brokers, moves, rate).await?;
-        } else if let Some(topic) = cluster.retry(throttle::throttled_topics).await?.first() {
+        } else if let Some(topic) = cluster.with_retries(throttle::throttled_topics).await?.first() {
             outputln!(
                 "topic '{topic}' has an earlier throttle, which stays: --throttle replaces it, and removes it at the end"
             );
@@ -105,7 +106,7 @@ async fn execute(
             throttle::remove(cluster, brokers).await?;
         }
         // The moves of an interrupted rebalance may have completed, and be in no plan.
-        let mut displaced = cluster.retry(requests::displaced_leaders).await?;
+        let mut displaced = cluster.with_retries(requests::displaced_leaders).await?;
         if let Goal::Drain(_) = goal {
             let moved: BTreeSet<_> = moves.iter().map(|one| (one.topic.as_str(), one.index)).collect();
             displaced.retain(|(topic, index)| moved.contains(&(topic.as_str(), *index)));
@@ -117,10 +118,10 @@ async fn execute(
         });
         // The controller elects a preferred leader that is out of sync when it is in the ISR again.
         elections::elect(cluster, Election::Preferred, &displaced).await?;
-        cluster.retry(requests::require_all_topics).await?;
-        verify(moves, &cluster.retry(requests::assignments).await?.0).map(|()| full)
+        cluster.with_retries(requests::require_all_topics).await?;
+        verify(moves, &cluster.with_retries(requests::assignments).await?.0).map(|()| full)
     };
-    executed.await.map_err(|problem| format!("{problem}; repeat the command to continue"))
+    executed.await.map_err(|error| error.map(|problem| format!("{problem}; repeat the command to continue")))
 }
 
 /// See [`report::unavailable_brokers`].
@@ -160,12 +161,13 @@ fn moves(original: &Assignments, targets: &Assignments, planned: &Assignments) -
 }
 
 /// Detects cancellations by other clients.
-fn verify(moves: &[Move], now: &Assignments) -> Result<(), String> {
+fn verify(moves: &[Move], now: &Assignments) -> Result<(), Error> {
     for Move { topic, index, to, .. } in moves {
         if now.get(&(topic.clone(), *index)).is_some_and(|replicas| replicas != to) {
             return Err(format!(
                 "another client has cancelled or replaced the reassignment of {topic}-{index}"
-            ));
+            )
+            .into());
         }
     }
     Ok(())

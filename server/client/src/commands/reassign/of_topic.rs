@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::{progress, report, verify};
 use crate::{
+    Error,
     cluster::ClusterClient,
     commands::{
         Context,
@@ -17,10 +18,11 @@ pub(crate) async fn change_factor(
     args: &TopicAlterArgs,
     factor: i16,
     cx: &mut Context<'_>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let (topic, factor) = (&args.topic, usize::from(factor.unsigned_abs()));
-    let plan =
-        cx.cluster.retry(async |cluster| Reassignment::to_replication_factor(cluster, topic, factor).await);
+    let plan = cx
+        .cluster
+        .with_retries(async |cluster| Reassignment::to_replication_factor(cluster, topic, factor).await);
     let plan = plan.await?;
     cx.out.set(json!({ "replication_factor": factor }));
     if execute(topic, &plan, &args.moves, cx).await? {
@@ -29,11 +31,11 @@ pub(crate) async fn change_factor(
     Ok(())
 }
 
-pub(crate) async fn reassign(args: &TopicReassignArgs, cx: &mut Context<'_>) -> Result<(), String> {
+pub(crate) async fn reassign(args: &TopicReassignArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let TopicReassignArgs { topic, partition, replicas, .. } = args;
-    let plan = cx
-        .cluster
-        .retry(async |cluster| Reassignment::to_replicas(cluster, (topic, *partition), replicas).await);
+    let plan = cx.cluster.with_retries(async |cluster| {
+        Reassignment::to_replicas(cluster, (topic, *partition), replicas).await
+    });
     if execute(topic, &plan.await?, &args.moves, cx).await? {
         cx.out.line(format!("{topic}-{partition} has the replicas {}", list(replicas)));
     }
@@ -46,7 +48,7 @@ async fn execute(
     plan: &Reassignment,
     options: &MoveOptions,
     cx: &mut Context<'_>,
-) -> Result<bool, String> {
+) -> Result<bool, Error> {
     let Reassignment { moves, warnings, .. } = plan;
     cx.out.set(json!({
         "topic": topic, "dry_run": options.dry_run, "moves": [], "warnings": warnings, "complete": moves.is_empty(),
@@ -57,7 +59,7 @@ async fn execute(
     if options.dry_run {
         return Ok(false);
     }
-    plan.start(cx.cluster, options.throttle).await?;
+    plan.try_start(cx.cluster, options.throttle).await?;
     if options.no_wait && !moves.is_empty() {
         let throttle = if options.throttle.is_some() { " and to remove the throttle" } else { "" };
         cx.out.line(format!(
@@ -76,10 +78,11 @@ async fn finish(
     moves: &[Move],
     options: &MoveOptions,
     cluster: &mut ClusterClient,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     progress::wait(cluster, Some(moves)).await?;
-    let is_throttled = cluster.retry(async |cluster| throttle::is_throttled(cluster, topic).await).await?;
-    if is_throttled && cluster.retry(requests::ongoing).await?.iter().any(|one| one.topic == topic) {
+    let is_throttled =
+        cluster.with_retries(async |cluster| throttle::is_throttled(cluster, topic).await).await?;
+    if is_throttled && cluster.with_retries(requests::ongoing).await?.iter().any(|one| one.topic == topic) {
         outputln!(
             "other partitions of topic '{topic}' are moving, so its throttle stays: to remove it after them, repeat the command \
              with --throttle"
@@ -91,5 +94,5 @@ async fn finish(
             "topic '{topic}' has an earlier throttle, which stays: repeat the command with --throttle to remove it"
         );
     }
-    verify(moves, &cluster.retry(requests::assignments).await?.0)
+    verify(moves, &cluster.with_retries(requests::assignments).await?.0)
 }

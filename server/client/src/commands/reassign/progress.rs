@@ -8,6 +8,7 @@ use std::{
 use quorate_consensus::runtime::Backoff;
 
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     disks::{FREE_SPACE, full_directories},
     reassign::{
@@ -25,12 +26,14 @@ pub(crate) const POLL_INTERVALS: Backoff =
 const EXAMINED_TOPICS_MAX: usize = 10_000;
 
 /// Waits until no reassignment is in progress, or none of the partitions of `only`, and prints changes of the progress.
-pub(super) async fn wait(cluster: &mut ClusterClient, only: Option<&[Move]>) -> Result<(), String> {
+pub(super) async fn wait(cluster: &mut ClusterClient, only: Option<&[Move]>) -> Result<(), Error> {
     let only = only.map(|moves| BTreeSet::from_iter(moves.iter().map(|one| (one.topic.as_str(), one.index))));
     let is_awaited =
         |one: &Move| only.as_ref().is_none_or(|only| only.contains(&(one.topic.as_str(), one.index)));
     let (mut printed, mut polls) = (String::new(), 0);
-    while let Some(progress) = cluster.retry(async |cluster| progress(cluster, &is_awaited).await).await? {
+    while let Some(progress) =
+        cluster.with_retries(async |cluster| progress(cluster, &is_awaited).await).await?
+    {
         if progress != printed {
             outputln!("{progress}");
             printed = progress;

@@ -18,7 +18,7 @@ use super::{
     options::{Failure, Options, Outcome, Rule, usage},
     tool::Tool,
 };
-use crate::{acls, cluster::ClusterClient, names::one_of};
+use crate::{Error, acls, cluster::ClusterClient, names::one_of};
 
 /// More than any valid answer has.
 const ANSWER_BYTES_MAX: u64 = 64;
@@ -112,7 +112,7 @@ async fn run(options: &Options) -> Outcome {
     let changes = selections.iter().map(|selection| Ok((selection, entries(options, selection)?)));
     let changes = changes.collect::<Outcome<Vec<_>>>()?;
     let cluster = &mut connect(options).await?;
-    let existing = cluster.retry(async |cluster| acls::list(cluster, None).await).await?;
+    let existing = cluster.with_retries(async |cluster| acls::list(cluster, None).await).await?;
     if options.has("list") {
         let is_selected = |acl: &&Acl| selections.is_empty() || selections.iter().any(|one| one.matches(acl));
         let selected = || existing.iter().filter(is_selected);
@@ -130,7 +130,7 @@ async fn run(options: &Options) -> Outcome {
             let is_named = |acl: &Acl| entries.iter().any(|entry| entry_text(entry) == entry_text(acl));
             let removed =
                 existing.iter().filter(|acl| selection.matches(acl) && (entries.is_empty() || is_named(acl)));
-            acls::remove(cluster, &Vec::from_iter(removed.cloned())).await?;
+            acls::try_remove(cluster, &Vec::from_iter(removed.cloned())).await?;
         }
     }
     Ok(())
@@ -236,7 +236,7 @@ async fn add(
     selection: &Selection<'_>,
     entries: BTreeSet<Acl>,
     existing: &[Acl],
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let (old, new): (Vec<_>, Vec<_>) = entries.into_iter().partition(|acl| existing.contains(acl));
     for acl in &old {
         outputln!("Acl (pattern={}, entry={}) already exists.", selection.text(), entry_text(acl));
@@ -247,7 +247,7 @@ async fn add(
     outputln!("Adding ACLs for resource `{}`: ", selection.text());
     print_entries(" ", &new);
     outputln!("");
-    acls::add(cluster, &new).await
+    acls::try_add(cluster, &new).await
 }
 
 fn confirm_removal(selection: &Selection<'_>, entries: &BTreeSet<Acl>) -> Result<bool, String> {

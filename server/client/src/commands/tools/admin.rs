@@ -17,6 +17,7 @@ use super::{
     options::{Options, Outcome},
 };
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, TopicDescription},
     groups::call_coordinator,
 };
@@ -74,8 +75,8 @@ pub(super) async fn connect(options: &Options) -> Outcome<ClusterClient> {
 }
 
 /// Returns the ids of the unfenced brokers, as soon as there is one.
-pub(super) async fn wait_for_brokers(cluster: &mut ClusterClient) -> Result<Vec<i32>, String> {
-    let found = cluster.retry(async |cluster| match cluster.brokers().await? {
+pub(super) async fn wait_for_brokers(cluster: &mut ClusterClient) -> Result<Vec<i32>, Error> {
+    let found = cluster.with_retries(async |cluster| match cluster.brokers().await? {
         brokers if brokers.is_empty() => Err(AttemptError::Retriable("no broker is ready".to_owned())),
         brokers => Ok(brokers),
     });
@@ -87,11 +88,11 @@ pub(super) async fn call<R>(
     cluster: &mut ClusterClient,
     node: Node<'_>,
     request: &R,
-) -> Result<R::Response, String>
+) -> Result<R::Response, Error>
 where
     R: RequestBody<Response: ResponseBody>,
 {
-    let response = cluster.retry(async |cluster| {
+    let response = cluster.with_retries(async |cluster| {
         let response = match node {
             Node::Any => cluster.send(request).await?,
             Node::Controller => cluster.send_to_controller(request).await?,
@@ -133,8 +134,8 @@ pub(super) fn check_with_class(code: i16, message: Option<&str>) -> Result<(), S
 }
 
 /// Returns all topics, in the order of the broker.
-pub(super) async fn all_topics(cluster: &mut ClusterClient) -> Result<Vec<TopicDescription>, String> {
-    cluster.retry(async |cluster| cluster.topics(None, false).await).await
+pub(super) async fn all_topics(cluster: &mut ClusterClient) -> Result<Vec<TopicDescription>, Error> {
+    cluster.with_retries(async |cluster| cluster.topics(None, false).await).await
 }
 
 /// Compiles the value of `--topic`: regular expressions for whole names, separated by commas, perhaps in quotes.
@@ -150,7 +151,7 @@ pub(super) async fn describe_configs(
     node: Node<'_>,
     resource_type: i8,
     names: &[String],
-) -> Result<BTreeMap<String, DescribeConfigsResult>, String> {
+) -> Result<BTreeMap<String, DescribeConfigsResult>, Error> {
     let resource =
         DescribeConfigsResource::default().with_resource_type(resource_type).with_configuration_keys(None);
     let mut results = BTreeMap::new();

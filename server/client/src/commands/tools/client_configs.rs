@@ -21,7 +21,7 @@ use super::{
     format::{FITTED_BUCKETS, combined_hash, decimal, joined, sort_by_name_hash},
     options::{Outcome, number, usage},
 };
-use crate::{cluster::ClusterClient, quotas};
+use crate::{Error, cluster::ClusterClient, quotas};
 
 /// An entity type, and a name. The empty name is the default entity, and `None` selects all.
 pub(super) type Entity<'a> = (&'a str, Option<&'a str>);
@@ -32,7 +32,7 @@ pub(super) type Changes = Vec<(String, Option<String>)>;
 const TYPES: [(&str, &str, &str); 3] =
     [("users", "user", "user-principal"), ("clients", "client-id", "client-id"), ("ips", "ip", "ip")];
 
-pub(super) async fn describe(cluster: &mut ClusterClient, entities: &[Entity<'_>]) -> Result<(), String> {
+pub(super) async fn describe(cluster: &mut ClusterClient, entities: &[Entity<'_>]) -> Result<(), Error> {
     let mut entries = quotas_of(cluster, entities).await?;
     sort_as_hash_map(&mut entries, FITTED_BUCKETS, |entry| {
         let parts = entry.entity.iter();
@@ -57,7 +57,7 @@ pub(super) async fn describe(cluster: &mut ClusterClient, entities: &[Entity<'_>
     }
 }
 
-async fn quotas_of(cluster: &mut ClusterClient, entities: &[Entity<'_>]) -> Result<Vec<EntryData>, String> {
+async fn quotas_of(cluster: &mut ClusterClient, entities: &[Entity<'_>]) -> Result<Vec<EntryData>, Error> {
     let components = entities.iter().filter_map(|&(kind, name)| {
         let kind = TYPES.iter().find(|known| known.0 == kind)?.1;
         let component = ComponentData::default().with_entity_type(text(kind));
@@ -75,7 +75,7 @@ async fn quotas_of(cluster: &mut ClusterClient, entities: &[Entity<'_>]) -> Resu
     Ok(response.entries.unwrap_or_default())
 }
 
-async fn describe_credentials(cluster: &mut ClusterClient, user: Option<&str>) -> Result<(), String> {
+async fn describe_credentials(cluster: &mut ClusterClient, user: Option<&str>) -> Result<(), Error> {
     let users = user.map(|name| vec![UserName::default().with_name(text(name))]);
     let response =
         call(cluster, Node::Any, &DescribeUserScramCredentialsRequest::default().with_users(users)).await?;
@@ -126,7 +126,7 @@ pub(super) async fn alter(
         let name = entities.iter().find(|entity| entity.0 == kind)?.1?;
         Some(if name.is_empty() { EntityName::Default } else { EntityName::Named(name.into()) })
     });
-    Ok(quotas::alter(cluster, &QuotaEntity { user, client_id, ip }, quotas).await?)
+    Ok(quotas::try_alter(cluster, &QuotaEntity { user, client_id, ip }, quotas).await?)
 }
 
 async fn alter_credentials(cluster: &mut ClusterClient, user: &str, changes: &Changes) -> Outcome {

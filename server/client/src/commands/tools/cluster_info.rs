@@ -85,7 +85,7 @@ async fn print_api_versions(options: &Options) -> Outcome {
     let cluster = &mut admin_client(options)?;
     // Unlike the other scripts, this one fails at once without a connection, which health checks rely on.
     let timeout = std::mem::replace(&mut cluster.timeout, Duration::ZERO);
-    cluster.retry(async |cluster| cluster.brokers().await).await?;
+    cluster.with_retries(async |cluster| cluster.brokers().await).await?;
     cluster.timeout = timeout;
     wait_for_brokers(cluster).await?;
     let mut brokers = call(cluster, Node::Any, &topics_request(Some(Vec::new()))).await?.brokers;
@@ -101,7 +101,9 @@ async fn print_api_versions(options: &Options) -> Outcome {
         let (id, rack) = (broker.node_id.0, broker.rack.as_deref().unwrap_or("null"));
         let node = format!("{}:{} (id: {id} rack: {rack} isFenced: false)", broker.host, broker.port);
         let response = call(cluster, Node::Broker(id), &request).await;
-        match response.and_then(|response| check(response.error_code, None).map(|()| api_lines(&response))) {
+        match response
+            .and_then(|response| Ok(check(response.error_code, None).map(|()| api_lines(&response))?))
+        {
             Err(problem) => outputln!("{node} -> ERROR: {problem}"),
             Ok(lines) => {
                 outputln!("{node} -> (");
@@ -163,7 +165,7 @@ async fn print_cluster_id(options: &Options) -> Outcome {
 
 async fn print_quorum_status(options: &Options) -> Outcome {
     let (mut cluster, id) = identify(options).await?;
-    let described = cluster.retry(async |cluster| {
+    let described = cluster.with_retries(async |cluster| {
         let quorum = cluster.send(&describe_request()).await?;
         if is_denied(&quorum) {
             return Err(AttemptError::Denied("the metadata quorum: permission denied".to_owned()));

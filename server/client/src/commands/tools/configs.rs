@@ -19,7 +19,7 @@ use super::{
     options::{Options, Outcome, Rule, number, usage},
     tool::{Tool, report_on_stderr},
 };
-use crate::{cluster::ClusterClient, groups, resource_configs::config_changes};
+use crate::{Error, cluster::ClusterClient, groups, resource_configs::config_changes};
 
 /// The entity types that are resources, with the source of their dynamic configs.
 const RESOURCES: [(&str, i8, Source); 5] = [
@@ -190,7 +190,7 @@ async fn alter(
     resource_type: i8,
     name: &str,
     changes: &Changes,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let changes = Vec::from_iter(changes.iter().map(|(key, value)| (key.as_str(), value.as_deref())));
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![config_changes(
         resource_type,
@@ -199,7 +199,7 @@ async fn alter(
     )]);
     let results =
         call(cluster, node_of(resource_type, name).unwrap_or(Node::Controller), &request).await?.responses;
-    results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
+    Ok(results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))?)
 }
 
 async fn describe(
@@ -249,14 +249,14 @@ async fn describe(
 }
 
 /// Returns the names of all resources of a type, in Kafka's order.
-async fn existing(cluster: &mut ClusterClient, resource_type: i8) -> Result<Vec<String>, String> {
+async fn existing(cluster: &mut ClusterClient, resource_type: i8) -> Result<Vec<String>, Error> {
     let mut names: Vec<String> = match resource_type {
         BROKER | BROKER_LOGGER => {
             let brokers = wait_for_brokers(cluster).await?;
             return Ok(brokers.iter().map(i32::to_string).chain([String::new()]).collect());
         }
         TOPIC => all_topics(cluster).await?.into_iter().map(|topic| topic.name).collect(),
-        GROUP => cluster.retry(groups::list).await?.groups.into_keys().collect(),
+        GROUP => cluster.with_retries(groups::list).await?.groups.into_keys().collect(),
         _ => Vec::new(),
     };
     sort_by_name_hash(&mut names, DEFAULT_BUCKETS, |name| name);

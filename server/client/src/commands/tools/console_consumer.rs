@@ -219,7 +219,7 @@ impl Printer {
         let clock = cluster.runtime.clock.clone();
         let (mut last_record, mut last_problem) = (clock.now(), String::new());
         while self.count < self.count_max {
-            let poll = cluster.retry(async |cluster| {
+            let poll = cluster.with_retries(async |cluster| {
                 let polled = consumer.poll(cluster).await;
                 if let Err(AttemptError::Retriable(problem)) = &polled
                     && *problem != std::mem::replace(&mut last_problem, problem.clone())

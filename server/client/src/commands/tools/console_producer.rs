@@ -193,10 +193,11 @@ impl<'a> Writer<'a> {
             return Ok(());
         }
         let name = self.topic;
-        let count = match self.producer.cluster.retry(async |cluster| cluster.topic(name, true).await).await {
-            Ok(topic) => topic.partitions.len().max(1),
-            Err(problem) => return self.report(records.len(), &problem),
-        };
+        let count =
+            match self.producer.cluster.with_retries(async |cluster| cluster.topic(name, true).await).await {
+                Ok(topic) => topic.partitions.len().max(1),
+                Err(problem) => return self.report(records.len(), &problem.message),
+            };
         let mut batches = BTreeMap::<usize, Vec<NewRecord>>::new();
         for (bytes, record) in records {
             let sticky = self.unkeyed_bytes / STICKY_BYTES % count;
@@ -219,10 +220,10 @@ impl<'a> Writer<'a> {
     async fn write_batch(&mut self, mut records: Vec<NewRecord>) -> Outcome {
         while !records.is_empty() {
             let before = self.written();
-            let Err(problem) = self.producer.write(records.clone()).await else { break };
+            let Err(problem) = self.producer.try_write(records.clone()).await else { break };
             let written = usize::try_from(self.written() - before).unwrap_or(usize::MAX).min(records.len());
             let failed = if self.producer.was_too_large { 1 } else { records.len() - written };
-            self.report(failed, &problem)?;
+            self.report(failed, &problem.message)?;
             records.drain(..records.len().min(written + failed));
             self.producer.renew_id();
         }

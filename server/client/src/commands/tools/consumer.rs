@@ -11,6 +11,7 @@ use quorate_protocol::errors::ErrorCode;
 use regex::bytes::Regex;
 
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, TopicDescription, topics_request},
     groups::{commit_offsets, coordinator, fetch_offsets, member::Member},
     offsets::{EARLIEST, Isolation, TopicPartition, list_visible_offsets},
@@ -104,8 +105,8 @@ impl Consumer {
     }
 
     /// Commits the positions, and leaves the group.
-    pub(super) async fn close(&mut self, cluster: &mut ClusterClient) -> Result<(), String> {
-        let committed = cluster.retry(async |cluster| self.commit(cluster).await).await;
+    pub(super) async fn close(&mut self, cluster: &mut ClusterClient) -> Result<(), Error> {
+        let committed = cluster.with_retries(async |cluster| self.commit(cluster).await).await;
         let Some(member) = &self.member else { return committed };
         committed.and(member.leave(cluster).await)
     }
@@ -162,8 +163,8 @@ impl Consumer {
         };
         if self.is_joined
             && member.topics == names
-            && member.heartbeat(cluster).await.map_err(AttemptError::Fatal)?
-            && !member.has_unassigned_partitions(cluster).await.map_err(AttemptError::Fatal)?
+            && member.heartbeat(cluster).await?
+            && !member.has_unassigned_partitions(cluster).await?
         {
             return Ok(());
         }
@@ -174,7 +175,7 @@ impl Consumer {
         // The partitions may belong to other members from now on. Without commits, those that return keep their positions.
         let kept = std::mem::take(&mut self.positions).into_iter().filter(|_| !self.settings.commits);
         let kept = Vec::from_iter(kept);
-        let assigned = member.join_topics(cluster).await.map_err(AttemptError::Fatal)?.into_iter();
+        let assigned = member.join_topics(cluster).await?.into_iter();
         self.assigned = assigned
             .flat_map(|(topic, own)| own.into_iter().map(move |index| (topic.clone(), index)))
             .collect();

@@ -16,7 +16,7 @@ use super::{
     options::{Options, Outcome, Rule, usage},
     tool::Tool,
 };
-use crate::{cluster::ClusterClient, groups};
+use crate::{Error, cluster::ClusterClient, groups};
 
 const STATES: [&str; 7] =
     ["PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty", "Assigning", "Reconciling"];
@@ -122,8 +122,8 @@ fn filter(options: &Options, flag: &str, known: &[&'static str]) -> Outcome<Vec<
     options.value(flag).unwrap_or_default().split_terminator(',').map(find).collect()
 }
 
-async fn list(cluster: &mut ClusterClient) -> Result<Vec<ListedGroup>, String> {
-    let mut listed = Vec::from_iter(cluster.retry(groups::list).await?.groups.into_values());
+async fn list(cluster: &mut ClusterClient) -> Result<Vec<ListedGroup>, Error> {
+    let mut listed = Vec::from_iter(cluster.with_retries(groups::list).await?.groups.into_values());
     listed.retain(|group| ["", "consumer"].contains(&group.protocol_type.as_str()));
     sort_by_name_hash(&mut listed, DEFAULT_BUCKETS, |group| group.group_id.as_str());
     Ok(listed)
@@ -148,7 +148,7 @@ fn print_list(options: &Options, listed: &[ListedGroup]) {
     output!("{}", table(&columns, &Vec::from_iter(rows)));
 }
 
-async fn delete(cluster: &mut ClusterClient, mut names: Vec<&str>) -> Result<(), String> {
+async fn delete(cluster: &mut ClusterClient, mut names: Vec<&str>) -> Result<(), Error> {
     sort_by_name_hash(&mut names, DEFAULT_BUCKETS, |name| name);
     let (mut deleted, mut failed) = (Vec::new(), Vec::new());
     for name in names {

@@ -47,7 +47,7 @@ async fn run(options: &Options) -> Outcome {
     let timestamp = named.map_or_else(|| number("--time", time), |(position, _): (i64, _)| Ok(-position))?;
     let (filters, with_internal) = (filters(options)?, !options.has("exclude-internal-topics"));
     let mut cluster = connect(options).await?;
-    let found = cluster.retry(async |cluster| {
+    let found = cluster.with_retries(async |cluster| {
         let (topics, mut partitions) = (cluster.topics(None, false).await?, BTreeSet::new());
         for topic in topics.iter().filter(|topic| with_internal || !is_internal(&topic.name)) {
             for (_, range) in filters.iter().filter(|(pattern, _)| pattern.is_match(topic.name.as_bytes())) {

@@ -22,6 +22,7 @@ use super::{
     options::Options,
 };
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
     groups::coordinator,
     offsets::{LATEST, TopicPartition, list_offsets},
@@ -63,7 +64,7 @@ pub(super) fn print_error(message: &str) {
 }
 
 /// Returns a group, or the error that it does not exist.
-pub(super) async fn find(cluster: &mut ClusterClient, name: &str) -> Result<Result<Group, String>, String> {
+pub(super) async fn find(cluster: &mut ClusterClient, name: &str) -> Result<Result<Group, String>, Error> {
     let (node, ids) = (Node::Coordinator(name), vec![GroupId(text(name))]);
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids.clone());
     let found = call(cluster, node, &request).await?.groups.pop().unwrap_or_default();
@@ -81,7 +82,8 @@ pub(super) async fn find(cluster: &mut ClusterClient, name: &str) -> Result<Resu
         "" | "consumer" => Ok(Ok(Group::of_classic_protocol(found))),
         other => Err(format!(
             "java.lang.IllegalArgumentException: GroupId {name} is not a consumer group ({other})."
-        )),
+        )
+        .into()),
     }
 }
 
@@ -89,7 +91,7 @@ pub(super) async fn describe(
     options: &Options,
     cluster: &mut ClusterClient,
     names: &[&str],
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let (mut groups, is_verbose) = (Vec::new(), options.has("verbose"));
     for name in names {
         groups.push(find(cluster, name).await??);
@@ -114,10 +116,11 @@ pub(super) async fn describe(
         if options.has("members") {
             group.print_members(is_verbose);
         } else if options.has("state") {
-            let found = cluster.retry(async |cluster| coordinator(cluster, &group.name).await).await?;
+            let found = cluster.with_retries(async |cluster| coordinator(cluster, &group.name).await).await?;
             group.print_state(format!("{}  ({})", found.client.endpoint(), found.node), is_verbose);
         } else {
-            let (committed, ends) = cluster.retry(async |cluster| group.offsets(cluster).await).await?;
+            let (committed, ends) =
+                cluster.with_retries(async |cluster| group.offsets(cluster).await).await?;
             group.print_offsets(&committed, &ends, is_verbose);
         }
     }

@@ -11,6 +11,7 @@ use super::{
     options::{Failure, Options, Outcome, read_text, usage},
 };
 use crate::{
+    Error,
     cluster::{ClusterClient, TopicDescription},
     groups::{Membership, commit_offsets, committed_offsets, reset::TopicPartitions},
     offsets::{EARLIEST, LATEST, TopicPartition, list_offsets, parse_datetime},
@@ -97,7 +98,7 @@ async fn reset(
     group: &str,
     target: &Target,
 ) -> Outcome<Offsets> {
-    let committed = cluster.retry(async |cluster| committed_offsets(cluster, group).await).await?;
+    let committed = cluster.with_retries(async |cluster| committed_offsets(cluster, group).await).await?;
     let (planned, unknown) = (target_offsets(target, group), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0);
     let partitions = match (planned, target) {
         (Some(planned), _) => planned.keys().cloned().collect(),
@@ -113,7 +114,7 @@ async fn reset(
     };
     let topics = describe_partitions(cluster, &partitions).await?;
     let mut list = async |timestamp: i64| {
-        let found = cluster.retry(async |cluster| {
+        let found = cluster.with_retries(async |cluster| {
             let topics = cluster.existing_topics(topics.iter().map(|topic| &topic.name)).await?;
             list_offsets(cluster, &topics, &partitions, timestamp).await
         });
@@ -146,8 +147,9 @@ async fn reset(
     }
     if options.has("execute") && !offsets.is_empty() {
         let outsider = Membership::none();
-        let code = cluster
-            .retry(async |cluster| commit_offsets(cluster, (group, &outsider), &topics, &offsets).await);
+        let code = cluster.with_retries(async |cluster| {
+            commit_offsets(cluster, (group, &outsider), &topics, &offsets).await
+        });
         check(code.await?.0, None)?;
     }
     Ok(offsets)
@@ -161,9 +163,10 @@ fn target_offsets<'a>(target: &'a Target, group: &str) -> Option<&'a Offsets> {
 async fn describe_partitions(
     cluster: &mut ClusterClient,
     partitions: &BTreeSet<TopicPartition>,
-) -> Result<Vec<TopicDescription>, String> {
+) -> Result<Vec<TopicDescription>, Error> {
     let names = BTreeSet::from_iter(partitions.iter().map(|(topic, _)| topic));
-    let topics = cluster.retry(async |cluster| cluster.existing_topics(names.iter().copied()).await).await?;
+    let topics =
+        cluster.with_retries(async |cluster| cluster.existing_topics(names.iter().copied()).await).await?;
     if topics.len() < names.len() {
         check_with_class(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, None)
             .map_err(|error| format!("java.util.concurrent.ExecutionException: {error}"))?;
@@ -174,7 +177,7 @@ async fn describe_partitions(
         .filter(|(name, index)| by_name.get(name).and_then(|topic| topic.partition(*index)).is_none());
     match joined(missing.map(|(topic, index)| format!("{topic}-{index}")), ",") {
         missing if missing.is_empty() => Ok(topics),
-        missing => Err(format!("The partitions \"{missing}\" do not exist")),
+        missing => Err(format!("The partitions \"{missing}\" do not exist").into()),
     }
 }
 
@@ -190,7 +193,7 @@ pub(super) async fn selected_partitions(
         partitions.extend(selected.partitions.iter().map(|index| (selected.topic.clone(), *index)));
         whole.extend(selected.partitions.is_empty().then_some(selected.topic));
     }
-    for topic in cluster.retry(async |cluster| cluster.existing_topics(&whole).await).await? {
+    for topic in cluster.with_retries(async |cluster| cluster.existing_topics(&whole).await).await? {
         partitions.extend(topic.partitions.iter().map(|partition| (topic.name.clone(), partition.index)));
         whole.remove(&topic.name);
     }

@@ -37,6 +37,12 @@ pub(super) enum Failure {
     Exit(u8),
 }
 
+impl From<crate::Error> for Failure {
+    fn from(error: crate::Error) -> Self {
+        error.message.into()
+    }
+}
+
 impl From<String> for Failure {
     fn from(message: String) -> Self {
         Self::Request(message)

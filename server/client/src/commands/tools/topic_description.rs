@@ -20,6 +20,7 @@ use super::{
     options::{Options, Outcome},
 };
 use crate::{
+    Error,
     cluster::{CONTROLLER_TIMEOUT_MS, ClusterClient, PartitionDescription, TopicDescription},
     offsets::{PARTITIONS_PER_REQUEST, TopicPartition},
 };
@@ -64,7 +65,7 @@ impl Details {
         cluster: &mut ClusterClient,
         names: &[String],
         limit: i32,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         for names in names.chunks(PARTITIONS_PER_REQUEST) {
             let topics = names.iter().map(|name| TopicRequest::default().with_name(topic_name(name.clone())));
             let mut request = DescribeTopicPartitionsRequest::default()
@@ -90,7 +91,7 @@ impl Details {
         Ok(())
     }
 
-    async fn add_reassignments(&mut self, cluster: &mut ClusterClient) -> Result<(), String> {
+    async fn add_reassignments(&mut self, cluster: &mut ClusterClient) -> Result<(), Error> {
         let request = ListPartitionReassignmentsRequest::default()
             .with_topics(None)
             .with_timeout_ms(CONTROLLER_TIMEOUT_MS);

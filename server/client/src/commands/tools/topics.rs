@@ -21,6 +21,7 @@ use super::{
     topic_description::describe,
 };
 use crate::{
+    Error,
     cluster::{CONTROLLER_TIMEOUT_MS, Change, ClusterClient, TopicDescription},
     topics::new_topic,
 };
@@ -209,12 +210,12 @@ async fn add_partitions(
 }
 
 /// Deletes by id, so that a retry cannot delete a topic that was created again.
-async fn delete(cluster: &mut ClusterClient, topics: &[TopicDescription]) -> Result<(), String> {
+async fn delete(cluster: &mut ClusterClient, topics: &[TopicDescription]) -> Result<(), Error> {
     let topics =
         topics.iter().map(|topic| DeleteTopicState::default().with_name(None).with_topic_id(topic.id.0));
     let request =
         DeleteTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(CONTROLLER_TIMEOUT_MS);
     let mut results = call(cluster, Node::Controller, &request).await?.responses;
     results.retain(|result| ErrorCode(result.error_code) != ErrorCode::UNKNOWN_TOPIC_ID);
-    results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
+    Ok(results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))?)
 }

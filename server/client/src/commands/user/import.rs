@@ -5,12 +5,13 @@ use std::{collections::BTreeSet, fs::File, io, path::Path};
 use serde_json::json;
 
 use crate::{
+    Error,
     cluster::ClusterClient,
     terminal::{Output, plural::plural},
     users::{export_file, import::import},
 };
 
-pub(super) async fn run(cluster: &mut ClusterClient, file: &Path, replaces: bool) -> Result<Output, String> {
+pub(super) async fn run(cluster: &mut ClusterClient, file: &Path, replaces: bool) -> Result<Output, Error> {
     let users = if file == Path::new("-") {
         export_file::read(io::stdin()).map_err(|problem| format!("standard input: {problem}"))
     } else {

@@ -14,14 +14,14 @@ use super::{
     args::{PasswordArgs, UserCommand},
 };
 use crate::{
-    acls,
+    Error, acls,
     config::create_private,
     terminal::{Output, plural::plural, shell::quoted, table::Row},
     users,
 };
 
-pub(super) async fn run(command: &UserCommand, cx: &mut Context<'_>) -> Result<(), String> {
-    let existing = cx.cluster.retry(users::list).await?;
+pub(super) async fn run(command: &UserCommand, cx: &mut Context<'_>) -> Result<(), Error> {
+    let existing = cx.cluster.with_retries(users::list).await?;
     let mechanisms = |user: &str| {
         existing
             .get(user)
@@ -29,7 +29,8 @@ pub(super) async fn run(command: &UserCommand, cx: &mut Context<'_>) -> Result<(
     };
     match command {
         UserCommand::Create { args, .. } if existing.contains_key(&args.user) => {
-            Err(format!("user '{}' already exists; 'quorate user password' replaces the password", args.user))
+            Err(format!("user '{}' already exists; 'quorate user password' replaces the password", args.user)
+                .into())
         }
         UserCommand::Create { mechanism, args } => {
             let mechanisms = mechanism.map_or_else(|| ScramMechanism::VALUES.to_vec(), |only| vec![only]);
@@ -55,7 +56,7 @@ async fn set_password(
     args: &PasswordArgs,
     mechanisms: &[ScramMechanism],
     verb: &str,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let password = match (args.generate, &args.password_file) {
         (true, _) => users::generate_password(&cx.cluster.runtime.rng),
         (false, Some(path)) => password::from_file(path)?,
@@ -68,7 +69,7 @@ async fn set_password(
         create_private(path, file.text())?;
     }
     let unknown_before = cx.cluster.unknown_outcomes;
-    let outcome = users::set_password(cx.cluster, &args.user, mechanisms, &password).await;
+    let outcome = users::try_set_password(cx.cluster, &args.user, mechanisms, &password).await;
     if outcome.is_ok() {
         cx.out.line(format!("{verb} user '{}'", args.user));
     } else if cx.cluster.unknown_outcomes == unknown_before {
@@ -85,14 +86,14 @@ async fn set_password(
         None if args.generate => cx.out.line(format!("password: {}", password.expose())),
         None => {}
     }
-    outcome.map_err(|problem| format!("the new password may be in effect: {problem}"))
+    outcome.map_err(|error| error.map(|problem| format!("the new password may be in effect: {problem}")))
 }
 
-async fn delete(cx: &mut Context<'_>, user: &str, mechanisms: &[ScramMechanism]) -> Result<(), String> {
+async fn delete(cx: &mut Context<'_>, user: &str, mechanisms: &[ScramMechanism]) -> Result<(), Error> {
     let principal = Principal::user(user);
     // A cluster without an authorizer has no ACLs.
     let remaining = acls::list(cx.cluster, Some(principal.as_str())).await.unwrap_or_default();
-    users::delete(cx.cluster, user, mechanisms).await?;
+    users::try_delete(cx.cluster, user, mechanisms).await?;
     cx.out.set(row(user, mechanisms).with(json!({ "remaining_acl_count": remaining.len() })).fields);
     cx.out.line(format!("deleted user '{user}'"));
     if !remaining.is_empty() {

@@ -9,6 +9,7 @@ use super::{
     target::{Log, Reset, Target},
 };
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, TopicDescription, error_text},
     groups::{
         describe::{SHARE, describe_with_type},
@@ -127,11 +128,11 @@ impl Plan {
     }
 
     /// Commits the new offsets.
-    pub async fn commit(&self, cluster: &mut ClusterClient) -> Result<(), String> {
+    pub async fn try_commit(&self, cluster: &mut ClusterClient) -> Result<(), Error> {
         let Self { resets, group, topics, is_share } = self;
         let offsets: BTreeMap<TopicPartition, i64> =
             resets.iter().map(|(partition, reset)| (partition.clone(), reset.to)).collect();
-        let committed = cluster.retry(async |cluster| {
+        let committed = cluster.with_retries(async |cluster| {
             if *is_share {
                 alter_share_offsets(cluster, group, &offsets).await
             } else {
@@ -142,9 +143,9 @@ impl Plan {
             ErrorCode::NONE => Ok(()),
             // A consumer has joined in the meantime.
             ErrorCode::UNKNOWN_MEMBER_ID => {
-                Err(error_text(ErrorCode::NON_EMPTY_GROUP, &format!("group '{group}'"), None))
+                Err(error_text(ErrorCode::NON_EMPTY_GROUP, &format!("group '{group}'"), None).into())
             }
-            error => Err(error_text(error, &format!("group '{group}'"), None)),
+            error => Err(error_text(error, &format!("group '{group}'"), None).into()),
         }
     }
 }

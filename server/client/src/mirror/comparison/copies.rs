@@ -12,6 +12,7 @@ use super::{
     is_error,
 };
 use crate::{
+    Error,
     cluster::ClusterClient,
     mirror::{session::Session, status::MirrorStatus},
 };
@@ -35,10 +36,10 @@ pub(in crate::mirror) async fn require(
     names: &[String],
     stage: Stage,
     omissions: Omissions<'_>,
-) -> Result<Vec<Difference>, String> {
+) -> Result<Vec<Difference>, Error> {
     let mut attempts = 1..ATTEMPTS_MAX;
     loop {
-        let status = session.status().await?;
+        let status = session.try_status().await?;
         let mut comparison =
             Box::pin(Comparison::read(session, Some(source), (&status, names), stage)).await?;
         omissions.groups.iter().for_each(|group| comparison.omit_offsets(group, |_| true));
@@ -50,7 +51,7 @@ pub(in crate::mirror) async fn require(
         let differences = comparison.differences();
         if !differences.iter().any(|difference| is_error(session, difference))
             || attempts.next().is_none()
-            || session.alter(MirrorAction::Refresh(NoOp {})).await.is_err()
+            || session.try_alter(MirrorAction::Refresh(NoOp {})).await.is_err()
         {
             return super::require(session, &differences).map(|()| differences);
         }
@@ -63,10 +64,10 @@ pub(in crate::mirror) async fn preview(
     source: Option<&mut ClusterClient>,
     (status, names): (&MirrorStatus, &[String]),
     report: &CheckReport,
-) -> Result<Vec<Difference>, String> {
+) -> Result<Vec<Difference>, Error> {
     let mut comparison = Box::pin(Comparison::read(session, source, (status, names), Stage::Planned)).await?;
     let Comparison { ours, theirs, .. } = &mut comparison;
-    let brokers = session.cluster.retry(ClusterClient::brokers).await?.len();
+    let brokers = session.cluster.with_retries(ClusterClient::brokers).await?.len();
     for (name, original) in &theirs.topics {
         let requested =
             usize::try_from(status.spec.options(name).replication_factor).ok().filter(|factor| *factor > 0);

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Range};
 use quorate_metadata::{configs::keys, security::Acl};
 
 use crate::{
-    acls,
+    Error, acls,
     brokers::describe_configs,
     cluster::{AttemptError, ClusterClient},
     groups::{self, Position},
@@ -83,7 +83,7 @@ impl Topic {
         cluster: &mut ClusterClient,
         name: &String,
         copy: Option<&TopicStatus>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let deletes =
             self.value(keys::topic::CLEANUP_POLICY.name).is_some_and(|policy| policy.contains("delete"));
         let limit = |key| self.value(key)?.parse::<i64>().ok().filter(|limit| deletes && *limit >= 0);
@@ -97,7 +97,7 @@ impl Topic {
         ];
         let Some(time @ 1..) = times.into_iter().flatten().max() else { return Ok(()) };
         let partitions = self.ranges.keys().map(|index| (name.clone(), *index)).collect();
-        let listed = cluster.retry(async |cluster| {
+        let listed = cluster.with_retries(async |cluster| {
             let described = cluster.existing_topics([name]).await?;
             list_offsets(cluster, &described, &partitions, time).await
         });
@@ -116,8 +116,9 @@ impl Description {
         cluster: &mut ClusterClient,
         names: &[String],
         parts: Parts<'_>,
-    ) -> Result<Self, String> {
-        Box::pin(cluster.retry(async |cluster| Box::pin(Self::read_once(cluster, names, parts)).await)).await
+    ) -> Result<Self, Error> {
+        Box::pin(cluster.with_retries(async |cluster| Box::pin(Self::read_once(cluster, names, parts)).await))
+            .await
     }
 
     async fn read_once(

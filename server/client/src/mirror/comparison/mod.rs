@@ -35,7 +35,7 @@ use super::{
     topic_configs::{Config, Overrides, is_equal},
     wording::{ROWS_MAX, counted, grouped},
 };
-use crate::cluster::ClusterClient;
+use crate::{Error, cluster::ClusterClient};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
@@ -74,7 +74,7 @@ impl Comparison {
         source: Option<&mut ClusterClient>,
         (status, names): (&MirrorStatus, &[String]),
         stage: Stage,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let is_return = matches!(stage, Stage::Returning | Stage::Returned);
         let everything = Arc::new(MirrorSpec::new("").own_options());
         let wanted = |name: &String| {
@@ -192,7 +192,7 @@ fn is_error(session: &Session<'_>, difference: &Difference) -> bool {
 }
 
 /// Fails if a difference stops the command. Warns of the others once in a session.
-pub(super) fn require(session: &mut Session<'_>, differences: &[Difference]) -> Result<(), String> {
+pub(super) fn require(session: &mut Session<'_>, differences: &[Difference]) -> Result<(), Error> {
     let (errors, others): (Vec<_>, Vec<_>) =
         differences.iter().partition(|difference| is_error(session, difference));
     let mut warnings = lines(&others);
@@ -209,7 +209,7 @@ pub(super) fn require(session: &mut Session<'_>, differences: &[Difference]) -> 
         "the clusters have {} that would lose data, safety or protection: correct the above, or add --accept {}",
         counted(errors.len(), "difference"),
         Vec::from_iter(kinds.into_iter().map(DifferenceKind::name)).join(",")
-    ))
+    ).into())
 }
 
 /// Shows what has not moved, as the last lines of a command that has succeeded.
@@ -243,7 +243,7 @@ async fn read_expired(
     origin: &mut Description,
     destination: &Description,
     copies: Option<&MirrorStatus>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     for (name, topic) in &mut origin.topics {
         let start = |index| Some(destination.topics.get(name)?.ranges.get(index)?.start);
         if topic.ranges.iter().any(|(index, range)| start(index) > Some(range.start)) {

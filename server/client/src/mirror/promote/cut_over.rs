@@ -15,6 +15,7 @@ use super::{
     summary::Summary,
 };
 use crate::{
+    Error,
     cluster::ClusterClient,
     mirror::{
         catch_up,
@@ -102,41 +103,41 @@ impl<'a> CutOver<'a> {
         &mut self,
         session: &mut Session<'_>,
         source: &mut ClusterClient,
-    ) -> Result<(), String> {
-        fence::create(session, source, &self.plan).await?;
+    ) -> Result<(), Error> {
+        fence::try_create(session, source, &self.plan).await?;
         let wait = session.wait(Some(self.options.wait_timeout));
         let mut recorded = BTreeSet::new();
         loop {
             let (status, mut topics) = self.status(session).await?;
             if topics.is_empty() {
-                return Err("another command has promoted or deleted the topics".to_owned());
+                return Err("another command has promoted or deleted the topics".into());
             }
             if topics.iter().any(|topic| topic.fence.is_none() && recorded.contains(&topic.name)) {
-                return Err("another command has aborted the promotion".to_owned());
+                return Err("another command has aborted the promotion".into());
             }
             recorded.extend(topics.iter().filter_map(|topic| topic.fence.map(|_| topic.name.clone())));
             if topics.iter().any(|topic| topic.state == MirrorState::Stopped) {
-                session.set_state(MirrorState::Mirroring, &topics).await?;
+                session.try_set_state(MirrorState::Mirroring, &topics).await?;
             } else if topics.iter().any(|topic| topic.fence.is_none()) {
                 topics.retain(|topic| topic.fence.is_none());
                 session.operator.show("The source has new topics.");
                 self.plan = confirm(session, source, &topics).await?;
                 session.check_interrupt()?;
-                fence::create(session, source, &self.plan).await?;
+                fence::try_create(session, source, &self.plan).await?;
                 self.is_fenced = false;
             } else {
                 let Some(awaited) = Box::pin(self.attempt(session, source, (&status, &topics), wait)).await?
                 else {
                     return Ok(());
                 };
-                session.pause(wait, &awaited).await?;
+                session.try_pause(wait, &awaited).await?;
             }
         }
     }
 
     /// Returns the status with the selected copies. Fails if waiting is in vain.
-    async fn status(&self, session: &mut Session<'_>) -> Result<(MirrorStatus, Vec<TopicStatus>), String> {
-        let status = session.status().await?;
+    async fn status(&self, session: &mut Session<'_>) -> Result<(MirrorStatus, Vec<TopicStatus>), Error> {
+        let status = session.try_status().await?;
         let topics = selection::in_states(&status, &self.options.topics, MirrorState::is_copy);
         session.check_halts(&topics)?;
         check_conflicts(session, &status, &self.options.topics)?;
@@ -149,9 +150,9 @@ impl<'a> CutOver<'a> {
         source: &mut ClusterClient,
         (status, topics): (&MirrorStatus, &[TopicStatus]),
         wait: Wait,
-    ) -> Result<Awaited, String> {
+    ) -> Result<Awaited, Error> {
         if !self.is_fenced && self.plan.is_enforced() {
-            let unfenced = fence::unfenced_brokers(source, topics).await?;
+            let unfenced = fence::try_unfenced_brokers(source, topics).await?;
             if !unfenced.is_empty() {
                 return Ok(Some(format!("the fence to reach broker {} of the source", list(&unfenced))));
             }
@@ -198,7 +199,7 @@ impl<'a> CutOver<'a> {
         source: &mut ClusterClient,
         observed: &Observation,
         topics: &[TopicStatus],
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         if self.compared_ends != observed.ends {
             Box::pin(verify::tails(session, source, topics)).await?;
             self.compared_ends.clone_from(&observed.ends);
@@ -226,8 +227,8 @@ impl<'a> CutOver<'a> {
         source: &mut ClusterClient,
         mut summary: Summary,
         wait: Wait,
-    ) -> Result<Awaited, String> {
-        session.set_state(MirrorState::Stopped, &summary.topics).await?;
+    ) -> Result<Awaited, Error> {
+        session.try_set_state(MirrorState::Stopped, &summary.topics).await?;
         let (status, stopped) = stop::settle(session, &summary.topics, wait).await?;
         let last = observe(source, &stopped).await?;
         if let Some(awaited) = self.incomplete(&last, &status, &stopped) {
@@ -237,8 +238,8 @@ impl<'a> CutOver<'a> {
             return Ok(Some("the ends and the offsets of the source to stand still".to_owned()));
         }
         // A tool that manages the source's ACLs deletes those that it does not know.
-        if self.plan.is_enforced() && !fence::unfenced_brokers(source, &stopped).await?.is_empty() {
-            return Err("the ACL DENY Write has been deleted in the source meanwhile".to_owned());
+        if self.plan.is_enforced() && !fence::try_unfenced_brokers(source, &stopped).await?.is_empty() {
+            return Err("the ACL DENY Write has been deleted in the source meanwhile".into());
         }
         let (names, omissions) =
             (selection::names(&stopped), Omissions { acls: &self.old_fences.acls, groups: &summary.moved });

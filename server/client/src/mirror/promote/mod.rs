@@ -32,7 +32,8 @@ use super::{
     status::{MirrorStatus, TopicStatus},
     wording::{extent, topics_named},
 };
-use crate::cluster::ClusterClient;
+pub use crate::released::promote::*;
+use crate::{Error, cluster::ClusterClient};
 
 /// Above the 60 s after which Kafka aborts the transaction of a fenced producer, and the 45 s of a consumer's session.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -57,9 +58,9 @@ impl Default for Options {
 }
 
 /// Promotes the selected topics, or completes their promotion.
-pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), String> {
+pub async fn try_run(session: &mut Session<'_>, options: &Options) -> Result<(), Error> {
     session.allows_everyone = options.allows_everyone.or(session.allows_everyone);
-    let status = session.status().await?;
+    let status = session.try_status().await?;
     let selected = selection::select(&status, &options.topics)?;
     if !selected.iter().any(|topic| topic.state.is_copy()) {
         return Box::pin(repeat(session, &status, &selected, &options.topics)).await;
@@ -69,7 +70,8 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
             "topic {} is failing over: repeat {}",
             topic.name,
             session.command("failover", &format!("--topics {}", topic.name))
-        ));
+        )
+        .into());
     }
     let (again, abort) =
         (selection::arguments(&options.topics, ""), selection::arguments(&options.topics, "--abort"));
@@ -81,34 +83,38 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
         false => String::new(),
     };
     session.check_halts(&selected).map_err(|problem| problem + &hint)?;
-    let mut source = session.open_source(&status).await.map_err(|problem| {
-        format!("{problem}; if it is lost, run {}", session.command("failover", &again))
+    let mut source = session.try_open_source(&status).await.map_err(|error| {
+        error.map(|problem| format!("{problem}; if it is lost, run {}", session.command("failover", &again)))
     })?;
     let earlier = Box::pin(promoted::differences(session, &mut source, &status, &selected)).await?;
     comparison::require(session, &earlier)?;
     let prepared = Box::pin(prepare(session, &mut source, options)).await;
-    let mut cut_over = prepared.map_err(|problem| problem + &hint)?;
+    let mut cut_over = prepared.map_err(|error| error.map(|problem| problem + &hint))?;
     match Box::pin(cut_over.run(session, &mut source)).await {
         Ok(()) => {}
-        Err(problem) => match Box::pin(undo(session, Some(&mut source), &options.topics)).await {
-            // The response to the promotion was lost.
-            Ok(status) if cut_over.is_promoted(&status) => {}
-            Ok(status) if !follow_again(&selected, &status) => {
-                let command = session.command("status", "");
-                return Err(format!("{problem}. Topics may have been promoted meanwhile: see {command}"));
-            }
-            Ok(_) => {
-                return Err(format!(
+        Err(problem) => {
+            match Box::pin(undo(session, Some(&mut source), &options.topics)).await {
+                // The response to the promotion was lost.
+                Ok(status) if cut_over.is_promoted(&status) => {}
+                Ok(status) if !follow_again(&selected, &status) => {
+                    let command = session.command("status", "");
+                    return Err(problem.map(|problem| {
+                        format!("{problem}. Topics may have been promoted meanwhile: see {command}")
+                    }));
+                }
+                Ok(_) => {
+                    return Err(problem.map(|problem| format!(
                     "{problem}. Nothing was promoted: the source is not fenced, and the mirror continues"
-                ));
-            }
-            Err(other) => {
-                let command = session.command("promote", &again);
-                return Err(format!(
+                )));
+                }
+                Err(other) => {
+                    let command = session.command("promote", &again);
+                    return Err(problem.map(|problem| format!(
                     "{problem}. The source may still be fenced ({other}): repeat {command}, or add --abort"
-                ));
+                )));
+                }
             }
-        },
+        }
     }
     cut_over.show(session);
     Box::pin(cut_over.record_groups(session, &mut source)).await;
@@ -124,8 +130,8 @@ fn follow_again(topics: &[TopicStatus], status: &MirrorStatus) -> bool {
 }
 
 /// Undoes an unfinished promotion of the matching topics, and the changes that remain of those which have left the mirror.
-pub async fn abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(), String> {
-    let status = session.status().await?;
+pub async fn try_abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(), Error> {
+    let status = session.try_status().await?;
     let known = status.topics.iter().map(|topic| &topic.name).chain(status.leftovers.keys());
     selection::check_patterns(&status, patterns, &Vec::from_iter(known.map(String::as_str)))?;
     let (mut topics, leftovers) =
@@ -134,7 +140,8 @@ pub async fn abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(),
         return Err(format!(
             "the promotion is complete: {} moves the topics back",
             session.command("return", "")
-        ));
+        )
+        .into());
     }
     topics.retain(TopicStatus::is_being_promoted);
     if topics.is_empty() && leftovers.is_empty() {
@@ -143,7 +150,7 @@ pub async fn abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(),
     }
     let mut source = None;
     if topics.iter().any(TopicStatus::has_fence_acls) || !leftovers.is_empty() {
-        let source = source.insert(session.open_source(&status).await?);
+        let source = source.insert(session.try_open_source(&status).await?);
         show_changes(
             session,
             &Vec::from_iter(fence::describe_removal(&topics).into_iter().chain(leftovers.describe())),
@@ -164,8 +171,8 @@ pub async fn abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(),
 }
 
 /// Ends the selection of the promoted topics, and shows the address for the applications.
-pub(super) async fn finish(session: &mut Session<'_>, patterns: &[String]) -> Result<(), String> {
-    let status = session.status().await?;
+pub(super) async fn finish(session: &mut Session<'_>, patterns: &[String]) -> Result<(), Error> {
+    let status = session.try_status().await?;
     create::close(session, &status, patterns).await?;
     let rest = Vec::from_iter(status.copies().map(|topic| &topic.name));
     if !rest.is_empty() {
@@ -180,24 +187,27 @@ async fn repeat(
     status: &MirrorStatus,
     topics: &[TopicStatus],
     patterns: &[String],
-) -> Result<(), String> {
+) -> Result<(), Error> {
     if topics.is_empty() {
         proof::check_conflicts(session, status, patterns)?;
-        return Err(format!("mirror '{}' has no topics: see {}", session.name, session.command("check", "")));
+        return Err(
+            format!("mirror '{}' has no topics: see {}", session.name, session.command("check", "")).into()
+        );
     }
     if let Some(topic) = topics.iter().find(|topic| topic.state == MirrorState::Returned) {
         let command = session.command("resync", "");
         return Err(format!(
             "topic {} was returned to the source: run 'quorate migrate' again, or {command}",
             topic.name
-        ));
+        )
+        .into());
     }
-    let (mut differences, listed) = match session.open_source(status).await {
+    let (mut differences, listed) = match session.try_open_source(status).await {
         Ok(mut source) => (
             Box::pin(promoted::differences(session, &mut source, status, topics)).await?,
             source::list_topics(&mut source).await?,
         ),
-        Err(problem) => (promoted::noticed(status, topics, &problem), source::Listing::new()),
+        Err(problem) => (promoted::noticed(status, topics, &problem.message), source::Listing::new()),
     };
     comparison::require(session, &differences)?;
     differences.extend(promoted::others(&listed, status, &[]));
@@ -213,23 +223,23 @@ async fn prepare<'a>(
     session: &mut Session<'_>,
     source: &mut ClusterClient,
     options: &'a Options,
-) -> Result<CutOver<'a>, String> {
+) -> Result<CutOver<'a>, Error> {
     let listed = source::list_topics(source).await?;
     create::refresh(session).await?;
-    let mut status = session.status().await?;
+    let mut status = session.try_status().await?;
     proof::check_conflicts(session, &status, &options.topics)?;
     if let Some(name) = proof::unmirrored(&listed, &status, &options.topics).first() {
         let exclusion = create::exclusion_command(session, &status, name);
         return Err(format!(
             "the mirror lacks topic {name} of the source: let the login of the nodes read it, or run {exclusion}"
-        ));
+        ).into());
     }
     let mut topics = selection::in_states(&status, &options.topics, MirrorState::is_copy);
     // The producers would be stopped for the whole copy.
     if !topics.iter().any(TopicStatus::is_being_promoted)
         && topics.iter().any(|topic| topic.lag() > 0 || !topic.is_lag_known())
     {
-        status = Box::pin(catch_up::wait(session, &options.topics, Some(options.wait_timeout))).await?;
+        status = Box::pin(catch_up::try_wait(session, &options.topics, Some(options.wait_timeout))).await?;
         topics = selection::in_states(&status, &options.topics, MirrorState::is_copy);
     }
     let groups = Box::pin(proof::observe_groups(source, &topics)).await?;
@@ -242,7 +252,9 @@ async fn prepare<'a>(
     if !topics.iter().any(TopicStatus::is_being_promoted) {
         let wait = session.wait(Some(options.wait_timeout));
         let awaited = Box::pin(offsets::await_groups(session, source, &topics, groups, wait)).await;
-        awaited.map_err(|problem| problem + ". Nothing was promoted: the source is not fenced")?;
+        awaited.map_err(|error| {
+            error.map(|problem| problem + ". Nothing was promoted: the source is not fenced")
+        })?;
     }
     session.operator.catch_interrupts();
     Ok(CutOver::new(options, plan, old_fences))
@@ -253,8 +265,8 @@ async fn confirm(
     session: &mut Session<'_>,
     source: &mut ClusterClient,
     topics: &[TopicStatus],
-) -> Result<fence::Plan, String> {
-    let plan = fence::plan(source, topics, session.allows_everyone).await?;
+) -> Result<fence::Plan, Error> {
+    let plan = fence::try_plan(source, topics, session.allows_everyone).await?;
     show_changes(session, &plan.describe());
     if !plan.is_enforced() {
         session
@@ -281,15 +293,15 @@ async fn undo(
     session: &mut Session<'_>,
     source: Option<&mut ClusterClient>,
     patterns: &[String],
-) -> Result<MirrorStatus, String> {
-    let status = session.status().await?;
+) -> Result<MirrorStatus, Error> {
+    let status = session.try_status().await?;
     let topics = selection::in_states(&status, patterns, |state| {
         matches!(state, MirrorState::Mirroring | MirrorState::Stopped)
     });
     // The controller rejects this for a promoted topic, whose fence must stay, and afterwards a delayed promotion.
-    session.set_state(MirrorState::Mirroring, &topics).await?;
+    session.try_set_state(MirrorState::Mirroring, &topics).await?;
     match source {
-        Some(source) => fence::remove(session, source, &topics).await?,
+        Some(source) => fence::try_remove(session, source, &topics).await?,
         None => fence::forget(session, &topics, |topic| !topic.has_fence_acls()).await?,
     }
     Ok(status)

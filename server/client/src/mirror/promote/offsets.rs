@@ -7,6 +7,7 @@ use quorate_metadata::mirror::matches_any;
 
 use super::proof::{self, Observation};
 use crate::{
+    Error,
     cluster::ClusterClient,
     groups::{self, Position},
     mirror::{
@@ -24,12 +25,12 @@ pub(super) async fn await_groups(
     topics: &[TopicStatus],
     mut earlier: (Observation, Moment),
     wait: Wait,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     loop {
         Box::pin(proof::await_consumers(session, source, topics, &mut earlier, wait)).await?;
         let observed = Box::pin(proof::observe(source, topics)).await?;
         let Err(awaited) = Box::pin(import(session, &observed)).await? else { return Ok(()) };
-        session.pause(wait, &awaited).await?;
+        session.try_pause(wait, &awaited).await?;
     }
 }
 
@@ -38,8 +39,8 @@ pub(super) async fn await_groups(
 pub(super) async fn import(
     session: &mut Session<'_>,
     observed: &Observation,
-) -> Result<Result<(BTreeMap<String, Position>, Vec<String>), String>, String> {
-    let status = session.import_offsets().await?;
+) -> Result<Result<(BTreeMap<String, Position>, Vec<String>), String>, Error> {
+    let status = session.try_import_offsets().await?;
     let is_accepted = session.accepted.contains(&DifferenceKind::Offsets);
     let absent = status.absent_brokers.first().map(|(node, reason)| format!("broker {node}: {reason}"));
     let moving = status.misses_groups.then(|| "a coordinator has moved".to_owned());
@@ -50,9 +51,10 @@ pub(super) async fn import(
         return Ok(Err(format!("the import of the groups' offsets: {problem}")));
     }
     let is_observed = |group: &str| observed.groups.contains_key(group);
-    let ours =
-        Box::pin(session.cluster.retry(async |cluster| groups::positions(cluster, &is_observed).await))
-            .await?;
+    let ours = Box::pin(
+        session.cluster.with_retries(async |cluster| groups::positions(cluster, &is_observed).await),
+    )
+    .await?;
     observed.check_types(&ours)?;
     let (moved, missing): (Vec<_>, Vec<_>) =
         observed.unimported(&ours).into_iter().cloned().partition(|name| {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use quorate_metadata::mirror::{MirrorSpec, MirrorState, NoticeKind};
 
 use crate::{
+    Error,
     cluster::ClusterClient,
     mirror::{
         comparison::Difference,
@@ -24,13 +25,13 @@ pub(super) async fn differences(
     source: &mut ClusterClient,
     status: &MirrorStatus,
     topics: &[TopicStatus],
-) -> Result<Vec<Difference>, String> {
+) -> Result<Vec<Difference>, Error> {
     let topics =
         Vec::from_iter(topics.iter().filter(|topic| topic.state.is_writable() && topic.was_promoted()));
     if topics.is_empty() {
         return Ok(Vec::new());
     }
-    let read = source.retry(async |source| {
+    let read = source.with_retries(async |source| {
         let described = source.existing_topics(topics.iter().map(|topic| &topic.name)).await?;
         Ok((reader::offsets(source, &described, Bound::LogEnd).await?, described))
     });
@@ -67,7 +68,7 @@ pub(super) async fn differences(
     if !returning.is_empty()
         && let Err(problem) = Box::pin(way_back::prove(session, status, returning)).await
     {
-        differences.push(Difference::new(DifferenceKind::Records, "", true, problem));
+        differences.push(Difference::new(DifferenceKind::Records, "", true, problem.message));
     }
     for topic in topics {
         let mut note = |kind, text| differences.push(Difference::new(kind, &topic.name, false, text));

@@ -10,6 +10,7 @@ use quorate_metadata::mirror::MirrorState;
 use quorate_protocol::apis::ApiKey;
 
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, TopicDescription, topics_request},
     groups::{self, Position},
     mirror::{
@@ -44,9 +45,9 @@ pub(super) struct Observation {
 pub(super) async fn observe(
     source: &mut ClusterClient,
     topics: &[TopicStatus],
-) -> Result<Observation, String> {
+) -> Result<Observation, Error> {
     let names = BTreeSet::from_iter(topics.iter().map(|topic| topic.name.as_str()));
-    let observed = source.retry(async |source| {
+    let observed = source.with_retries(async |source| {
         let groups = Box::pin(consumers(source, topics)).await?;
         let transactions = Box::pin(open_transactions(source, &names)).await?;
         let listing = Listing::from_iter(source.metadata(&topics_request(None)).await?);
@@ -62,8 +63,9 @@ pub(super) async fn observe(
 pub(super) async fn observe_groups(
     source: &mut ClusterClient,
     topics: &[TopicStatus],
-) -> Result<(Observation, Moment), String> {
-    let groups = Box::pin(source.retry(async |source| Box::pin(consumers(source, topics)).await)).await;
+) -> Result<(Observation, Moment), Error> {
+    let groups =
+        Box::pin(source.with_retries(async |source| Box::pin(consumers(source, topics)).await)).await;
     Ok((
         Observation { groups: groups.map_err(source::failed)?, ..Observation::default() },
         source.runtime.clock.now(),
@@ -78,7 +80,7 @@ pub(super) async fn await_consumers(
     topics: &[TopicStatus],
     (earlier, observed_at): &mut (Observation, Moment),
     wait: Wait,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     loop {
         if !earlier.groups.is_empty() {
             source.runtime.clock.sleep_until(observed_at.plus(COMMIT_INTERVAL)).await;
@@ -93,7 +95,7 @@ pub(super) async fn await_consumers(
         let awaited = now.members(topics).or(committing);
         (*earlier, *observed_at) = (now, time);
         let Some(awaited) = awaited else { return Ok(()) };
-        session.pause(wait, &awaited).await?;
+        session.try_pause(wait, &awaited).await?;
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{promoted, proof::Observation};
 use crate::{
+    Error,
     cluster::{endpoint, topics_request},
     groups::Position,
     mirror::{
@@ -75,10 +76,10 @@ pub(super) fn show_promoted(session: &mut Session<'_>, topics: &[TopicStatus]) {
     }
 }
 
-pub(super) async fn show_address(session: &mut Session<'_>) -> Result<(), String> {
+pub(super) async fn show_address(session: &mut Session<'_>) -> Result<(), Error> {
     let request = topics_request(Some(Vec::new()));
     let brokers =
-        Box::pin(session.cluster.retry(async |cluster| cluster.send(&request).await)).await?.brokers;
+        Box::pin(session.cluster.with_retries(async |cluster| cluster.send(&request).await)).await?.brokers;
     let addresses = Vec::from_iter(brokers.iter().map(|broker| endpoint(&broker.host, broker.port)));
     session.operator.record(StepResult::BootstrapServers(&addresses));
     session.operator.show(&format!("Start the applications with bootstrap.servers={}", addresses.join(",")));

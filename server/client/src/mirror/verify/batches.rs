@@ -9,6 +9,7 @@ use futures_util::future::join;
 use quorate_protocol::batch::Batch;
 
 use crate::{
+    Error,
     cluster::ClusterClient,
     mirror::{
         reader::{Bound, Chunk, Reader},
@@ -59,16 +60,16 @@ impl<'a> Sides<'a> {
         session: &mut Session<'_>,
         source: &'a mut ClusterClient,
         names: &[String],
-    ) -> Result<Self, String> {
-        let ours = Reader::open(session.cluster, names).await?;
-        Ok(Self { ours, theirs: Reader::open(source, names).await.map_err(source::failed)?, source })
+    ) -> Result<Self, Error> {
+        let ours = Reader::try_open(session.cluster, names).await?;
+        Ok(Self { ours, theirs: Reader::try_open(source, names).await.map_err(source::failed)?, source })
     }
 
     pub(super) async fn compare(
         &mut self,
         session: &mut Session<'_>,
         ranges: Vec<Range>,
-    ) -> Result<Comparison, String> {
+    ) -> Result<Comparison, Error> {
         let mut pending = VecDeque::from_iter(ranges);
         let (mut comparison, begun, mut stall) = (Comparison::default(), session.now(), None::<Wait>);
         loop {
@@ -82,7 +83,7 @@ impl<'a> Sides<'a> {
             if before == (left, comparison.mismatches.len()) {
                 let wait = *stall.get_or_insert(session.wait(Some(session.cluster.timeout)));
                 session
-                    .pause(wait, &format!("records of {}-{} from both clusters", first.0, first.1))
+                    .try_pause(wait, &format!("records of {}-{} from both clusters", first.0, first.1))
                     .await?;
                 continue;
             }
@@ -107,10 +108,10 @@ impl<'a> Sides<'a> {
     pub(super) async fn starts(
         &mut self,
         session: &mut Session<'_>,
-    ) -> Result<BTreeMap<TopicPartition, i64>, String> {
-        let mut starts = self.ours.offsets(session.cluster, Bound::LogStart).await?;
+    ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+        let mut starts = self.ours.try_offsets(session.cluster, Bound::LogStart).await?;
         for (partition, theirs) in
-            self.theirs.offsets(self.source, Bound::LogStart).await.map_err(source::failed)?
+            self.theirs.try_offsets(self.source, Bound::LogStart).await.map_err(source::failed)?
         {
             starts.entry(partition).and_modify(|ours| *ours = theirs.max(*ours));
         }
@@ -123,12 +124,12 @@ impl<'a> Sides<'a> {
         session: &mut Session<'_>,
         pending: &mut VecDeque<Range>,
         comparison: &mut Comparison,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let window = Vec::from_iter(pending.drain(..pending.len().min(WINDOW)));
         let wanted = Vec::from_iter(window.iter().map(|range| (range.partition.clone(), range.start)));
         let reads = join(
-            self.ours.read(session.cluster, &wanted, false),
-            self.theirs.read(self.source, &wanted, false),
+            self.ours.try_read(session.cluster, &wanted, false),
+            self.theirs.try_read(self.source, &wanted, false),
         );
         let (ours, theirs) = reads.await;
         let (ours, theirs) = (ours?, theirs.map_err(source::failed)?);
@@ -140,7 +141,7 @@ impl<'a> Sides<'a> {
         };
         let mut ends = BTreeMap::new();
         if theirs.iter().zip(&window).any(is_short) {
-            ends = self.theirs.offsets(self.source, Bound::LogEnd).await.map_err(source::failed)?;
+            ends = self.theirs.try_offsets(self.source, Bound::LogEnd).await.map_err(source::failed)?;
         }
         for (mut range, chunks) in window.into_iter().zip(ours.iter().zip(&theirs)) {
             let before = range.start;

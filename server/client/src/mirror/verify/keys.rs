@@ -10,6 +10,7 @@ use std::{
 
 use super::batches::Sides;
 use crate::{
+    Error,
     mirror::{
         reader::{Bound, Chunk},
         session::Session,
@@ -53,7 +54,7 @@ pub(super) async fn compare(
     session: &mut Session<'_>,
     sides: &mut Sides<'_>,
     partition: &TopicPartition,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, Error> {
     let mut next = Some(0);
     while let Some(first) = next {
         let mut pass = Pass::new(first..=u64::MAX, KEYS_MAX);
@@ -87,7 +88,7 @@ impl Pass {
         session: &mut Session<'_>,
         sides: &mut Sides<'_>,
         partition: &TopicPartition,
-    ) -> Result<BTreeMap<u64, i64>, String> {
+    ) -> Result<BTreeMap<u64, i64>, Error> {
         let our_end = self.scan(session, sides, Side::Ours, partition).await?;
         let their_end = self.scan(session, sides, Side::Theirs, partition).await?;
         let start = sides.starts(session).await?.get(partition).copied().unwrap_or_default();
@@ -102,7 +103,7 @@ impl Pass {
         sides: &mut Sides<'_>,
         side: Side,
         partition: &TopicPartition,
-    ) -> Result<i64, String> {
+    ) -> Result<i64, Error> {
         let (name, mut offset, mut stall) = (format!("{}-{}", partition.0, partition.1), 0, None);
         let failed = if side == Side::Ours { std::convert::identity } else { source::failed };
         loop {
@@ -111,21 +112,26 @@ impl Pass {
                 Side::Theirs => (&mut sides.theirs, &mut *sides.source),
             };
             let chunk = reader
-                .read(cluster, &[(partition.clone(), offset)], true)
+                .try_read(cluster, &[(partition.clone(), offset)], true)
                 .await
                 .map_err(failed)?
                 .pop()
                 .flatten();
             let next = match &chunk {
                 Some(chunk) => chunk.end(),
-                None => {
-                    reader.offsets(cluster, Bound::LogStart).await.map_err(failed)?.get(partition).copied()
-                }
+                None => reader
+                    .try_offsets(cluster, Bound::LogStart)
+                    .await
+                    .map_err(failed)?
+                    .get(partition)
+                    .copied(),
             };
             let next = next.filter(|next| *next > offset);
             offset = next.unwrap_or(offset);
             if let Some(chunk) = &chunk {
-                self.add_chunk(side, chunk).await.map_err(|problem| failed(format!("{name}: {problem}")))?;
+                self.add_chunk(side, chunk)
+                    .await
+                    .map_err(|problem| failed(format!("{name}: {problem}").into()))?;
                 if (0..=offset).contains(&chunk.last_stable_offset) {
                     return Ok(chunk.last_stable_offset);
                 }
@@ -138,12 +144,12 @@ impl Pass {
                 session.check_interrupt()?;
             } else {
                 let wait = *stall.get_or_insert(session.wait(Some(session.cluster.timeout)));
-                session.pause(wait, &format!("the records of {name} from offset {offset} on")).await?;
+                session.try_pause(wait, &format!("the records of {name} from offset {offset} on")).await?;
             }
         }
     }
 
-    async fn add_chunk(&mut self, side: Side, chunk: &Chunk) -> Result<(), String> {
+    async fn add_chunk(&mut self, side: Side, chunk: &Chunk) -> Result<(), Error> {
         for batch in chunk.committed_batches().iter().filter(|batch| batch.header().count > 0) {
             let payload = decompress(batch, DECOMPRESSED_BYTES_MAX).await?;
             for record in records_of(batch.header(), &payload) {

@@ -30,16 +30,17 @@ use super::{
     topic_configs,
     wording::{ROWS_MAX, counted, extent, some_of},
 };
-use crate::{cluster::ClusterClient, terminal::units::size};
+pub use crate::released::verify::*;
+use crate::{Error, cluster::ClusterClient, terminal::units::size};
 
 /// Compares the matching copies up to their high watermarks. If there are none, compares the promoted topics up to their
 /// promotion. Fails if there is a difference, and otherwise ends the halts for tombstones that may have been missed.
-pub async fn run(session: &mut Session<'_>, patterns: &[String]) -> Result<(), String> {
+pub async fn try_run(session: &mut Session<'_>, patterns: &[String]) -> Result<(), Error> {
     Box::pin(records(session, patterns)).await?;
-    let status = session.status().await?;
+    let status = session.try_status().await?;
     let names = selection::names(&selection::in_states(&status, patterns, MirrorState::is_copy));
     if !names.is_empty() {
-        let mut source = session.open_source(&status).await?;
+        let mut source = session.try_open_source(&status).await?;
         let differences =
             Box::pin(copies::require(session, &mut source, &names, Stage::Copying, Omissions::default()))
                 .await?;
@@ -54,9 +55,9 @@ pub(super) async fn recent(
     session: &mut Session<'_>,
     status: &MirrorStatus,
     copies: &[TopicStatus],
-) -> Result<(), String> {
-    let mut source = session.open_source(status).await?;
-    let is_old = source.retry(async |source| {
+) -> Result<(), Error> {
+    let mut source = session.try_open_source(status).await?;
+    let is_old = source.with_retries(async |source| {
         let node = source.brokers().await?.pop().unwrap_or_default();
         Ok(source.broker(node).await?.offered_version(ApiKey::FETCH) < Some(13))
     });
@@ -84,8 +85,8 @@ pub(super) async fn recent(
 }
 
 /// As [`run`], only for the records.
-pub(super) async fn records(session: &mut Session<'_>, patterns: &[String]) -> Result<(), String> {
-    let status = session.status().await?;
+pub(super) async fn records(session: &mut Session<'_>, patterns: &[String]) -> Result<(), Error> {
+    let status = session.try_status().await?;
     let mut topics = selection::select(&status, patterns)?;
     if patterns.is_empty() && status.copies().next().is_some() {
         topics.retain(|topic| topic.state.is_copy());
@@ -95,9 +96,10 @@ pub(super) async fn records(session: &mut Session<'_>, patterns: &[String]) -> R
             "mirror '{}' has no topics: see {}",
             session.name,
             session.command("status", "")
-        ));
+        )
+        .into());
     }
-    let mut source = session.open_source(&status).await?;
+    let mut source = session.try_open_source(&status).await?;
     let mut sides = Sides::open(session, &mut source, &selection::names(&topics)).await?;
     let mut differences = other_topics(session, &sides, &topics);
     let provable = Box::pin(provable(session, &mut sides, &topics)).await?;
@@ -136,14 +138,14 @@ pub(super) async fn records(session: &mut Session<'_>, patterns: &[String]) -> R
         }
     }
     if !differences.is_empty() {
-        return Err(report_differences(session, &differences));
+        return Err(report_differences(session, &differences).into());
     }
     session.operator.record(StepResult::Verified { topics: &topics, offsets, bytes, is_complete });
     let line = summary(&topics, offsets, bytes, compacted_count);
     session.operator.show(&(line + if is_complete { "" } else { "; see the warnings" }));
     if !provable.is_empty() {
         let partitions = counted(provable.len(), "partition");
-        session.alter(MirrorAction::Resume(Resume::new(provable))).await?;
+        session.try_alter(MirrorAction::Resume(Resume::new(provable))).await?;
         session.operator.show(&format!("no tombstone was missed, which ends the halt of {partitions}"));
     }
     Ok(())
@@ -171,7 +173,7 @@ async fn provable(
     session: &mut Session<'_>,
     sides: &mut Sides<'_>,
     topics: &[TopicStatus],
-) -> Result<Vec<(Id, i32, Option<i64>)>, String> {
+) -> Result<Vec<(Id, i32, Option<i64>)>, Error> {
     let copies = topics.iter().filter(|topic| topic.state.takes_imports());
     let all = copies.flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)));
     let halted = all.filter(|(_, one)| one.awaits_verification());
@@ -179,16 +181,16 @@ async fn provable(
     if halted.is_empty() {
         return Ok(Vec::new());
     }
-    let theirs = sides.theirs.offsets(sides.source, Bound::LastStable).await.map_err(source::failed)?;
+    let theirs = sides.theirs.try_offsets(sides.source, Bound::LastStable).await.map_err(source::failed)?;
     let wait = session.wait(Some(session.cluster.timeout));
     loop {
-        let ours = sides.ours.offsets(session.cluster, Bound::LastStable).await?;
+        let ours = sides.ours.try_offsets(session.cluster, Bound::LastStable).await?;
         let (reached, behind): (Vec<_>, Vec<_>) =
             halted.iter().partition(|(_, partition)| ours.get(partition) >= theirs.get(partition));
         if !behind.is_empty() {
             let names = some_of(behind.iter().map(|(_, (topic, index))| format!("{topic}-{index}")));
             let awaited = format!("the records and transaction markers of {names}");
-            let Err(problem) = session.pause(wait, &awaited).await else { continue };
+            let Err(problem) = session.try_pause(wait, &awaited).await else { continue };
             session.check_interrupt()?;
             session.operator.warn(&format!("{problem}, so the halt remains"));
         }
@@ -201,7 +203,7 @@ pub(super) async fn tails(
     session: &mut Session<'_>,
     source: &mut ClusterClient,
     topics: &[TopicStatus],
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let mut ranges = Vec::new();
     for topic in topics {
         let led = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref());
@@ -220,7 +222,8 @@ pub(super) async fn tails(
         Err(format!(
             "{topic}-{index} differs at offset {offset}: {text}; run {}",
             session.command("verify", "")
-        ))
+        )
+        .into())
     })
 }
 
@@ -254,10 +257,11 @@ async fn ranges(
     session: &mut Session<'_>,
     sides: &mut Sides<'_>,
     topics: &[TopicStatus],
-) -> Result<Vec<Range>, String> {
-    let ends = sides.ours.offsets(session.cluster, Bound::HighWatermark).await?;
-    let our_starts = sides.ours.offsets(session.cluster, Bound::LogStart).await?;
-    let their_starts = sides.theirs.offsets(sides.source, Bound::LogStart).await.map_err(source::failed)?;
+) -> Result<Vec<Range>, Error> {
+    let ends = sides.ours.try_offsets(session.cluster, Bound::HighWatermark).await?;
+    let our_starts = sides.ours.try_offsets(session.cluster, Bound::LogStart).await?;
+    let their_starts =
+        sides.theirs.try_offsets(sides.source, Bound::LogStart).await.map_err(source::failed)?;
     let mut ranges = Vec::new();
     for (topic, one) in topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one))) {
         let partition = (topic.name.clone(), one.index);
@@ -280,7 +284,7 @@ async fn ranges(
 async fn compacted(
     cluster: &mut ClusterClient,
     names: impl Iterator<Item = &String>,
-) -> Result<BTreeSet<String>, String> {
+) -> Result<BTreeSet<String>, Error> {
     let names = Vec::from_iter(BTreeSet::from_iter(names.cloned()));
     let mut described = Box::pin(topic_configs::describe(cluster, &names)).await?;
     described.retain(|_, configs| {

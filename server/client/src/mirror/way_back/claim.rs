@@ -12,6 +12,7 @@ use quorate_metadata::{
 };
 
 use crate::{
+    Error,
     cluster::AttemptError,
     mirror::{
         Session,
@@ -37,8 +38,8 @@ pub(super) struct Claim {
 
 impl Claim {
     /// Records a new run for the named topics, which belong to the mirror.
-    pub(super) async fn take(session: &mut Session<'_>, names: &[String]) -> Result<Self, String> {
-        let mut topics = session.status().await?.topics;
+    pub(super) async fn take(session: &mut Session<'_>, names: &[String]) -> Result<Self, Error> {
+        let mut topics = session.try_status().await?.topics;
         topics.retain(|topic| names.binary_search(&topic.name).is_ok());
         let earlier = topics.iter().filter_map(|topic| Some(topic.return_record.as_ref()?.run)).max();
         let run = session.cluster.runtime.clock.wall_ms().max(earlier.unwrap_or(0).saturating_add(1));
@@ -60,7 +61,7 @@ impl Claim {
         &mut self,
         session: &mut Session<'_>,
         change: impl Fn(&str, &mut ReturnRecord),
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let mut records: Vec<(Id, ReturnRecord)> = Vec::new();
         for topic in &mut self.topics {
             let record = topic.return_record.get_or_insert_default();
@@ -68,14 +69,15 @@ impl Claim {
             change(&topic.name, record);
             records.push((topic.id, record.clone()));
         }
-        session.alter(MirrorAction::SetReturns(SetReturns::new(records))).await
+        session.try_alter(MirrorAction::SetReturns(SetReturns::new(records))).await
     }
 
     /// Precedes each write. Fails after an interruption, or if the claim is lost.
     pub(super) async fn check(&mut self, session: &mut Session<'_>) -> Result<(), AttemptError> {
         session.check_interrupt().map_err(AttemptError::Fatal)?;
         if self.checked_at.is_none_or(|at| session.now().since(at) >= CHECK_INTERVAL) {
-            let status = session.status().await.map_err(AttemptError::Retriable)?;
+            let status =
+                session.try_status().await.map_err(|error| AttemptError::Retriable(error.message))?;
             self.compare(&status).map_err(AttemptError::Fatal)?;
             self.checked_at = Some(session.now());
         }

@@ -25,10 +25,11 @@ use super::{
     write,
 };
 use crate::{
+    Error, FailureCause,
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription},
     mirror::{Session, promoted_groups::checksums, source, wording::counted},
     offsets::{EARLIEST, Isolation, LATEST, PARTITIONS_PER_REQUEST, TopicPartition},
-    topics::add_partitions,
+    topics::try_add_partitions,
 };
 
 /// The time after a failed attempt in which its writes can arrive, before the ends are read.
@@ -85,11 +86,7 @@ impl Copier {
     }
 
     /// Records the result of the proof. If the source still has these ends, the next run compares only the last batches.
-    pub(super) async fn checkpoint(
-        &self,
-        session: &mut Session<'_>,
-        claim: &mut Claim,
-    ) -> Result<(), String> {
+    pub(super) async fn checkpoint(&self, session: &mut Session<'_>, claim: &mut Claim) -> Result<(), Error> {
         let ends = self.ends();
         let checksums = checksums(&ends);
         let written = self
@@ -110,7 +107,7 @@ impl Copier {
     }
 
     /// Proves that the source has nothing but our records above the ends of the promotion. Changes nothing.
-    pub(super) async fn prove(&mut self, session: &mut Session<'_>) -> Result<(), String> {
+    pub(super) async fn prove(&mut self, session: &mut Session<'_>) -> Result<(), Error> {
         self.is_located = false;
         self.retry(session, None).await
     }
@@ -120,21 +117,16 @@ impl Copier {
         &mut self,
         session: &mut Session<'_>,
         claim: &mut Claim,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         self.retry(session, Some(claim)).await
     }
 
-    async fn retry(
-        &mut self,
-        session: &mut Session<'_>,
-        mut claim: Option<&mut Claim>,
-    ) -> Result<(), String> {
+    async fn retry(&mut self, session: &mut Session<'_>, mut claim: Option<&mut Claim>) -> Result<(), Error> {
         let mut failing: Option<(_, Offsets)> = None;
         loop {
             let problem = match Box::pin(self.attempt(session, claim.as_deref_mut())).await {
-                Ok(()) => return Ok(()),
-                Err(AttemptError::Retriable(problem)) => problem,
-                Err(AttemptError::Fatal(problem) | AttemptError::Denied(problem)) => return Err(problem),
+                Err(problem) if problem.kind == FailureCause::Unavailable => problem,
+                outcome => return outcome,
             };
             self.is_located = false;
             let (now, ends) = (session.now(), self.ends());
@@ -150,11 +142,7 @@ impl Copier {
     }
 
     /// Writes only with a claim.
-    async fn attempt(
-        &mut self,
-        session: &mut Session<'_>,
-        claim: Option<&mut Claim>,
-    ) -> Result<(), AttemptError> {
+    async fn attempt(&mut self, session: &mut Session<'_>, claim: Option<&mut Claim>) -> Result<(), Error> {
         Side::ours(session.cluster, &mut self.our_topics).describe(&self.names).await?;
         if !self.is_located || self.lacks_partitions().next().is_some() {
             self.describe_source().await?;
@@ -168,7 +156,7 @@ impl Copier {
         } else {
             self.locate(session).await?;
         }
-        self.copy(session, claim).await
+        Ok(self.copy(session, claim).await?)
     }
 
     async fn describe_source(&mut self) -> Result<(), AttemptError> {
@@ -203,9 +191,12 @@ impl Copier {
                 .operator
                 .show(&format!("raising the partitions of topic {name} in the source to {count}"));
             // It also fails if the source's metadata has lagged behind an earlier attempt.
-            let added =
-                Box::pin(add_partitions(&mut self.source, name, i32::try_from(*count).unwrap_or(i32::MAX)));
-            added.await.map_err(|problem| AttemptError::Retriable(source::failed(problem)))?;
+            let added = Box::pin(try_add_partitions(
+                &mut self.source,
+                name,
+                i32::try_from(*count).unwrap_or(i32::MAX),
+            ));
+            added.await.map_err(|problem| AttemptError::Retriable(source::failed(problem).message))?;
         }
         match lacking.first() {
             Some((name, _)) => {
@@ -216,7 +207,7 @@ impl Copier {
     }
 
     /// Advances the cursors to the log ends of the source, by a proof.
-    async fn locate(&mut self, session: &mut Session<'_>) -> Result<(), AttemptError> {
+    async fn locate(&mut self, session: &mut Session<'_>) -> Result<(), Error> {
         let partitions = BTreeSet::from_iter(self.cursors.keys().cloned());
         let mut source = Side::source(&mut self.source, &mut self.source_topics);
         let producers = describe_producers(&mut source, &partitions).await?;
@@ -309,7 +300,7 @@ async fn prove_next(
     source: &mut Side<'_>,
     cursors: &mut BTreeMap<TopicPartition, Cursor>,
     positions: &[(TopicPartition, i64)],
-) -> Result<(), AttemptError> {
+) -> Result<(), Error> {
     let theirs = Read::begin(source, positions.to_vec()).await?.finish(source).await?;
     for (partition, chunk) in &theirs {
         if let Some(cursor) = cursors.get_mut(partition)
@@ -329,11 +320,14 @@ async fn prove_next(
     Ok(())
 }
 
-fn diverged(source: &Side<'_>, partition: &TopicPartition, problem: &str) -> AttemptError {
-    AttemptError::Fatal(format!(
-        "{} does not continue the log of this cluster: {problem}. {NO_WAY_BACK}",
-        source.subject(partition)
-    ))
+fn diverged(source: &Side<'_>, partition: &TopicPartition, problem: &str) -> Error {
+    Error::new(
+        FailureCause::Diverged,
+        format!(
+            "{} does not continue the log of this cluster: {problem}. {NO_WAY_BACK}",
+            source.subject(partition)
+        ),
+    )
 }
 
 /// The partitions that are below their targets, with their positions.

@@ -12,6 +12,7 @@ use super::{
     side::Offsets,
 };
 use crate::{
+    Error,
     cluster::ClusterClient,
     groups::positions,
     mirror::{
@@ -39,7 +40,7 @@ pub(super) async fn run(
     claim: &mut Claim,
     status: &MirrorStatus,
     wait_timeout: Duration,
-) -> Result<Vec<(String, String)>, String> {
+) -> Result<Vec<(String, String)>, Error> {
     for _ in 0..COPIES_MAX {
         let begun = session.now();
         copier.catch_up(session, claim).await?;
@@ -47,16 +48,16 @@ pub(super) async fn run(
             break;
         }
     }
-    claim.compare(&session.status().await?)?;
-    session.set_state(MirrorState::Returned, &claim.topics).await?;
+    claim.compare(&session.try_status().await?)?;
+    session.try_set_state(MirrorState::Returned, &claim.topics).await?;
     session.operator.show(&format!("this cluster refuses writes to {}", topics_named(&copier.names)));
     let wait = session.wait(Some(wait_timeout));
     while let Some(awaited) = Box::pin(activity(session, claim, &copier.names)).await? {
-        session.pause(wait, &awaited).await?;
+        session.try_pause(wait, &awaited).await?;
     }
     let commits = Box::pin(groups::commits(session.cluster, &copier.names, Isolation::ReadCommitted)).await?;
     let ends = Box::pin(copy_rest(session, copier, claim, wait)).await?;
-    claim.compare(&session.status().await?)?;
+    claim.compare(&session.try_status().await?)?;
     show_ends(session, ends.iter().map(|(partition, end)| (partition.clone(), *end, *end)));
     Box::pin(commit_offsets(session, copier, status, &commits, &ends)).await
 }
@@ -66,15 +67,16 @@ async fn activity(
     session: &mut Session<'_>,
     claim: &mut Claim,
     names: &[String],
-) -> Result<Option<String>, String> {
-    let status = session.status().await?;
+) -> Result<Option<String>, Error> {
+    let status = session.try_status().await?;
     claim.compare(&status)?;
     let topics = Vec::from_iter(names.iter().filter_map(|name| status.topic(name)).cloned());
     let unsettled = stop::unsettled(&topics);
     if !unsettled.is_empty() {
         return Ok(Some(some_of(unsettled)));
     }
-    let consuming = session.cluster.retry(async |cluster| groups::consuming(cluster, names).await).await?;
+    let consuming =
+        session.cluster.with_retries(async |cluster| groups::consuming(cluster, names).await).await?;
     Ok((!consuming.is_empty())
         .then(|| format!("the members of these groups to stop here: {}", some_of(consuming))))
 }
@@ -85,7 +87,7 @@ async fn copy_rest(
     copier: &mut Copier,
     claim: &mut Claim,
     wait: Wait,
-) -> Result<Offsets, String> {
+) -> Result<Offsets, Error> {
     loop {
         copier.catch_up(session, claim).await?;
         let ours = bound(session.cluster, &copier.names, Bound::LogEnd).await?;
@@ -97,12 +99,12 @@ async fn copy_rest(
         if is_equal {
             return Ok(ours);
         }
-        session.pause(wait, "equal ends in both clusters").await?;
+        session.try_pause(wait, "equal ends in both clusters").await?;
     }
 }
 
-async fn bound(cluster: &mut ClusterClient, topics: &[String], bound: Bound) -> Result<Offsets, String> {
-    Reader::open(cluster, topics).await?.offsets(cluster, bound).await
+async fn bound(cluster: &mut ClusterClient, topics: &[String], bound: Bound) -> Result<Offsets, Error> {
+    Reader::try_open(cluster, topics).await?.try_offsets(cluster, bound).await
 }
 
 async fn commit_offsets(
@@ -111,14 +113,14 @@ async fn commit_offsets(
     status: &MirrorStatus,
     commits: &BTreeMap<String, Returned>,
     ends: &Offsets,
-) -> Result<Vec<(String, String)>, String> {
+) -> Result<Vec<(String, String)>, Error> {
     let (names, mut left) = (copier.names.clone(), Vec::new());
-    let listed = copier.source.retry(groups::of_source).await.map_err(source::failed)?;
+    let listed = copier.source.with_retries(groups::of_source).await.map_err(source::failed)?;
     for (group, ours) in commits {
         session.check_interrupt()?;
-        let examined = copier
-            .source
-            .retry(async |source| groups::examine(source, (status, &listed), &names, (group, ours)).await);
+        let examined = copier.source.with_retries(async |source| {
+            groups::examine(source, (status, &listed), &names, (group, ours)).await
+        });
         let treatment = Box::pin(examined).await.map_err(source::failed)?;
         comparison::require(session, &treatment.differences)?;
         let commits = (group.as_str(), &treatment.commits);
@@ -133,7 +135,7 @@ async fn commit_offsets(
         left.extend(treatment.kept.into_iter().map(|topic| (group.clone(), topic)));
     }
     let is_returned = |group: &str| commits.contains_key(group);
-    let theirs = copier.source.retry(async |source| positions(source, &is_returned).await);
+    let theirs = copier.source.with_retries(async |source| positions(source, &is_returned).await);
     let theirs = &Box::pin(theirs).await.map_err(source::failed)?;
     let offsets = commits.iter().flat_map(|(group, ours)| {
         ours.commits

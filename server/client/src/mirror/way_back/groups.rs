@@ -17,6 +17,7 @@ use super::{
     side::{Offsets, Side},
 };
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
     groups::{self, coordinator, describe_group},
     mirror::{
@@ -73,11 +74,11 @@ pub(super) async fn commits(
     cluster: &mut ClusterClient,
     topics: &[String],
     isolation: Isolation,
-) -> Result<BTreeMap<String, Returned>, String> {
+) -> Result<BTreeMap<String, Returned>, Error> {
     let mut all = BTreeMap::new();
-    for (group, listed) in cluster.retry(list).await?.groups {
+    for (group, listed) in cluster.with_retries(list).await?.groups {
         let is_share_group = is_share_group(&listed);
-        let fetched = cluster.retry(async |cluster| match is_share_group {
+        let fetched = cluster.with_retries(async |cluster| match is_share_group {
             true => share_groups::fetch(cluster, &group, topics).await,
             false => fetch(cluster, &group, topics, isolation).await,
         });
@@ -239,7 +240,7 @@ pub(super) async fn commit(
     source: &mut Side<'_>,
     (group, commits): (&str, &Commits),
     ends: &Offsets,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for (partition, (offset, metadata)) in commits {
         let Some(end) = ends.get(partition) else { continue };
@@ -252,7 +253,7 @@ pub(super) async fn commit(
         });
     }
     let (described, subject) = (&*source.topics, format!("group '{group}' in the source"));
-    let committed = source.cluster.retry(async |cluster| {
+    let committed = source.cluster.with_retries(async |cluster| {
         let client = coordinator(cluster, group).await?.client;
         let topics = described.iter().filter_map(|topic| {
             let partitions = topics.get(topic.name.as_str())?.clone();

@@ -37,7 +37,7 @@ use quorate_metadata::mirror::{
 
 use self::{
     claim::Claim,
-    copy::{Copier, NO_WAY_BACK},
+    copy::Copier,
     plan::Plan,
     selection::{Selection, is_completed},
 };
@@ -50,6 +50,8 @@ use super::{
     status::{MirrorStatus, TopicStatus},
     wording::topics_named,
 };
+pub use crate::released::way_back::*;
+use crate::{Error, FailureCause};
 
 /// The interval at which `--follow` looks for new records.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
@@ -75,15 +77,15 @@ impl Default for Options {
 ///
 /// # Errors
 /// A sentence for the user. The source is then fenced as before, unless the sentence says otherwise.
-pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), String> {
-    let status = session.status().await?;
+pub async fn try_run(session: &mut Session<'_>, options: &Options) -> Result<(), Error> {
+    let status = session.try_status().await?;
     let selection = Box::pin(Selection::new(session, &status, &options.topics)).await?;
     if selection.names().is_empty() {
         Box::pin(repeat_completed(session, &status, &selection.completed)).await?;
         comparison::show_unmoved(session, &selection.staying(&status));
         return Ok(());
     }
-    let mut copier = Copier::new(session.open_source(&status).await?, &selection);
+    let mut copier = Copier::new(session.try_open_source(&status).await?, &selection);
     let plan = Box::pin(Plan::new(session, &mut copier, &status, &selection, options)).await?;
     plan.show(session, &selection, options);
     session.operator.confirm()?;
@@ -94,11 +96,13 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
     let joining = selection.joining.iter().map(|topic| topic.id.0.into());
     let beginning = Vec::from_iter(promoted.chain(joining).map(|id| TopicEnds::new(id, [])));
     if !beginning.is_empty() {
-        session.alter(MirrorAction::SetState(SetState::new(MirrorState::Returning, beginning))).await?;
+        session.try_alter(MirrorAction::SetState(SetState::new(MirrorState::Returning, beginning))).await?;
     }
     let mut claim = Claim::take(session, &copier.names).await?;
     if let Some(topic) = claim.topics.iter().find(|topic| is_completed(topic)) {
-        return Err(format!("another run has returned topic '{}' meanwhile: repeat the command", topic.name));
+        return Err(
+            format!("another run has returned topic '{}' meanwhile: repeat the command", topic.name).into()
+        );
     }
     let differences = match Box::pin(transfer(session, &mut copier, &mut claim, &plan, &status, options))
         .await
@@ -107,11 +111,14 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
         Err(problem) => return Box::pin(give_up(session, &mut copier, &mut claim, problem, options)).await,
     };
     let again = session.command("return", &arguments(&options.topics, ""));
-    let unfinished =
-        |problem| format!("{problem}. The source has all records, and may still be fenced: repeat {again}");
+    let unfinished = |error: Error| {
+        error.map(|problem| {
+            format!("{problem}. The source has all records, and may still be fenced: repeat {again}")
+        })
+    };
     claim.update(session, |_, record| record.is_complete = true).await.map_err(unfinished)?;
     let returned = [claim.topics, selection.completed].concat();
-    Box::pin(fence::remove(session, &mut copier.source, &returned)).await.map_err(unfinished)?;
+    Box::pin(fence::try_remove(session, &mut copier.source, &returned)).await.map_err(unfinished)?;
     let filled = copier.filled();
     if !filled.is_empty() {
         session.operator.warn(&format!(
@@ -130,11 +137,11 @@ pub async fn run(session: &mut Session<'_>, options: &Options) -> Result<(), Str
 ///
 /// # Errors
 /// A sentence for the user. This cluster becomes writable also if the source does not respond.
-pub async fn abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(), String> {
-    let status = session.status().await?;
+pub async fn try_abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(), Error> {
+    let status = session.try_status().await?;
     let topics = abortable(&status, patterns);
     if topics.is_empty() {
-        return Err(format!("no selected topic is returning: see {}", session.command("status", "")));
+        return Err(format!("no selected topic is returning: see {}", session.command("status", "")).into());
     }
     let completed =
         Vec::from_iter(topics.iter().filter(|topic| is_completed(topic)).map(|topic| &topic.name));
@@ -149,18 +156,18 @@ pub async fn abort(session: &mut Session<'_>, patterns: &[String]) -> Result<(),
     let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
     let mut claim = Claim::take(session, &names).await?;
     if claim.topics.iter().zip(&topics).any(|(now, before)| is_completed(now) && !is_completed(before)) {
-        return Err("the return has just completed: repeat the command to see the consequences".to_owned());
+        return Err("the return has just completed: repeat the command to see the consequences".into());
     }
     claim.update(session, |_, record| record.is_complete = false).await?;
-    session.set_state(MirrorState::Returning, &claim.topics).await?;
+    session.try_set_state(MirrorState::Returning, &claim.topics).await?;
     session.operator.show(&format!("this cluster accepts writes to {}", topics_named(&names)));
     let restored = async {
-        let mut source = session.open_source(&status).await?;
+        let mut source = session.try_open_source(&status).await?;
         claim.await_earlier_run(session).await;
         Box::pin(preparation::suspend(session, &mut source, &mut claim)).await
     };
     let restored = restored.await;
-    restored.map_err(|problem| not_restored(session, patterns, &problem))
+    restored.map_err(|error| error.map(|problem| not_restored(session, patterns, &problem)))
 }
 
 /// Fails unless the source has only the records of a return after the promotion of `topics`.
@@ -168,8 +175,8 @@ pub(super) async fn prove(
     session: &mut Session<'_>,
     status: &MirrorStatus,
     topics: Vec<TopicStatus>,
-) -> Result<(), String> {
-    Copier::new(session.open_source(status).await?, &Selection::of(topics)).prove(session).await
+) -> Result<(), Error> {
+    Copier::new(session.try_open_source(status).await?, &Selection::of(topics)).prove(session).await
 }
 
 /// An unfinished return is aborted without the complete ones of other topics, whose applications use the source.
@@ -190,7 +197,7 @@ async fn transfer(
     plan: &Plan,
     status: &MirrorStatus,
     options: &Options,
-) -> Result<Vec<Difference>, String> {
+) -> Result<Vec<Difference>, Error> {
     claim.await_earlier_run(session).await;
     session.check_interrupt()?;
     Box::pin(preparation::prepare(session, copier, claim, plan)).await?;
@@ -200,7 +207,7 @@ async fn transfer(
         let left = Box::pin(cut_over::run(session, copier, claim, status, options.wait_timeout)).await?;
         Box::pin(preparation::carry_configs(session, &mut copier.source, claim, &plan.carried.late)).await?;
         // The status has the configs that are about to be restored, which the source's brokers would show only later.
-        let status = session.status().await?;
+        let status = session.try_status().await?;
         let read =
             Comparison::read(session, Some(&mut copier.source), (&status, &copier.names), Stage::Returned);
         let mut compared = Box::pin(read).await?;
@@ -222,13 +229,15 @@ async fn give_up(
     session: &mut Session<'_>,
     copier: &mut Copier,
     claim: &mut Claim,
-    problem: String,
+    problem: Error,
     options: &Options,
-) -> Result<(), String> {
-    let status = session.status().await.ok();
-    let problem = status.as_ref().and_then(|status| claim.compare(status).err()).unwrap_or(problem);
+) -> Result<(), Error> {
+    let status = session.try_status().await.ok();
+    let problem = status.as_ref().and_then(|status| claim.compare(status).err()).map_or(problem, Error::from);
     if let Err(second) = Box::pin(preparation::suspend(session, &mut copier.source, claim)).await {
-        return Err(format!("{problem}; {}", not_restored(session, &options.topics, &second)));
+        return Err(problem.map(|problem| {
+            format!("{problem}; {}", not_restored(session, &options.topics, &second.message))
+        }));
     }
     if claim.is_lost {
         return Err(problem);
@@ -246,12 +255,13 @@ async fn give_up(
         copier.names.iter().filter_map(|name| status.topic(name)).all(|topic| topic.state.is_writable())
     };
     let makes_writable = format!("{abort} makes this cluster writable again");
-    Err(match (status.as_ref().is_some_and(is_writable), problem.ends_with(NO_WAY_BACK)) {
-        (true, true) => format!("{problem}. This cluster still accepts writes"),
-        (true, false) => format!("{problem}. This cluster still accepts writes; {again} continues"),
-        (false, true) => format!("{problem}. {makes_writable}"),
-        (false, false) => format!("{problem}. {again} continues, and {makes_writable}"),
-    })
+    let remedy = match (status.as_ref().is_some_and(is_writable), problem.kind == FailureCause::Diverged) {
+        (true, true) => "This cluster still accepts writes".to_owned(),
+        (true, false) => format!("This cluster still accepts writes; {again} continues"),
+        (false, true) => makes_writable,
+        (false, false) => format!("{again} continues, and {makes_writable}"),
+    };
+    Err(problem.map(|problem| format!("{problem}. {remedy}")))
 }
 
 /// A run may have been interrupted before it has removed the fence.
@@ -259,12 +269,12 @@ async fn repeat_completed(
     session: &mut Session<'_>,
     status: &MirrorStatus,
     topics: &[TopicStatus],
-) -> Result<(), String> {
+) -> Result<(), Error> {
     if topics.iter().any(|topic| topic.fence.is_some()) {
-        let mut source = session.open_source(status).await?;
+        let mut source = session.try_open_source(status).await?;
         show_changes(session, &fence::describe_removal(topics));
         session.operator.confirm()?;
-        fence::remove(session, &mut source, topics).await?;
+        fence::try_remove(session, &mut source, topics).await?;
     }
     show_completion(session, topics);
     Ok(())

@@ -18,6 +18,7 @@ use super::{
     side::{Offsets, Side},
 };
 use crate::{
+    Error, FailureCause,
     cluster::{AttemptError, ClusterClient},
     mirror::{
         Session,
@@ -57,7 +58,7 @@ impl Plan {
         status: &MirrorStatus,
         selection: &Selection,
         options: &Options,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let mut plan = Self::default();
         let names = copier.names.clone();
         copier.source().describe(&names).await.map_err(|error| {
@@ -73,7 +74,7 @@ impl Plan {
         check_first_run(copier, selection)?;
         let read = Comparison::read(session, Some(&mut copier.source), (status, &names), Stage::Returning);
         let mut compared = Box::pin(read).await?;
-        let brokers = copier.source.retry(ClusterClient::brokers).await.map_err(source::failed)?.len();
+        let brokers = copier.source.with_retries(ClusterClient::brokers).await.map_err(source::failed)?.len();
         plan.carried = compared.plan_return(status, brokers);
         plan.carried.late.retain(|_, _| !options.follow);
         plan.check_permissions(copier, selection, &configs).await?;
@@ -141,7 +142,7 @@ impl Plan {
         copier: &mut Copier,
         selection: &Selection,
         configs: &BTreeMap<String, Configs>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let names = Vec::from_iter(configs.keys().cloned());
         let first = copier.names.first().cloned().unwrap_or_default();
         let fences = selection
@@ -150,7 +151,7 @@ impl Plan {
             .chain(&selection.completed)
             .filter_map(|topic| Some((&topic.name, topic.fence?)));
         let fences = BTreeMap::from_iter(fences.filter(|(_, fence)| fence.denies_write || fence.allows_all));
-        let checked = copier.source.retry(async |source| {
+        let checked = copier.source.with_retries(async |source| {
             permissions::check_cluster(source, &first, !fences.is_empty()).await?;
             permissions::on_topics(source, &names).await
         });
@@ -174,7 +175,7 @@ impl Plan {
                 return Err(format!(
                     "the login in the source lacks {} on topic '{name}': allow it, or name another login with --source-config",
                     operation.name()
-                ));
+                ).into());
             }
             self.lifted.extend(is_lifted.then_some(name));
         }
@@ -212,8 +213,8 @@ impl Plan {
         session: &mut Session<'_>,
         copier: &Copier,
         selection: &Selection,
-    ) -> Result<(), String> {
-        let listed = session.cluster.retry(async |cluster| {
+    ) -> Result<(), Error> {
+        let listed = session.cluster.with_retries(async |cluster| {
             let topics = cluster.topics(Some(&copier.names), false).await?;
             let keys = topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|partition| (topic.name.clone(), partition.index))
@@ -273,13 +274,13 @@ impl Plan {
         session: &mut Session<'_>,
         copier: &mut Copier,
         status: &MirrorStatus,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let (names, mut committed) = (&copier.names, Vec::new());
-        let listed = copier.source.retry(groups::of_source).await.map_err(source::failed)?;
+        let listed = copier.source.with_retries(groups::of_source).await.map_err(source::failed)?;
         for (group, ours) in
             Box::pin(groups::commits(session.cluster, names, Isolation::ReadUncommitted)).await?
         {
-            let examined = copier.source.retry(async |source| {
+            let examined = copier.source.with_retries(async |source| {
                 let treatment = groups::examine(source, (status, &listed), names, (&group, &ours)).await?;
                 if !treatment.commits.is_empty() {
                     permissions::check_group(source, &group).await?;
@@ -302,7 +303,8 @@ impl Plan {
             ));
         }
         let consuming =
-            Box::pin(session.cluster.retry(async |cluster| groups::consuming(cluster, names).await)).await?;
+            Box::pin(session.cluster.with_retries(async |cluster| groups::consuming(cluster, names).await))
+                .await?;
         if !consuming.is_empty() {
             session.operator.warn(&format!(
                 "the cut-over waits until these groups have no members here: {}",
@@ -327,7 +329,7 @@ impl Plan {
                 (!kept.is_empty())
                     .then(|| format!("they were set there, and are {} here", assignments(&kept)))
             }
-            Err(problem) => Some(problem),
+            Err(problem) => Some(problem.message),
         };
         let text = reason.map(|reason| format!("group '{group}' keeps configs in the source: {reason}"));
         self.differences.extend(text.map(|text| Difference::new(DifferenceKind::Configs, "", false, text)));
@@ -335,14 +337,17 @@ impl Plan {
 }
 
 /// The proof passes over records that the source has deleted. Before the first run, those cannot be ours.
-fn check_first_run(copier: &Copier, selection: &Selection) -> Result<(), String> {
+fn check_first_run(copier: &Copier, selection: &Selection) -> Result<(), Error> {
     let begun = selection.topics.iter().filter(|topic| topic.return_record.is_some());
     let (begun, expected) = (BTreeSet::from_iter(begun.map(|topic| &topic.name)), selection.promotion_ends());
     for (partition @ (topic, index), end) in &copier.ends() {
         let expected = expected.get(partition).unwrap_or(&0);
         if end != expected && !begun.contains(topic) {
-            return Err(format!(
-                "partition {index} of topic '{topic}' in the source ends at offset {end}, not at {expected}. {NO_WAY_BACK}"
+            return Err(Error::new(
+                FailureCause::Diverged,
+                format!(
+                    "partition {index} of topic '{topic}' in the source ends at offset {end}, not at {expected}. {NO_WAY_BACK}"
+                ),
             ));
         }
     }

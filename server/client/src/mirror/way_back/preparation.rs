@@ -19,7 +19,7 @@ use super::{
     plan::{self, Plan},
 };
 use crate::{
-    acls,
+    Error, acls,
     cluster::{AttemptError, ClusterClient},
     mirror::{
         Session,
@@ -50,7 +50,7 @@ pub(super) async fn prepare(
     copier: &mut Copier,
     claim: &mut Claim,
     plan: &Plan,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     Box::pin(create_topics(session, copier, claim, plan)).await?;
     let source = &mut copier.source;
     Box::pin(carry_configs(session, source, claim, &plan.carried.early)).await?;
@@ -83,7 +83,7 @@ pub(super) async fn carry_configs(
     source: &mut ClusterClient,
     claim: &mut Claim,
     carried: &BTreeMap<String, Overrides>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     if carried.is_empty() {
         return Ok(());
     }
@@ -107,7 +107,11 @@ pub(super) async fn carry_configs(
         Some((topic.id, copied.clone()))
     });
     let updates = UpdateTopics::copied_configs(updates);
-    if updates.topics.is_empty() { Ok(()) } else { session.alter(MirrorAction::UpdateTopics(updates)).await }
+    if updates.topics.is_empty() {
+        Ok(())
+    } else {
+        session.try_alter(MirrorAction::UpdateTopics(updates)).await
+    }
 }
 
 /// Restores the overrides that this run or an interrupted one has saved.
@@ -115,7 +119,7 @@ pub(super) async fn restore_configs(
     session: &mut Session<'_>,
     source: &mut ClusterClient,
     claim: &mut Claim,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let saved = claim
         .topics
         .iter()
@@ -135,27 +139,27 @@ pub(super) async fn suspend(
     session: &mut Session<'_>,
     source: &mut ClusterClient,
     claim: &mut Claim,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let mut fenced = claim.topics.clone();
     fenced.retain(|topic| topic.fence.is_some_and(|fence| fence.denies_write));
-    if !fenced.is_empty() && !fence::unfenced_brokers(source, &fenced).await?.is_empty() {
+    if !fenced.is_empty() && !fence::try_unfenced_brokers(source, &fenced).await?.is_empty() {
         let names = topics_named(fenced.iter().map(|topic| &topic.name));
         session.operator.show(&format!(
             "restoring the fence, DENY Write for {WILDCARD_PRINCIPAL}, of {names} in the source"
         ));
         for fenced in fenced.chunks(ACLS_PER_REQUEST) {
             let denials = Vec::from_iter(fenced.iter().map(|topic| deny_write(&topic.name)));
-            Box::pin(acls::add(source, &denials)).await.map_err(source::failed)?;
+            Box::pin(acls::try_add(source, &denials)).await.map_err(source::failed)?;
         }
     }
     restore_configs(session, source, claim).await
 }
 
-async fn lift_fence(source: &mut ClusterClient, topics: &[String]) -> Result<(), String> {
+async fn lift_fence(source: &mut ClusterClient, topics: &[String]) -> Result<(), Error> {
     for topics in topics.chunks(ACLS_PER_REQUEST) {
         let denials: Vec<Acl> = topics.iter().map(|topic| deny_write(topic)).collect();
-        acls::remove(source, &denials).await?;
-        let lifted = source.retry(async |source| {
+        acls::try_remove(source, &denials).await?;
+        let lifted = source.with_retries(async |source| {
             let operations = permissions::on_topics(source, topics).await?;
             match operations.iter().find(|(_, operations)| !operations.include(Operation::Write)) {
                 Some((topic, _)) => Err(AttemptError::Retriable(format!(
@@ -177,9 +181,9 @@ async fn create_topics(
     copier: &mut Copier,
     claim: &Claim,
     plan: &Plan,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let source = &mut copier.source;
-    let brokers = source.retry(ClusterClient::brokers).await.map_err(source::failed)?.len();
+    let brokers = source.with_retries(ClusterClient::brokers).await.map_err(source::failed)?.len();
     let factors = copier
         .our_topics
         .iter()
@@ -190,7 +194,7 @@ async fn create_topics(
         let replicas = replicas(&topic.name);
         let creation =
             new_topic(&topic.name, topic.partitions.len().try_into().ok(), replicas.try_into().ok(), &[]);
-        topics::create(source, creation).await.map_err(source::failed)?;
+        topics::try_create(source, creation).await.map_err(source::failed)?;
     }
     let ends = copier.ends();
     let is_empty =

@@ -9,6 +9,7 @@ use quorate_metadata::{
 
 use super::side::Offsets;
 use crate::{
+    Error,
     cluster::TopicDescription,
     mirror::{
         Session,
@@ -37,8 +38,8 @@ impl Selection {
         session: &mut Session<'_>,
         status: &MirrorStatus,
         patterns: &[String],
-    ) -> Result<Self, String> {
-        let listed = session.cluster.retry(async |cluster| {
+    ) -> Result<Self, Error> {
+        let listed = session.cluster.with_retries(async |cluster| {
             Ok((status::describe(cluster, None).await?, cluster.topics(None, false).await?))
         });
         let (mirrors, mut ordinary) = Box::pin(listed).await?;
@@ -66,13 +67,15 @@ impl Selection {
             return Err(format!(
                 "no promoted or ordinary topic matches '{pattern}': see {}",
                 session.command("status", "")
-            ));
+            )
+            .into());
         }
         if found.is_empty() {
             return Err(format!(
                 "mirror '{}' has no promoted topic, so its source lacks nothing",
                 session.name
-            ));
+            )
+            .into());
         }
         if !copies.is_empty() {
             let copies = topics_named(copies.iter().map(|topic| &topic.name));

@@ -6,6 +6,7 @@ use quorate_protocol::errors::ErrorCode;
 
 use super::{groups::Commits, side::Offsets};
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient},
     groups::{alter_share_offsets, share_start_offsets},
 };
@@ -25,8 +26,8 @@ pub(super) async fn commit(
     source: &mut ClusterClient,
     (group, ours): (&str, &Commits),
     ends: &Offsets,
-) -> Result<(), String> {
-    let committed = source.retry(async |source| {
+) -> Result<(), Error> {
+    let committed = source.with_retries(async |source| {
         let changes = changes(ours, &share_start_offsets(source, group).await?, ends);
         if changes.is_empty() {
             return Ok(());

@@ -34,7 +34,8 @@ impl<'a> Side<'a> {
 
     /// Describes those of the topics that exist. Fails for one that was created again since an earlier call.
     pub(super) async fn describe(&mut self, names: &[String]) -> Result<(), AttemptError> {
-        let found = Box::pin(self.cluster.retry(async |cluster| cluster.existing_topics(names).await)).await;
+        let found =
+            Box::pin(self.cluster.with_retries(async |cluster| cluster.existing_topics(names).await)).await;
         // A topic that is missing keeps its description, and so its id: the broker may lag behind its creation.
         for topic in found.map_err(|problem| AttemptError::Retriable(format!("{}: {problem}", self.place)))? {
             let at = self.topics.partition_point(|known| known.name < topic.name);

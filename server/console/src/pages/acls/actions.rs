@@ -88,17 +88,21 @@ async fn add(context: &mut Context) -> Result<Done, Error> {
     let acl = fields::entered(&context.params).map_err(Error::invalid)?;
     let done =
         Done { location: ui::url("/acls", &[("user", &acl.principal)]), notice: format!("Added: {acl}.") };
-    acls::add(&mut context.cluster, &[acl]).await?;
+    acls::try_add(&mut context.cluster, &[acl]).await?;
     Ok(done)
 }
 
 async fn remove(Context { cluster, params, .. }: &mut Context) -> Result<Done, Error> {
     let acl = fields::stored(params).map_err(Error::invalid)?;
-    if !cluster.retry(async |cluster| acls::list(cluster, Some(&acl.principal)).await).await?.contains(&acl) {
+    if !cluster
+        .with_retries(async |cluster| acls::list(cluster, Some(&acl.principal)).await)
+        .await?
+        .contains(&acl)
+    {
         return Err(Error::not_found("this ACL does not exist"));
     }
     let done = Done { location: "/acls".to_owned(), notice: format!("Removed: {acl}.") };
-    acls::remove(cluster, &[acl]).await?;
+    acls::try_remove(cluster, &[acl]).await?;
     Ok(done)
 }
 

@@ -25,7 +25,7 @@ use crate::{
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let page = Page::new(Section::Acls, "ACLs")
         .lead("Deny takes precedence over Allow. No ACL restricts super.users.");
-    if !context.cluster.retry(acls::has_authorizer).await? {
+    if !context.cluster.with_retries(acls::has_authorizer).await? {
         return Ok(page.live("acls", no_authorizer()));
     }
     let params = &context.params.clone();

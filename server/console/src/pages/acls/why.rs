@@ -30,7 +30,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     if !context.params.has("operation") {
         return Ok(page);
     }
-    match answer(context).await.map_err(|problem| context.failure(problem)) {
+    match answer(context).await {
         Ok(Some(answer)) => Ok(page.fixed(answer)),
         Ok(None) => Ok(page.denial(denied(context, "check access", "Describe,DescribeConfigs"))),
         Err(error) if error.remedy().is_some() => Err(error),
@@ -51,7 +51,7 @@ fn form(params: &Params) -> Markup {
 }
 
 /// `None` after a denial.
-async fn answer(context: &mut Context) -> Result<Option<Markup>, String> {
+async fn answer(context: &mut Context) -> Result<Option<Markup>, Error> {
     let params = &context.params;
     let resource = match choice(params, "type") {
         "Cluster" => "cluster".to_owned(),
@@ -65,10 +65,10 @@ async fn answer(context: &mut Context) -> Result<Option<Markup>, String> {
             .get("host")
             .map(str::parse)
             .transpose()
-            .map_err(|_| "the address is not an IP address")?,
+            .map_err(|_| "the address is not an IP address".to_owned())?,
     };
     let explanation =
-        context.cluster.retry(async |cluster| permitted(acls::why(cluster, &question).await)).await?;
+        context.cluster.with_retries(async |cluster| permitted(acls::why(cluster, &question).await)).await?;
     let Some(explanation) = explanation else { return Ok(None) };
     let operands = [params.text("user"), question.operation.name(), &resource];
     let command = operands.into_iter().fold(context.command().words("acl why"), Command::operand);

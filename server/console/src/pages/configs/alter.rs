@@ -81,7 +81,7 @@ fn command(params: &Params, value: &str, quorate: Command) -> String {
 
 async fn run(context: &mut Context) -> Result<Done, Error> {
     let (target, (key, value)) = (owner::parse(&context.params)?, Edit::change(&context.params)?);
-    resource_configs::alter(&mut context.cluster, &target, &[(key, value)]).await?;
+    resource_configs::try_alter(&mut context.cluster, &target, &[(key, value)]).await?;
     let verb = if value.is_some() { "Set" } else { "Deleted" };
     Ok(Done { location: owner::view_url(&target), notice: format!("{verb} {key} of {target}.") })
 }

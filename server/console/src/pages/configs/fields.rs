@@ -30,10 +30,10 @@ impl Edit {
     pub(in crate::pages) async fn read(context: &mut Context, owner: &Resource) -> Result<Self, Error> {
         let key = context.params.required("key")?.to_owned();
         let described =
-            context.cluster.retry(async |cluster| resource_configs::describe(cluster, owner).await);
+            context.cluster.with_retries(async |cluster| resource_configs::describe(cluster, owner).await);
         let (current, failure) = match described.await {
             Ok(configs) => (configs.into_iter().find(|config| config.key == key), Markup::default()),
-            Err(problem) => (None, context.failure(problem).notice()),
+            Err(problem) => (None, Error::from(problem).notice()),
         };
         let params = &context.params;
         let present =

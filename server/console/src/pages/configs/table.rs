@@ -29,8 +29,9 @@ pub(in crate::pages) async fn with_table(
     owner: &Resource,
     path: &str,
 ) -> Result<Page, Error> {
-    let configs =
-        context.cluster.retry(async |cluster| permitted(resource_configs::describe(cluster, owner).await));
+    let configs = context
+        .cluster
+        .with_retries(async |cluster| permitted(resource_configs::describe(cluster, owner).await));
     let Some(configs) = configs.await? else {
         let without = |permission| ui::empty("You may not describe these configs", permission);
         return Ok(page.denial(match owner {

@@ -28,7 +28,7 @@ pub(super) async fn group(context: &mut Context) -> Result<Page, Error> {
 }
 
 async fn of_brokers(context: &mut Context, current: Resource, lead: &str) -> Result<Page, Error> {
-    let running = context.cluster.retry(async |cluster| cluster.brokers().await).await?;
+    let running = context.cluster.with_retries(async |cluster| cluster.brokers().await).await?;
     let page = owner::page(&current, &owner::title(&current))
         .lead(lead)
         .actions(ui::button(&owner::alter_url(&current, ""), "Set config", Tone::Info))

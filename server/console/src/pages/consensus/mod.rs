@@ -27,7 +27,8 @@ async fn view(context: &mut Context) -> Result<Page, Error> {
     let (observer, wait) = (context.params.number("broker")?, context.broker_wait());
     let page = Page::new(Section::Consensus, "Consensus")
         .lead("The log of the cluster's metadata. Records do not pass through it.");
-    let Some((cluster, quorum)) = context.cluster.retry(async |client| observe(client, wait).await).await?
+    let Some((cluster, quorum)) =
+        context.cluster.with_retries(async |client| observe(client, wait).await).await?
     else {
         return Ok(page.denial(denied(context, "describe the metadata log", "Describe")));
     };

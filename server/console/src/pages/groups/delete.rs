@@ -33,6 +33,6 @@ async fn page(context: &Context, form: Form) -> Result<Page, Error> {
 
 async fn run(context: &mut Context) -> Result<Done, Error> {
     let id = context.params.string("id")?;
-    groups::delete(&mut context.cluster, id).await?;
+    groups::try_delete(&mut context.cluster, id).await?;
     Ok(Done { location: "/groups".to_owned(), notice: format!("Deleted group '{id}'.") })
 }

@@ -42,7 +42,7 @@ async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
         .crumb(id, &group_url(id))
         .lead("Stop the consumers of these topics first. A preview changes nothing.")
         .fixed(filter);
-    Ok(preview::append(page, result, &form, context))
+    Ok(preview::append(page, result, &form))
 }
 
 fn table(plan: &OffsetDeletion, params: &Params) -> Markup {
@@ -67,7 +67,7 @@ fn command(params: &Params, quorate: Command) -> String {
 async fn run(context: &mut Context) -> Result<Done, Error> {
     let plan = plan(context).await?;
     preview::check(&context.params, &plan.offsets, "offsets")?;
-    let results = plan.execute(&mut context.cluster).await?;
+    let results = plan.try_execute(&mut context.cluster).await?;
     preview::check_partitions(results.len(), results.values().filter_map(|result| result.as_ref().err()))?;
     let id = context.params.text("id");
     // A group without members ends with its last offset.
@@ -77,5 +77,5 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
 
 async fn plan(Context { cluster, params, .. }: &mut Context) -> Result<OffsetDeletion, Error> {
     let (id, scope) = (params.string("id")?, selection::scope(params)?);
-    Ok(cluster.retry(async |cluster| OffsetDeletion::plan(cluster, id, &scope).await).await?)
+    Ok(cluster.with_retries(async |cluster| OffsetDeletion::plan(cluster, id, &scope).await).await?)
 }

@@ -72,7 +72,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         @match &reports {
             Ok(Some(reports)) => { (reports.notice()) }
             Ok(None) => {}
-            Err(problem) => { (context.failure(problem.clone()).notice()) }
+            Err(problem) => { (problem.notice()) }
         }
         (table.or(Search::new(&params).empty("No groups", first)))
         (list.links())

@@ -56,7 +56,7 @@ async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
         .crumb(id, &group_url(id))
         .lead("Stop the consumers of the group first. A preview changes nothing.")
         .fixed(filters(params));
-    Ok(preview::append(page, result, &form, context))
+    Ok(preview::append(page, result, &form))
 }
 
 fn filters(params: &Params) -> Markup {
@@ -136,7 +136,7 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
     let plan = plan(context).await?.restore(context.params.text("offsets")).ok_or_else(|| {
         Error::invalid("nothing was reset, as the offsets or partitions have changed since the preview: check the new one")
     })?;
-    plan.commit(&mut context.cluster).await?;
+    plan.try_commit(&mut context.cluster).await?;
     let notice = format!("Committed {}.", plural(plan.resets.len(), "offset"));
     Ok(Done { location: group_url(context.params.text("id")), notice })
 }
@@ -145,7 +145,7 @@ async fn plan(Context { cluster, params, .. }: &mut Context) -> Result<Plan, Err
     let id = params.string("id")?;
     let scope = selection::scope(params)?;
     let target = target(params).map_err(Error::invalid)?;
-    Ok(cluster.retry(async |cluster| Plan::new(cluster, id, &scope, target).await).await?)
+    Ok(cluster.with_retries(async |cluster| Plan::new(cluster, id, &scope, target).await).await?)
 }
 
 fn target(params: &Params) -> Result<Target, String> {

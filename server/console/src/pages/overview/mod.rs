@@ -18,7 +18,7 @@ pub(super) const ROUTES: &[Route] = &[Route::view("/", |context| Box::pin(view(c
 
 async fn view(context: &mut Context) -> Result<Page, Error> {
     let wait = context.broker_wait();
-    let cluster = context.cluster.retry(async |cluster| status::describe(cluster, wait).await).await?;
+    let cluster = context.cluster.with_retries(async |cluster| status::describe(cluster, wait).await).await?;
     let mut page = Page::new(Section::Overview, "Overview")
         .lead(html! { "Cluster " span.mono { (ui::text(&cluster.id)) } })
         .live("health", health::render(&cluster));

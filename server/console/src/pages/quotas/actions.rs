@@ -81,13 +81,13 @@ fn meaning(key: QuotaKey) -> &'static str {
 async fn set(Context { cluster, params, .. }: &mut Context) -> Result<Done, Error> {
     let (entity, key) = quota(params)?;
     let value = quotas::parse_value(params.text("value")).map_err(Error::invalid)?;
-    quotas::alter(cluster, &entity, [(key, Some(value))]).await?;
+    quotas::try_alter(cluster, &entity, [(key, Some(value))]).await?;
     Ok(Done { location: "/quotas".to_owned(), notice: format!("Set {key}={value} for {entity}.") })
 }
 
 async fn remove(Context { cluster, params, .. }: &mut Context) -> Result<Done, Error> {
     let (entity, key) = quota(params)?;
-    quotas::delete(cluster, &entity, &[key]).await?;
+    quotas::try_delete(cluster, &entity, &[key]).await?;
     Ok(Done { location: "/quotas".to_owned(), notice: format!("Removed {key} of {entity}.") })
 }
 

@@ -32,11 +32,11 @@ fn command(_: &Params, quorate: Command) -> String {
 
 async fn run(context: &mut Context) -> Result<Done, Error> {
     let cluster = &mut context.cluster;
-    let moves = cluster.retry(reassign::ongoing).await?;
-    reassign::cancel(cluster, &moves).await?;
+    let moves = cluster.with_retries(reassign::ongoing).await?;
+    reassign::try_cancel(cluster, &moves).await?;
     let notice = format!("Cancelled {}", plural(moves.len(), "reassignment"));
     let incomplete = |problem| format!("{notice}, but a throttle may remain: {problem}");
-    reassign::remove_throttle(cluster).await.map_err(incomplete)?;
-    cluster.retry(reassign::require_all_topics).await.map_err(incomplete)?;
+    reassign::try_remove_throttle(cluster).await.map_err(incomplete)?;
+    cluster.with_retries(reassign::require_all_topics).await.map_err(incomplete)?;
     Ok(Done { location: "/reassignments".to_owned(), notice: notice + "." })
 }

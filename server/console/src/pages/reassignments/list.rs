@@ -142,11 +142,9 @@ async fn describe(
     }
     // The list needs a permission on the cluster only, and the progress one on the topics.
     let names = BTreeSet::from_iter(moves.iter().map(|one| one.topic.clone()));
-    match cluster.retry(async |cluster| cluster.existing_topics(&names).await).await {
+    match cluster.with_retries(async |cluster| cluster.existing_topics(&names).await).await {
         Ok(topics) => details.topics.extend(topics.into_iter().map(|topic| (topic.name.clone(), topic))),
-        Err(problem) => {
-            details.problem = cluster.failure_cause().map(|cause| Error::of_cluster(cause, problem))
-        }
+        Err(problem) => details.problem = Some(problem.into()),
     }
     Ok(details)
 }

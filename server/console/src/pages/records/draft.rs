@@ -129,12 +129,12 @@ pub(super) async fn encode(
 }
 
 /// Fails unless the visitor may write to the topic (KIP-430).
-pub(super) async fn check_write(context: &mut Context, topic: &str) -> Result<(), String> {
+pub(super) async fn check_write(context: &mut Context, topic: &str) -> Result<(), Error> {
     let request = MetadataRequest::default()
         .with_topics(Some(vec![MetadataRequestTopic::default().with_name(Some(topic_name(topic)))]))
         .with_allow_auto_topic_creation(false)
         .with_include_topic_authorized_operations(true);
-    let checked = context.cluster.retry(async |cluster| {
+    let checked = context.cluster.with_retries(async |cluster| {
         cluster.topic(topic, false).await?;
         let operations =
             cluster.send(&request).await?.topics.pop().map(|found| found.topic_authorized_operations);
@@ -142,7 +142,7 @@ pub(super) async fn check_write(context: &mut Context, topic: &str) -> Result<()
         let code = if may_write { ErrorCode::NONE } else { ErrorCode::TOPIC_AUTHORIZATION_FAILED };
         AttemptError::check(code, &format!("topic '{topic}'"), None)
     });
-    checked.await
+    Ok(checked.await?)
 }
 
 /// A line that `known` has stands for its header.
@@ -167,7 +167,7 @@ pub(super) async fn write(
     formats: &Formats,
 ) -> Result<Done, Error> {
     let mut producer = Producer::new(&mut context.cluster, topic, partition);
-    producer.write(vec![record]).await?;
+    producer.try_write(vec![record]).await?;
     let written = producer.written().first_key_value();
     let (&partition, written) = written.ok_or_else(|| "the leader has not returned an offset".to_owned())?;
     let notice =

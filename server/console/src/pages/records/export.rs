@@ -52,7 +52,8 @@ async fn write(context: &mut Context, download: &mut Download) -> Result<(), Err
         while !unread.is_empty() {
             // The limit of downloads bounds these reads. A permit for lists would be held while the browser is slow.
             let start = unread.start;
-            let fetched = source.reader.read(&mut context.cluster, partition, start, FETCH_BYTES_MAX).await?;
+            let fetched =
+                source.reader.try_read(&mut context.cluster, partition, start, FETCH_BYTES_MAX).await?;
             export
                 .write_batches(
                     partition,

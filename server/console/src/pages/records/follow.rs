@@ -90,7 +90,7 @@ async fn sample(
     (source, selector): (&mut Source, Selector),
     round: usize,
     budget: usize,
-) -> Result<Sample, String> {
+) -> Result<Sample, Error> {
     let is_first = query.cursor.offsets.is_empty();
     if is_first {
         query.cursor.offsets = source.offsets(context, EARLIEST).await?;

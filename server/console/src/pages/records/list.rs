@@ -21,7 +21,7 @@ const STARTS: [(&str, &str); 5] =
 pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
     let params = &context.params;
     let name = params.required("topic")?;
-    let topic = context.cluster.retry(async |cluster| cluster.topic(name, false).await).await?;
+    let topic = context.cluster.with_retries(async |cluster| cluster.topic(name, false).await).await?;
     let last = topic.partitions.last().map_or(0, |partition| partition.index);
     let page = topic_heading::page(name, Tab::Records).asset("records.css");
     let query = Query::parse(params, context.clock.wall_ms()).and_then(|query| {

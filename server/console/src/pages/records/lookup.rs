@@ -70,10 +70,11 @@ impl Address {
         &self,
         context: &mut Context,
         reader: &mut TopicReader,
-    ) -> Result<Lookup, String> {
+    ) -> Result<Lookup, Error> {
         let _permit = decode::permit().await;
         // As much as a list reads: above the last stable offset, only a later marker has the outcome of a transaction.
-        let fetched = reader.read(&mut context.cluster, self.partition, self.offset, FETCH_BYTES_MAX).await?;
+        let fetched =
+            reader.try_read(&mut context.cluster, self.partition, self.offset, FETCH_BYTES_MAX).await?;
         let Some((batch, outcome)) = fetched.iter().flat_map(|fetched| fetched.to_vec()).next() else {
             return Ok(Lookup::Missing("It has been deleted, or has not been written yet."));
         };
@@ -95,7 +96,7 @@ impl Address {
 
     /// As [`Address::read`], for an action that needs the record.
     pub(super) async fn require(&self, context: &mut Context) -> Result<Found, Error> {
-        let mut reader = TopicReader::open(&mut context.cluster, &self.topic).await?;
+        let mut reader = TopicReader::try_open(&mut context.cluster, &self.topic).await?;
         match self.read(context, &mut reader).await? {
             Lookup::Found(found) => Ok(found),
             Lookup::Missing(reason) => Err(Error::not_found(format!("No record at this offset. {reason}"))),

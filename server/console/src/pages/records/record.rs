@@ -32,7 +32,7 @@ const FORMATS: [(Format, &str, &str); 3] =
 pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
     let address = Address::parse(&context.params)?;
     let mut fields = address.decoder(context)?;
-    let mut reader = TopicReader::open(&mut context.cluster, &address.topic).await?;
+    let mut reader = TopicReader::try_open(&mut context.cluster, &address.topic).await?;
     let consume = lookup::consume(&context.params, context.command());
     let body = match address.read(context, &mut reader).await {
         Ok(Lookup::Found(found)) => {
@@ -50,12 +50,10 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
         // The command would print the next record.
         Ok(Lookup::Missing(reason)) => ui::empty("No record at this offset", reason),
         // The command would fail too.
-        Err(error)
-            if context.cluster.failure_cause().is_some_and(|cause| cause != FailureCause::Rejected) =>
-        {
-            return Err(error.into());
+        Err(error) if error.cause != Some(FailureCause::Rejected) => {
+            return Err(error);
         }
-        Err(error) => html! { (context.failure(error).notice()) (ui::command(&consume.to_string())) },
+        Err(error) => html! { (error.notice()) (ui::command(&consume.to_string())) },
     };
     let params = &context.params;
     let onward = query::url("/records", params, &[("from", "offset"), ("at", &address.offset.to_string())]);

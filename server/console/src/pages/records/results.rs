@@ -49,7 +49,7 @@ pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(),
             } else if context.clock.now() >= next_report {
                 break State::Running;
             } else if let Err(error) = source.advance(context, &mut search, index, deadline).await {
-                break State::Failed(context.failure(error).notice());
+                break State::Failed(error.notice());
             }
             search.await_schemas().await;
         };
@@ -69,7 +69,7 @@ pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(),
     }
 }
 
-async fn scans(context: &mut Context, query: &Query, source: &mut Source) -> Result<Vec<Scan>, String> {
+async fn scans(context: &mut Context, query: &Query, source: &mut Source) -> Result<Vec<Scan>, Error> {
     let ranges = source.ranges(context, query.start).await?;
     let scans = ranges.into_iter().map(|(partition, Range { start, end })| {
         let position =

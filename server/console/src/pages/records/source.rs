@@ -13,7 +13,7 @@ use super::{
     query::{Query, Start},
     search::Search,
 };
-use crate::context::Context;
+use crate::{context::Context, error::Error};
 
 /// The partitions of a query.
 pub(super) struct Source {
@@ -26,9 +26,9 @@ pub(super) struct Source {
 
 impl Source {
     /// Describes the topic, and binds the cursor of `query` to it.
-    pub(super) async fn open(context: &mut Context, query: &mut Query) -> Result<Self, String> {
+    pub(super) async fn open(context: &mut Context, query: &mut Query) -> Result<Self, Error> {
         let is_controller_missing = context.cluster.is_controller_missing().await;
-        let reader = TopicReader::open(&mut context.cluster, &query.topic).await?;
+        let reader = TopicReader::try_open(&mut context.cluster, &query.topic).await?;
         query.cursor.bind(reader.topic.id);
         let selected = query.partitions();
         let partitions =
@@ -48,8 +48,8 @@ impl Source {
         &mut self,
         context: &mut Context,
         timestamp: i64,
-    ) -> Result<BTreeMap<i32, i64>, String> {
-        self.reader.offsets(&mut context.cluster, &self.online, timestamp).await
+    ) -> Result<BTreeMap<i32, i64>, Error> {
+        Ok(self.reader.try_offsets(&mut context.cluster, &self.online, timestamp).await?)
     }
 
     /// The offsets of each partition with a leader, from its start or from the time of `start`.
@@ -57,7 +57,7 @@ impl Source {
         &mut self,
         context: &mut Context,
         start: Start,
-    ) -> Result<BTreeMap<i32, Range<i64>>, String> {
+    ) -> Result<BTreeMap<i32, Range<i64>>, Error> {
         let first = if let Start::Time(time) = start { time } else { EARLIEST };
         // In this order, a record that arrives between the requests is not skipped for want of a timestamp.
         let ends = self.offsets(context, LATEST).await?;
@@ -77,16 +77,16 @@ impl Source {
         search: &mut Search,
         index: usize,
         deadline: Moment,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let Context { cluster, clock, .. } = context;
         let Some(scan) = search.scans.get_mut(index) else { return Ok(()) };
         let _permit = decode::permit().await;
-        match self.reader.read(cluster, scan.partition, scan.fetch_offset(), scan.fetch_bytes).await? {
+        match self.reader.try_read(cluster, scan.partition, scan.fetch_offset(), scan.fetch_bytes).await? {
             Some(fetched) => search.absorb(index, fetched.to_vec(), &|| clock.now() >= deadline).await,
             // Retention or a truncation has removed records during the search.
             None => {
-                let start = self.reader.offsets(cluster, &[scan.partition], EARLIEST).await?;
-                let end = self.reader.offsets(cluster, &[scan.partition], LATEST).await?;
+                let start = self.reader.try_offsets(cluster, &[scan.partition], EARLIEST).await?;
+                let end = self.reader.try_offsets(cluster, &[scan.partition], LATEST).await?;
                 for (start, end) in start.into_values().zip(end.into_values()) {
                     scan.restrict(&(start..end));
                 }

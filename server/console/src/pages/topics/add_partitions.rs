@@ -25,9 +25,9 @@ const WARNING: &str = "Partitions cannot be removed again. Producers will map ke
 
 async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
     let name = context.params.required("name")?;
-    let hint = match context.cluster.retry(async |cluster| cluster.topic(name, false).await).await {
+    let hint = match context.cluster.with_retries(async |cluster| cluster.topic(name, false).await).await {
         Ok(topic) => format!("The topic has {} now.", ui::number(topic.partitions.len())),
-        Err(problem) => problem,
+        Err(problem) => problem.message,
     };
     let total = Field::number("partitions", "Partitions in total", context.params.text("partitions"));
     let fields = html! { (ui::notice(Tone::Warning, WARNING)) (total.hint(&hint).required()) };
@@ -43,7 +43,7 @@ fn command(params: &Params, quorate: Command) -> String {
 async fn run(context: &mut Context) -> Result<Done, Error> {
     let name = context.params.required("name")?;
     let total = context.params.required_number("partitions")?;
-    topics::add_partitions(&mut context.cluster, name, total).await?;
+    topics::try_add_partitions(&mut context.cluster, name, total).await?;
     Ok(Done {
         location: Tab::Partitions.url(name),
         notice: format!("Topic '{name}' has {total} partitions."),

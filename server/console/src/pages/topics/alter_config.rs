@@ -54,6 +54,6 @@ fn command_with(params: &Params, value: &str, quorate: Command) -> String {
 
 async fn run(context: &mut Context) -> Result<Done, Error> {
     let (name, (key, value)) = (context.params.required("name")?, Edit::change(&context.params)?);
-    topics::alter_configs(&mut context.cluster, name, &[(key, value)]).await?;
+    topics::try_alter_configs(&mut context.cluster, name, &[(key, value)]).await?;
     Ok(Done { location: Tab::Configs.url(name), notice: format!("Altered {key} of topic '{name}'.") })
 }

@@ -54,8 +54,11 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
     if matches!((partitions, replicas), (Some(..=0), _) | (_, Some(..=0))) {
         return Err(Error::invalid("a topic needs at least one partition and one replica"));
     }
-    topics::create(&mut context.cluster, topics::new_topic(name, partitions, replicas, &configs(params)?))
-        .await?;
+    topics::try_create(
+        &mut context.cluster,
+        topics::new_topic(name, partitions, replicas, &configs(params)?),
+    )
+    .await?;
     Ok(Done { location: Tab::Partitions.url(name), notice: format!("Created topic '{name}'.") })
 }
 

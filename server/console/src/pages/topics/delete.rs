@@ -37,6 +37,6 @@ fn command(params: &Params, quorate: Command) -> String {
 
 async fn run(context: &mut Context) -> Result<Done, Error> {
     let name = context.params.required("name")?;
-    topics::delete(&mut context.cluster, name).await?;
+    topics::try_delete(&mut context.cluster, name).await?;
     Ok(Done { location: "/topics".to_owned(), notice: format!("Deleted topic '{name}'.") })
 }

@@ -52,7 +52,7 @@ async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
     let page = action_page(&name, "Delete records")
         .lead("Deletes the oldest records of partitions. A preview changes nothing.")
         .fixed(selection(&context.params));
-    Ok(preview::append(page, result, &form, context))
+    Ok(preview::append(page, result, &form))
 }
 
 fn selection(params: &Params) -> Markup {
@@ -107,7 +107,7 @@ fn command(params: &Params, quorate: Command) -> String {
 async fn run(context: &mut Context) -> Result<Done, Error> {
     let plan = plan(context, Before::End).await?.restore(context.params.text("offsets"));
     let plan = plan.ok_or_else(|| preview::outdated("topic or its partitions"))?;
-    let results = plan.execute(&mut context.cluster).await?;
+    let results = plan.try_execute(&mut context.cluster).await?;
     preview::check_partitions(results.len(), results.values().filter_map(|result| result.as_ref().err()))?;
     let notice = format!("Deleted the records of {}.", plural(plan.count().unsigned_abs(), "offset"));
     Ok(Done { location: Tab::Partitions.url(context.params.text("name")), notice })
@@ -118,7 +118,9 @@ async fn plan(
     before: Before,
 ) -> Result<RecordDeletion, Error> {
     let (name, partitions) = (params.required("name")?, partitions(params)?);
-    Ok(cluster.retry(async |cluster| RecordDeletion::plan(cluster, name, &partitions, before).await).await?)
+    Ok(cluster
+        .with_retries(async |cluster| RecordDeletion::plan(cluster, name, &partitions, before).await)
+        .await?)
 }
 
 /// Only a blank field selects all partitions.

@@ -87,7 +87,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         );
     };
     let (names, previous, clock) = (slice::from_ref(&name), context.memory.get::<Previous>(), &context.clock);
-    let totals = context.cluster.retry(async |cluster| {
+    let totals = context.cluster.with_retries(async |cluster| {
         let counts = status::topic_counts(cluster, names, wait).await?;
         Ok((counts, Sample::take(cluster, names, (clock.now(), wait), previous).await?))
     });

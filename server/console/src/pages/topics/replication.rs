@@ -30,12 +30,12 @@ pub(super) const ACTION: Action = Action {
 
 async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
     let name = context.params.required("name")?.to_owned();
-    let lead = match context.cluster.retry(async |cluster| cluster.topic(&name, false).await).await {
+    let lead = match context.cluster.with_retries(async |cluster| cluster.topic(&name, false).await).await {
         Ok(topic) => {
             let factor = topic.partitions.first().map_or(0, |first| first.replicas.len());
             format!("Partition 0 has {} now. A preview changes nothing.", plural(factor, "replica"))
         }
-        Err(problem) => problem,
+        Err(problem) => problem.message,
     };
     let plan = if context.params.has("factor") { Some(plan(context).await) } else { None };
     let result = match plan {
@@ -63,7 +63,7 @@ async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
     let page = action_page(&name, "Change replication")
         .lead(ui::message(&lead))
         .fixed(html! { div.toolbar { (selection) } });
-    Ok(preview::append(page, result, &form, context))
+    Ok(preview::append(page, result, &form))
 }
 
 fn table(moves: &[Move], params: &Params) -> Markup {
@@ -87,7 +87,7 @@ fn command(params: &Params, quorate: Command) -> String {
 async fn run(context: &mut Context) -> Result<Done, Error> {
     let plan = plan(context).await?;
     preview::check(&context.params, &plan.moves, "replicas or the brokers")?;
-    plan.start(&mut context.cluster, None).await?;
+    plan.try_start(&mut context.cluster, None).await?;
     let notice =
         format!("Started {}. Reassignments has the progress.", plural(plan.moves.len(), "reassignment"));
     Ok(Done { location: Tab::Partitions.url(context.params.text("name")), notice })
@@ -96,6 +96,6 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
 async fn plan(Context { cluster, params, .. }: &mut Context) -> Result<Reassignment, Error> {
     let (name, factor) = (params.required("name")?, params.required_number("factor")?);
     Ok(cluster
-        .retry(async |cluster| Reassignment::to_replication_factor(cluster, name, factor).await)
+        .with_retries(async |cluster| Reassignment::to_replication_factor(cluster, name, factor).await)
         .await?)
 }

@@ -34,6 +34,6 @@ fn command(params: &Params, quorate: Command) -> String {
 
 async fn run(context: &mut Context) -> Result<Done, Error> {
     let id = context.params.required("id")?;
-    transactions::abort(&mut context.cluster, id).await?;
+    transactions::try_abort(&mut context.cluster, id).await?;
     Ok(Done { location: detail_url(id), notice: "Aborted the transaction.".to_owned() })
 }

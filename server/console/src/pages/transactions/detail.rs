@@ -14,7 +14,7 @@ use crate::{
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let id = context.params.required("id")?;
     let transaction =
-        context.cluster.retry(async |cluster| transactions::describe(cluster, id).await).await?;
+        context.cluster.with_retries(async |cluster| transactions::describe(cluster, id).await).await?;
     let state = transaction.transaction_state.as_str();
     let start_ms = transaction.transaction_start_time_ms;
     let started = html! { @if start_ms >= 0 { "started " (ui::time(start_ms)) } };

@@ -108,12 +108,15 @@ fn partition_count(transaction: &TransactionState) -> usize {
 /// The leaders report these, so hanging transactions count too.
 async fn blocked_partitions(context: &mut Context) -> Markup {
     let wait = context.broker_wait();
-    let blocked =
-        match context.cluster.retry(async |cluster| status::blocked_partitions(cluster, wait).await).await {
-            Ok(blocked) if blocked.is_empty() => return Markup::default(),
-            Ok(blocked) => blocked,
-            Err(problem) => return context.failure(problem).notice(),
-        };
+    let blocked = match context
+        .cluster
+        .with_retries(async |cluster| status::blocked_partitions(cluster, wait).await)
+        .await
+    {
+        Ok(blocked) if blocked.is_empty() => return Markup::default(),
+        Ok(blocked) => blocked,
+        Err(problem) => return Error::from(problem).notice(),
+    };
     let list = List::new(&context.params, &["q", "open"], blocked.iter().take(BLOCKED_ROWS_MAX))
         .parameter("blocked-sort")
         .column("Partition", |one| (&one.topic, one.partition))

@@ -81,17 +81,17 @@ async fn create(Context { cluster, params, .. }: &mut Context) -> Result<Done, E
         Some(only) => vec![names::one_of(only, &ScramMechanism::VALUES).map_err(Error::invalid)?],
         None => ScramMechanism::VALUES.to_vec(),
     };
-    if cluster.retry(users::list).await?.contains_key(&name) {
+    if cluster.with_retries(users::list).await?.contains_key(&name) {
         return Err(Error::invalid(format!("user '{name}' already exists")));
     }
-    users::set_password(cluster, &name, &mechanisms, &password).await?;
+    users::try_set_password(cluster, &name, &mechanisms, &password).await?;
     Ok(done(format!("Created user '{name}'.")))
 }
 
 async fn change_password(context: &mut Context) -> Result<Done, Error> {
     let password = password(&context.params)?;
     let (name, mechanisms) = existing(context).await?;
-    users::set_password(&mut context.cluster, &name, &mechanisms, &password).await?;
+    users::try_set_password(&mut context.cluster, &name, &mechanisms, &password).await?;
     Ok(done(format!("Changed the password of user '{name}'.")))
 }
 
@@ -100,7 +100,7 @@ async fn delete(context: &mut Context) -> Result<Done, Error> {
     // A cluster without an authorizer has no ACLs.
     let remaining =
         acls::list(&mut context.cluster, Some(Principal::user(&name).as_str())).await.unwrap_or_default();
-    users::delete(&mut context.cluster, &name, &mechanisms).await?;
+    users::try_delete(&mut context.cluster, &name, &mechanisms).await?;
     Ok(done(match remaining.len() {
         0 => format!("Deleted user '{name}'."),
         count => format!("Deleted user '{name}'. The name still has {}.", plural(count, "ACL")),
@@ -109,7 +109,7 @@ async fn delete(context: &mut Context) -> Result<Done, Error> {
 
 async fn existing(context: &mut Context) -> Result<(String, Vec<ScramMechanism>), Error> {
     let name = name(&context.params)?;
-    let found = context.cluster.retry(users::list).await?.remove_entry(&name);
+    let found = context.cluster.with_retries(users::list).await?.remove_entry(&name);
     found.ok_or_else(|| Error::not_found(format!("unknown user '{name}'")))
 }
 

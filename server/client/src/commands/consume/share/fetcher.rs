@@ -10,6 +10,7 @@ use quorate_protocol::{bodies::share_fetch_response::PartitionData, errors::Erro
 
 use super::session::Session;
 use crate::{
+    Error,
     cluster::{AttemptError, ClusterClient, TopicDescription},
     groups::{share_error, share_member::ShareMember, share_offsets},
     records::describe_again,
@@ -124,11 +125,11 @@ impl Fetcher {
     }
 
     /// Releases the records that are not accepted, and leaves the group.
-    pub(super) async fn leave(mut self, cluster: &mut ClusterClient) -> Result<(), String> {
+    pub(super) async fn leave(mut self, cluster: &mut ClusterClient) -> Result<(), Error> {
         while let Some((_, session)) = self.sessions.pop_first() {
             session.close(&self.member).await;
         }
-        cluster.retry(async |cluster| self.member.leave(cluster).await).await
+        cluster.with_retries(async |cluster| self.member.leave(cluster).await).await
     }
 
     async fn heartbeat(&mut self, cluster: &mut ClusterClient) -> Result<(), AttemptError> {

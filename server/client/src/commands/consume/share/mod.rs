@@ -22,6 +22,7 @@ use self::{
 };
 use super::formatter::Formatter;
 use crate::{
+    Error,
     cluster::{ClusterClient, TopicDescription},
     commands::args::ConsumeArgs,
     groups::share_member::ShareMember,
@@ -44,10 +45,10 @@ pub(super) async fn consume(
     args: &ConsumeArgs,
     group: &str,
     formatter: Formatter,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let mut is_new = false;
     if args.from_beginning {
-        cluster.retry(async |cluster| start::start_at_beginning(cluster, group, &topic).await).await?;
+        cluster.with_retries(async |cluster| start::start_at_beginning(cluster, group, &topic).await).await?;
     } else if !args.follow {
         // Only for a hint, so a failure does not matter.
         let unstarted = start::unstarted(&mut cluster, group, &topic).await;
@@ -70,7 +71,7 @@ pub(super) async fn consume(
         );
     }
     tokio::select! { biased;
-        _ = signals.next() => Err(format!("interrupted before this member has left group '{group}'")),
+        _ = signals.next() => Err(format!("interrupted before this member has left group '{group}'").into()),
         left = fetcher.leave(&mut cluster) => outcome.and(left),
     }
 }
@@ -83,12 +84,12 @@ struct ShareConsumer {
 }
 
 impl ShareConsumer {
-    async fn read(&mut self) -> Result<(), String> {
+    async fn read(&mut self) -> Result<(), Error> {
         while self.printer.remaining > 0 {
             let (fetcher, remaining) = (&mut self.fetcher, self.printer.remaining);
             let fetched = tokio::select! { biased;
                 _ = self.signals.next() => break,
-                fetched = self.cluster.retry(async |cluster| fetcher.next(cluster, remaining).await) => fetched?,
+                fetched = self.cluster.with_retries(async |cluster| fetcher.next(cluster, remaining).await) => fetched?,
             };
             match fetched {
                 Fetched::Records(leader, partitions) => {
@@ -104,7 +105,7 @@ impl ShareConsumer {
     }
 
     /// Prints acquired records, and accepts those that were written. Returns false after a signal.
-    async fn deliver(&mut self, leader: i32, partitions: &[PartitionData]) -> Result<bool, String> {
+    async fn deliver(&mut self, leader: i32, partitions: &[PartitionData]) -> Result<bool, Error> {
         let positions = Vec::from_iter(partitions.iter().map(|data| (data, Arc::new(AtomicI64::new(0)))));
         let print = async {
             for (data, position) in &positions {
@@ -131,6 +132,6 @@ impl ShareConsumer {
         let printed =
             Vec::from_iter(positions.iter().map(|(data, position)| (*data, position.load(Relaxed))));
         self.fetcher.accept(&mut self.cluster, leader, &printed).await;
-        outcome.map(|()| !is_interrupted)
+        Ok(outcome.map(|()| !is_interrupted)?)
     }
 }

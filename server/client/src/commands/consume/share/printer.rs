@@ -12,12 +12,16 @@ use quorate_consensus::runtime::TaskScope;
 use quorate_protocol::{batch::Batch, bodies::share_fetch_response::PartitionData};
 
 use crate::{
+    Error,
     commands::{
         args::ConsumeArgs,
-        consume::{formatter::Formatter, line_buffer::LineBuffer, output::unbuffered_stdout},
+        consume::{
+            formatter::Formatter,
+            line_buffer::LineBuffer,
+            output::{closed, unbuffered_stdout},
+        },
     },
     records::{Outcome, invalid_records, records_of, visible_records, whole_batches},
-    terminal::output::record_error,
 };
 
 pub(super) struct Printer {
@@ -41,20 +45,17 @@ impl Printer {
     }
 
     /// Prints the acquired records of a partition. All of them below `position` are written, also if the future is dropped.
-    ///
-    /// # Errors
-    /// The message for the user, which is empty if the standard output is closed.
     pub(super) async fn print(
         &mut self,
         data: &PartitionData,
         position: &Arc<AtomicI64>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let index = data.partition_index;
         for batch in whole_batches(&data.records) {
             let mut lines = LineBuffer::default();
             let decoded = match batch {
                 Ok(batch) => self.append_batch(data, &batch, &mut lines).await,
-                Err(error) => Err(error.to_string()),
+                Err(error) => Err(error.to_string().into()),
             };
             // The records before an invalid one are printed.
             self.write(lines, position.clone()).await?;
@@ -72,7 +73,7 @@ impl Printer {
         data: &PartitionData,
         batch: &Batch<'_>,
         lines: &mut LineBuffer,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let Some(payload) = visible_records(batch, false).await? else { return Ok(()) };
         for stored in records_of(batch.header(), &payload) {
             let stored = stored.map_err(|error| error.to_string())?;
@@ -94,14 +95,12 @@ impl Printer {
         Ok(())
     }
 
-    async fn write(&self, lines: LineBuffer, position: Arc<AtomicI64>) -> Result<(), String> {
+    async fn write(&self, lines: LineBuffer, position: Arc<AtomicI64>) -> Result<(), Error> {
         if lines.bytes.is_empty() {
             return Ok(());
         }
         let output = self.output.clone();
         let write = move || lines.write_whole_lines(&*output, |reached| position.store(reached, Relaxed));
-        let written =
-            self.tasks.run_blocking(write).await.and_then(|written| written.map_err(record_error).ok());
-        written.ok_or_else(String::new)
+        self.tasks.run_blocking(write).await.ok_or("interrupted")?.map_err(closed)
     }
 }
