@@ -30,7 +30,7 @@ fn both_directions_validate_and_keep_the_text() {
         assert!(refusal.starts_with(error), "{refusal}");
         assert_eq!(decode(&ORDERS, json.as_bytes()), Err(refusal));
     }
-    assert!(decode(&ORDERS, b"\xff").unwrap_err().starts_with("invalid JSON"));
+    assert!(decode(&ORDERS, b"\xff").unwrap_err().starts_with("invalid UTF-8"));
 }
 
 #[test]

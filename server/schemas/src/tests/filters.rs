@@ -44,7 +44,7 @@ fn a_record_without_the_field_does_not_match() {
         value.note * 2 > 1|value.note|!value.note|value.note.matches('a')|value.items[9].sku == 'a'|headers.other == ''|\
         value.items.all(i, i.gift.size > 1)|value.note.exists(i, true)|1 in value.note|value.note ? true : true";
     for expression in expressions.split('|') {
-        for record in [order(), valued("text"), valued(b"\xff"), NewRecord::default()] {
+        for record in [order(), valued("text"), NewRecord::default()] {
             assert_eq!(evaluate(expression, &record), Ok(false), "{expression}");
         }
     }
@@ -52,6 +52,7 @@ fn a_record_without_the_field_does_not_match() {
 
 #[test]
 fn wrong_types_and_undecoded_values_are_reported() {
+    assert!(evaluate("value.n > 1", &valued(b"\xff")).unwrap_err().contains("the value is not decoded"));
     assert!(evaluate("value.city > 1", &order()).unwrap_err().contains("(string, int)"));
     assert!(evaluate("value.city", &order()).unwrap_err().contains("not in true or false"));
     let undecoded = valued(framed(7, b"ab"));
