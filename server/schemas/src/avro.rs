@@ -13,9 +13,14 @@ mod normalize;
 mod template;
 mod types;
 
+use std::sync::atomic::AtomicBool;
+
 pub(crate) use self::encode::Notation;
 use self::types::{Type, Types};
-use crate::datum::{Datum, Mismatch};
+use crate::{
+    datum::{Datum, Mismatch},
+    outline::Outline,
+};
 
 pub(crate) struct AvroSchema {
     types: Types,
@@ -40,16 +45,21 @@ impl AvroSchema {
         // Confluent's serializers write top-level bytes without their length.
         match self.types.root().kind {
             Type::Bytes(meaning) => meaning.decode(payload),
-            _ => decode::decode(&self.types, payload, wraps_numbers),
+            _ => decode::decode(&self.types, self.types.root(), payload, wraps_numbers),
         }
     }
 
     pub(crate) fn template(&self) -> Datum {
-        template::of(&self.types, self.types.root(), &mut Vec::new())
+        template::of(&self.types, self.types.root(), &mut Outline::default())
     }
 
-    pub(crate) fn encode(&self, datum: &Datum, notation: Option<Notation>) -> Result<Vec<u8>, Mismatch> {
-        let payload = encode::encode(&self.types, datum, notation)?;
+    pub(crate) fn encode(
+        &self,
+        datum: &Datum,
+        notation: Option<Notation>,
+        has_standard: &AtomicBool,
+    ) -> Result<Vec<u8>, Mismatch> {
+        let payload = encode::encode(&self.types, self.types.root(), datum, notation, has_standard)?;
         match self.types.root().kind {
             Type::Bytes(_) => Ok(binary::Input(&payload).bytes()?.to_vec()),
             _ => Ok(payload),

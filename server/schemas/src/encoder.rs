@@ -1,6 +1,9 @@
 //! Converts text to the bytes of a key or value.
 
-use std::fmt;
+use std::{
+    fmt,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use crate::{
     Datum, Format, Message, SchemaId, SchemaKind, SchemaSource,
@@ -19,6 +22,8 @@ pub struct Encoder {
     /// The schema of a file has none, so its payload has no prefix.
     id: Option<i32>,
     pub(crate) notation: Option<Notation>,
+    /// An earlier value had the standard notation of Avro.
+    has_standard: Arc<AtomicBool>,
 }
 
 impl Encoder {
@@ -30,7 +35,7 @@ impl Encoder {
         let selection = schema.as_ref().map(|schema| Selection::new(&schema.source, format)).transpose()?;
         let (message, id) =
             (selection.map(|selection| selection.message), schema.and_then(|schema| schema.id));
-        Ok(Self { format: format.clone(), message, id, notation })
+        Ok(Self { format: format.clone(), message, id, notation, has_standard: Arc::default() })
     }
 
     /// A schema takes JSON. A single string needs no quotes.
@@ -46,7 +51,10 @@ impl Encoder {
         prefix_bytes: usize,
     ) -> Result<Vec<u8>, String> {
         let (prefix, payload) = original.split_at(prefix_bytes.min(original.len()));
-        let encoded = self.encode_text(text, |datum| self.edited_payload(datum, payload, false))?;
+        if self.id.is_some() && self.prefix()? != prefix {
+            return self.encode(text);
+        }
+        let encoded = self.encode_text(text, |datum| self.edited_payload(datum, (self, payload), false))?;
         Ok([prefix, &self.in_form_of(original, encoded)].concat())
     }
 
@@ -82,15 +90,23 @@ impl Encoder {
         }
     }
 
-    /// Encodes an edit of the decoded `original` payload, so that only what was edited changes.
+    /// Encodes an edit of the payload `original`, which has the format of `reader`, so that only what was edited changes. An
+    /// exported line may have passed through jq.
     pub(crate) fn edited_payload(
         &self,
         mut edited: Datum,
-        original: &[u8],
-        may_be_rounded: bool,
+        (reader, original): (&Self, &[u8]),
+        is_of_line: bool,
     ) -> Result<Vec<u8>, String> {
-        edited.restore_numbers(&self.read(original, false)?, &self.read(original, true)?, may_be_rounded)?;
-        Ok(self.in_form_of(original, self.payload(&edited, Some(Notation::Natural))?))
+        let (shown, is_reformatted) = (reader.read(original, false)?, is_of_line && edited.may_be_rounded());
+        if is_reformatted {
+            edited.restore_digits(shown.clone())?;
+        }
+        let mut typed = edited.clone();
+        typed.restore_types(&shown, &reader.read(original, reader.kind() == self.kind())?, is_reformatted);
+        // Another schema may lack a branch.
+        let encode = |datum| self.payload(datum, Some(Notation::Natural));
+        Ok(self.in_form_of(original, encode(&typed).or_else(|_| encode(&edited))?))
     }
 
     /// A UUID is text, unless it replaces one of 16 bytes.
@@ -117,9 +133,9 @@ impl Encoder {
         })
     }
 
-    fn payload(&self, datum: &Datum, notation: Option<Notation>) -> Result<Vec<u8>, String> {
+    pub(crate) fn payload(&self, datum: &Datum, notation: Option<Notation>) -> Result<Vec<u8>, String> {
         match (&self.message, &self.format, datum) {
-            (Some(message), ..) => message.encode_from(datum, notation),
+            (Some(message), ..) => message.encode_from(datum, notation, &self.has_standard),
             (None, Format::Json, _) => Ok(datum.to_string().into()),
             (None, format, Datum::Text(text)) => plain::encode(format, text.as_bytes()),
             (None, format, _) => plain::encode(format, datum.to_string().as_bytes()),

@@ -81,7 +81,7 @@ impl<'a> Field<'a> {
 
     /// The way in which decoded JSON breaks its JSON Schema. Serializers need not validate.
     pub fn warning(&self) -> Option<String> {
-        let reason = self.content().message.as_ref()?.validate(self.datum()?, self.bytes?.len()).err()?;
+        let reason = self.content().message.as_ref()?.violation(self.datum()?, self.bytes?.len()).ok()??;
         Some(format!("it does not fit its JSON Schema: {reason}"))
     }
 
@@ -92,11 +92,15 @@ impl<'a> Field<'a> {
         match self.datum() {
             None => Some(binary.to_owned()),
             Some(Datum::Text(text)) if self.format() == Format::Text.name() => {
-                match plain::begins_as_json(text) {
-                    true => plain::decode(&Format::Json, bytes).err(),
-                    false => text
-                        .contains(|c: char| c.is_control() && !c.is_whitespace())
-                        .then(|| binary.to_owned()),
+                // A line of a log may begin with a bracket too, and Protobuf whose first field is a string with a line end.
+                let is_json = plain::begins_as_json(text)
+                    && (text.contains(['{', '"']) || text.trim_end().ends_with(']'));
+                let is_binary =
+                    text.starts_with('\n') || text.contains(|c: char| c.is_control() && !c.is_whitespace());
+                if is_json {
+                    plain::decode(&Format::Json, bytes).err()
+                } else {
+                    is_binary.then(|| binary.to_owned())
                 }
             }
             Some(_) => None,

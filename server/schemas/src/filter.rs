@@ -66,7 +66,7 @@ impl Filter {
         record: &DecodedRecord<'_>,
         presence: &mut Vec<Option<bool>>,
     ) -> Result<bool, String> {
-        let variables = Variables::new(record, &self.0.paths);
+        let variables = Variables::new(record, &self.0.paths, self.0.text.is_ascii());
         // The time includes decoding and other processes, so one timeout proves little.
         let result = match self.evaluate(&variables) {
             Err(ExecutionError::Interrupted) => self.evaluate(&variables),

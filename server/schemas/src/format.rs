@@ -20,6 +20,14 @@ impl Part {
         }
     }
 
+    /// The name of the header in which Confluent's serializers can write the schema id.
+    pub fn schema_id_header(self) -> &'static [u8] {
+        match self {
+            Self::Key => b"__key_schema_id",
+            Self::Value => b"__value_schema_id",
+        }
+    }
+
     /// The subject under Confluent's default strategy.
     pub(crate) fn subject(self, topic: &str) -> String {
         format!("{topic}-{}", self.name())

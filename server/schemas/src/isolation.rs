@@ -35,6 +35,8 @@ pub struct IsolatedDecoder {
     pub decoder: RecordDecoder,
     /// The time of decoding and filtering, without the waits for schemas.
     pub busy: Duration,
+    /// The time in children that have died.
+    pub lost: Duration,
     pub presence: FieldPresence,
     search: Search,
     files: Vec<Loaded>,
@@ -68,8 +70,8 @@ impl IsolatedDecoder {
         }
         let search =
             Search { topic: topic.to_owned(), formats: [key, value].map(Format::to_string), conditions };
-        let (busy, presence, suspects) = Default::default();
-        Ok(Self { decoder, busy, presence, search, files, workers: schemas.workers.clone(), suspects })
+        let (busy, lost, presence, suspects) = Default::default();
+        Ok(Self { decoder, busy, lost, presence, search, files, workers: schemas.workers.clone(), suspects })
     }
 
     /// Fails if the expression is invalid.
@@ -86,8 +88,8 @@ impl IsolatedDecoder {
         self.decoder.load(&input.record).await;
     }
 
-    /// Returns the verdicts on the first of `records`, at least one and up to `matches_max` matches. A record with true is known to
-    /// match. Only the first one waits for the registry.
+    /// Returns the verdicts on the first of `records`, at least one and up to `matches_max` matches. The flag beside a record
+    /// skips the conditions, because its bytes have met them. Only the first one waits for the registry.
     pub async fn decode<'a>(
         &mut self,
         records: impl Iterator<Item = (RecordInput<'a>, bool)> + Clone,
@@ -111,7 +113,7 @@ impl IsolatedDecoder {
                     return (0..count).map(verdict).collect();
                 }
                 Err(problem) => {
-                    self.busy += Clock::system().now().since(begun);
+                    self.lost += Clock::system().now().since(begun);
                     self.suspects = self.suspects.max(count);
                     if count == 1 {
                         break problem;
@@ -119,6 +121,12 @@ impl IsolatedDecoder {
                 }
             }
         };
+        // The JSON of headers takes many times their size.
+        let headers = first
+            .record
+            .headers
+            .map(|header| size_of_val(&header) + header.name.len() + header.value.map_or(0, <[u8]>::len));
+        let is_match = is_match && !(view.is_line && headers.sum::<usize>() > REQUEST_BYTES);
         let field = |bytes| Field::new(bytes, Plan::Abandoned(problem.clone()));
         let (key, value) = (field(first.record.key), field(first.record.value));
         let record = DecodedRecord::new(self.search.topic.as_str().into(), &first, key, value);

@@ -13,7 +13,10 @@ use boon::{
 use serde_json::{Value, json};
 
 use self::prepare::Preparer;
-use crate::datum::{Datum, Mismatch, excerpt};
+use crate::{
+    datum::{Datum, Mismatch, excerpt},
+    outline::Outline,
+};
 
 /// The base of relative references in a schema without an `$id`.
 const BASE_URL: &str = "schema:///";
@@ -61,28 +64,30 @@ impl JsonSchema {
 
     pub(crate) fn encode(&self, datum: &Datum) -> Result<Vec<u8>, String> {
         let payload = datum.to_string().into_bytes();
-        self.validate(datum, payload.len()).map(|()| payload)
+        self.violation(datum, payload.len())?.map_or(Ok(payload), Err)
     }
 
-    pub(crate) fn validate(&self, datum: &Datum, payload_bytes: usize) -> Result<(), String> {
+    /// Returns the way in which a value breaks the schema. The error is a limit, which leaves that unknown.
+    pub(crate) fn violation(&self, datum: &Datum, payload_bytes: usize) -> Result<Option<String>, String> {
         let json = serde_json::to_value(datum).map_err(|error| error.to_string())?;
         if meter::run(meter::steps_for(payload_bytes), || {
             self.schemas.validate(&json, self.condition).is_ok()
         })? {
-            return Ok(());
+            return Ok(None);
         }
         let explain = || self.schemas.validate(&json, self.main).err().map(|error| mismatch(&error).into());
         let reason = meter::run(meter::EXPLANATION_STEPS, explain).ok().flatten();
-        Err(reason.unwrap_or_else(|| "the value is invalid, and too large to find the field".to_owned()))
+        Ok(reason.or_else(|| Some("the value is invalid, and too large to find the field".to_owned())))
     }
 }
 
 /// Returns a value for the user to fill in. It follows only the references within `document`, and ignores constraints.
-pub(crate) fn template(document: &Datum, schema: &Datum, depth: usize) -> Option<Datum> {
-    let inner = |schema| template(document, schema, depth.checked_sub(1)?);
+pub(crate) fn template(document: &Datum, schema: &Datum, outline: &mut Outline) -> Option<Datum> {
+    let mut inner = |schema| template(document, schema, outline);
     let listed = |key| schema.get(key).and_then(Datum::as_list).unwrap_or_default();
     if let Some(pointer) = schema.get("$ref").and_then(Datum::as_str) {
-        return inner(pointer.strip_prefix("#/")?.split('/').try_fold(document, Datum::get)?);
+        let target = pointer.strip_prefix("#/")?.split('/').try_fold(document, Datum::get)?;
+        return outline.within(pointer, |outline| template(document, target, outline))?;
     }
     if let Some(given) = schema.get("const").or(schema.get("default")).or(listed("enum").first()) {
         return Some(given.clone());
@@ -93,14 +98,18 @@ pub(crate) fn template(document: &Datum, schema: &Datum, depth: usize) -> Option
         (Some("integer" | "number"), _) => Datum::Int(0),
         (Some("boolean"), _) => Datum::Bool(false),
         (Some("array"), _) => Datum::List(schema.get("items").and_then(inner).into_iter().collect()),
-        (None, None) => ["oneOf", "anyOf", "allOf"].into_iter().flat_map(listed).find_map(inner)?,
-        (_, fields) => Datum::Object(
-            fields
-                .into_iter()
-                .flatten()
-                .filter_map(|(name, field)| Some((name.clone(), inner(field)?)))
-                .collect(),
-        ),
+        (None, None) if listed("allOf").is_empty() => {
+            ["oneOf", "anyOf"].into_iter().flat_map(listed).find_map(inner)?
+        }
+        (_, fields) => {
+            let parts = listed("allOf").iter().filter_map(&mut inner);
+            let mut members =
+                Vec::from_iter(parts.flat_map(|part| part.as_object().unwrap_or_default().to_vec()));
+            members.extend(
+                fields.into_iter().flatten().filter_map(|(name, field)| Some((name.clone(), inner(field)?))),
+            );
+            Datum::Object(members)
+        }
     })
 }
 

@@ -18,6 +18,7 @@ mod isolation;
 mod json_lines;
 mod json_schema;
 mod matcher;
+mod outline;
 mod plain;
 mod plan;
 mod protobuf;

@@ -34,6 +34,7 @@ pub struct FieldPresence(BTreeMap<String, bool>);
 pub struct Matcher {
     key: Option<String>,
     text: Option<TextSearch>,
+    is_text_ascii: bool,
     filter: Option<Filter>,
     presence: Vec<Option<bool>>,
 }
@@ -44,6 +45,7 @@ impl Matcher {
         Ok(Self {
             key: conditions.key.clone(),
             text: conditions.text.as_deref().map(TextSearch::new),
+            is_text_ascii: conditions.text.as_deref().is_none_or(str::is_ascii),
             filter: conditions.expression.as_deref().map(Filter::parse).transpose()?,
             presence: Vec::new(),
         })
@@ -60,7 +62,11 @@ impl Matcher {
             unreadable = Some(problem);
         }
         if self.text.as_ref().is_some_and(|text| !text.matches(record)) {
-            let Some(problem) = value.problem().or_else(|| key.problem()) else { return Verdict::Mismatch };
+            let Some(problem) =
+                value.problem().or_else(|| key.problem()).or_else(|| self.foreign_encoding(record))
+            else {
+                return Verdict::Mismatch;
+            };
             unreadable = Some(problem);
         }
         match self.filter.as_ref().map_or(Ok(true), |filter| filter.check(record, &mut self.presence)) {
@@ -70,6 +76,18 @@ impl Matcher {
             Ok(false) => Verdict::Mismatch,
             Err(problem) => Verdict::Unreadable(problem),
         }
+    }
+
+    /// Returns the reason why the bytes of a value that is not decoded may have the text in another form.
+    fn foreign_encoding(&self, record: &DecodedRecord<'_>) -> Option<&'static str> {
+        let bytes = record.value.bytes()?;
+        let is_of_apicurio = { record.headers }.any(|header| header.name.starts_with(b"apicurio.value."))
+            || matches!(bytes, [0, 0, 0, 0, 0, 0, _, _, _, _, ..]);
+        let is_foreign = is_of_apicurio
+            || matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
+            || (!self.is_text_ascii && str::from_utf8(bytes).is_err());
+        (is_foreign && record.value.datum().is_none())
+            .then_some("the value is neither UTF-8 text nor in Confluent's wire format")
     }
 
     /// Covers the records since its last call.

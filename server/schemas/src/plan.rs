@@ -178,9 +178,11 @@ impl Selection {
         match (with_id, format.source()) {
             (with_id, Some(SchemaSource::FramedFile(_))) => with_id,
             (with_id, _) if !framed.is_usual() => plain().or_else(|problem| with_id.map_err(|_| problem)),
-            (Ok(_), Some(SchemaSource::File(_))) if !framed.is_in_header() && plain().is_ok() => {
+            (Ok(content), Some(SchemaSource::Id(id))) if framed.id == SchemaId::Number(*id) => Ok(content),
+            (Ok(_), _) if !framed.is_in_header() && plain().is_ok() => {
+                let file = format.file().unwrap_or("FILE.avsc");
                 Err(format!(
-                    "the bytes fit with and without a schema id: use the format plain:{format} or framed:{format}"
+                    "the bytes fit with and without a schema id: use the format plain:{file} or framed:{file}"
                 ))
             }
             (with_id, _) => with_id.or_else(|problem| plain().map_err(|_| problem)),

@@ -19,7 +19,10 @@ use self::{
     indexes::Declared,
     table::{MessageType, Table},
 };
-use crate::datum::{Datum, Mismatch};
+use crate::{
+    datum::{Datum, Mismatch},
+    outline::Outline,
+};
 
 pub(crate) struct ProtobufSchema {
     table: Table,
@@ -46,8 +49,8 @@ impl ProtobufSchema {
         indexes::position(&self.declared, indexes)
     }
 
-    pub(crate) fn decode(&self, position: usize, payload: &[u8]) -> Result<Datum, Mismatch> {
-        decode::decode(&self.table, self.message(position)?, payload)
+    pub(crate) fn decode(&self, position: usize, payload: &[u8], is_exact: bool) -> Result<Datum, Mismatch> {
+        decode::decode(&self.table, self.message(position)?, payload, is_exact)
     }
 
     pub(crate) fn encode(&self, position: usize, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
@@ -55,7 +58,7 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn template(&self, position: usize) -> Option<Datum> {
-        template::of(&self.table, self.message(position).ok()?, &mut Vec::new())
+        template::of(&self.table, self.message(position).ok()?, &mut Outline::default())
     }
 
     fn message(&self, position: usize) -> Result<&MessageType, Mismatch> {

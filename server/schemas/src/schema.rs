@@ -9,7 +9,7 @@ use std::{
     fmt,
     panic::{self, AssertUnwindSafe},
     path::Path,
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
     thread,
 };
 
@@ -21,6 +21,7 @@ use crate::{
     datum::{Datum, Mismatch, check_payload_size, excerpt},
     files::Sources,
     json_schema::{self, JsonSchema},
+    outline::Outline,
     plain,
     protobuf::ProtobufSchema,
     source::Source,
@@ -30,8 +31,6 @@ use crate::{
 const COMPILER_STACK_BYTES: usize = 64 << 20;
 /// A compiled pattern can take as much memory as a compiled schema of this size.
 const PATTERN_WEIGHT: usize = 8 << 10;
-/// A deeper template would not fit into a form.
-pub(crate) const TEMPLATE_DEPTH_MAX: usize = 8;
 /// The crates quote schemas and values in their errors.
 const ERROR_CHARS_MAX: usize = 1000;
 
@@ -193,22 +192,22 @@ impl Message {
 
     pub fn decode(&self, payload: &[u8]) -> Result<Datum, String> {
         let datum = self.read(payload, false)?;
-        self.validate(&datum, payload.len()).map(|()| datum)
+        self.violation(&datum, payload.len())?.map_or(Ok(datum), Err)
     }
 
-    /// As [`Message::decode`], without the validation of JSON. With `is_exact`, numbers name their branches of Avro's unions.
+    /// As [`Message::decode`], without the validation of JSON. With `is_exact`, numbers have a form that keeps their types.
     pub(crate) fn read(&self, payload: &[u8], is_exact: bool) -> Result<Datum, String> {
         check_payload_size(payload.len())?;
         guarded(|| match &*self.schema.compiled {
             Compiled::Avro(schema) => Ok(schema.decode(payload, is_exact)?),
-            Compiled::Protobuf(schema) => Ok(schema.decode(self.position, payload)?),
+            Compiled::Protobuf(schema) => Ok(schema.decode(self.position, payload, is_exact)?),
             Compiled::Json(_) => plain::decode(&Format::Json, payload),
         })
     }
 
-    pub(crate) fn validate(&self, datum: &Datum, payload_bytes: usize) -> Result<(), String> {
-        let Compiled::Json(schema) = &*self.schema.compiled else { return Ok(()) };
-        guarded(|| schema.validate(datum, payload_bytes))
+    pub(crate) fn violation(&self, datum: &Datum, payload_bytes: usize) -> Result<Option<String>, String> {
+        let Compiled::Json(schema) = &*self.schema.compiled else { return Ok(None) };
+        guarded(|| schema.violation(datum, payload_bytes))
     }
 
     /// Returns a value for the user to fill in. `text` is that of the schema.
@@ -218,19 +217,24 @@ impl Message {
             Compiled::Protobuf(schema) => schema.template(self.position),
             Compiled::Json(_) => {
                 let document = Datum::parse(text).ok()?;
-                json_schema::template(&document, &document, TEMPLATE_DEPTH_MAX)
+                json_schema::template(&document, &document, &mut Outline::default())
             }
         }
     }
 
     /// Accepts the JSON of `decode`, and the standard JSON of Avro and Protobuf. A value with two readings is an error.
     pub fn encode(&self, datum: &Datum) -> Result<Vec<u8>, String> {
-        self.encode_from(datum, None)
+        self.encode_from(datum, None, &AtomicBool::new(false))
     }
 
-    pub(crate) fn encode_from(&self, datum: &Datum, notation: Option<Notation>) -> Result<Vec<u8>, String> {
+    pub(crate) fn encode_from(
+        &self,
+        datum: &Datum,
+        notation: Option<Notation>,
+        has_standard: &AtomicBool,
+    ) -> Result<Vec<u8>, String> {
         let payload = guarded(|| match &*self.schema.compiled {
-            Compiled::Avro(schema) => Ok(schema.encode(datum, notation)?),
+            Compiled::Avro(schema) => Ok(schema.encode(datum, notation, has_standard)?),
             Compiled::Protobuf(schema) => Ok(schema.encode(self.position, datum)?),
             Compiled::Json(schema) => schema.encode(datum),
         })?;

@@ -86,16 +86,19 @@ impl View {
 }
 
 fn column(record: &DecodedRecord<'_>, path: &str) -> Option<String> {
-    let (field, path) = match path.split_once(['.', '[']).unwrap_or((path, "")) {
-        ("headers", name) => {
+    // Every second part is in quotes, as in `value["http.method"]`.
+    let parts = path.split(['"', '\'']).zip([false, true].into_iter().cycle());
+    let steps = parts.flat_map(|(part, is_quoted)| part.split(move |c| !is_quoted && ".[]".contains(c)));
+    let mut steps = steps.filter(|step| !step.is_empty()).peekable();
+    let field = match steps.next_if(|root| ["headers", "key", "value"].contains(root)) {
+        Some("headers") => {
+            let name = Vec::from_iter(steps).join(".");
             let header = record.headers.filter(|header| header.name == name.as_bytes()).last()?;
             return Some(String::from_utf8_lossy(header.value?).into_owned());
         }
-        ("key", rest) => (&record.key, rest),
-        ("value", rest) => (&record.value, rest),
-        _ => (&record.value, path),
+        Some("key") => &record.key,
+        _ => &record.value,
     };
-    let mut steps = path.split(['.', '[', ']']).filter(|step| !step.is_empty());
     let datum = steps.try_fold(field.datum()?, |datum, step| match datum {
         Datum::List(items) => items.get(step.parse::<usize>().ok()?),
         _ => datum.get(step),

@@ -53,7 +53,7 @@ pub(crate) struct Framed<'a> {
 impl<'a> Framed<'a> {
     /// A header takes precedence, as in Confluent's deserializers.
     pub(crate) fn find(part: Part, bytes: &'a [u8], headers: Headers<'a>) -> Option<Self> {
-        let header = headers.filter(|header| header.name == header_name(part)).last();
+        let header = headers.filter(|header| header.name == part.schema_id_header()).last();
         if let Some((id, rest)) = header.and_then(|header| split_id(header.value?)) {
             return Some(Self { id, is_doubtful: false, rest, separate_payload: Some(bytes) });
         }
@@ -93,13 +93,6 @@ impl<'a> Framed<'a> {
     /// The payload of a schema that has no message indexes.
     pub(crate) fn payload(&self) -> &'a [u8] {
         self.separate_payload.unwrap_or(self.rest)
-    }
-}
-
-pub(crate) fn header_name(part: Part) -> &'static [u8] {
-    match part {
-        Part::Key => b"__key_schema_id",
-        Part::Value => b"__value_schema_id",
     }
 }
 
@@ -213,7 +206,7 @@ mod tests {
                     [(Part::Key, &mut key), (Part::Value, &mut value)].get_mut(rng.below(30) as usize)
                 {
                     bytes.get_or_insert_default();
-                    name = header_name(*part);
+                    name = part.schema_id_header();
                 }
                 let headers = vec![(name.to_vec(), Some(vec![0, 0, 0, 0, 7]))];
                 batch.record(&NewRecord { timestamp: rng.below(1 << 40) as i64, key, value, headers })

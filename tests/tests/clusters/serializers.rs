@@ -119,6 +119,7 @@ fn keys_are_encoded_by_their_subject_and_keep_no_id_of_another_registry() {
     let export = quorate(&old, "consume users --json", "").stdout;
     assert_eq!(export.matches(r#""key":1,"key_format":"avro""#).count(), 2, "{export}");
     assert!(quorate(&old, "produce users --input jsonl --value-format registry", &export).ok);
+    assert!(!quorate(&new, "produce copy --input jsonl", &export).ok);
     let refused = quorate(&new, "produce copy --input jsonl --value-format registry", &export);
     assert!(!refused.ok && refused.stderr.contains("use --key-format registry"), "{refused:?}");
     assert!(

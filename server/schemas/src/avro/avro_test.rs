@@ -165,7 +165,11 @@ fn the_standard_json_is_accepted_where_it_is_the_only_reading() {
         |standard, natural| assert_eq!(encode(&ORDERS, standard).unwrap(), encode(&ORDERS, natural).unwrap());
     let ambiguous = r#"{"id":1,"note":{"string":"x"},"items":[{"price":"1"}],"raw":"abcd","at":1}"#;
     assert_eq!(
-        ORDERS.encode_from(&crate::Datum::parse(ambiguous).unwrap(), Some(super::Notation::Standard)),
+        ORDERS.encode_from(
+            &crate::Datum::parse(ambiguous).unwrap(),
+            Some(super::Notation::Standard),
+            &false.into()
+        ),
         encode(&ORDERS, r#"{"id":1,"note":"x","items":[{"price":0.49}],"raw":"YWJjZA==","at":1}"#)
     );
     for json in [ambiguous, r#"{"id":1,"raw":"a b"}"#, r#"{"id":1,"items":[{"price":"£1"}]}"#] {

@@ -5,15 +5,20 @@ use std::sync::Arc;
 use super::{
     binary::Input,
     encode::selects,
-    types::{Record, TYPE_MEMBER, Type, TypeId, Types},
+    types::{Node, Record, TYPE_MEMBER, Type, TypeId, Types},
 };
 use crate::datum::{Budget, Datum, Mismatch, Temporal};
 
 /// `wraps_numbers` also names the branches of numbers, whose value another branch could have too.
-pub(super) fn decode(types: &Types, payload: &[u8], wraps_numbers: bool) -> Result<Datum, Mismatch> {
+pub(super) fn decode(
+    types: &Types,
+    node: &Node,
+    payload: &[u8],
+    wraps_numbers: bool,
+) -> Result<Datum, Mismatch> {
     let mut decoder =
         Decoder { types, input: Input(payload), budget: Budget::for_payload(payload.len()), wraps_numbers };
-    let datum = decoder.value(&types.root().kind)?;
+    let datum = decoder.value(&node.kind)?;
     decoder.input.end().map(|()| datum)
 }
 

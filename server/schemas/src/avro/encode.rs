@@ -1,6 +1,13 @@
 //! Converts JSON to Avro's binary encoding.
 
-use std::{cmp::Reverse, mem, ptr, sync::Arc};
+use std::{
+    cmp::Reverse,
+    mem, ptr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use uuid::Uuid;
 
@@ -25,23 +32,33 @@ pub(crate) enum Notation {
 }
 
 /// The notations differ in the strings of bytes and decimals. Without a given one, the value must show which it has.
-pub(super) fn encode(types: &Types, datum: &Datum, notation: Option<Notation>) -> Result<Vec<u8>, Mismatch> {
+/// `has_standard` is set by the first standard value of an input, after which the natural reading is no longer the ordinary one.
+pub(super) fn encode(
+    types: &Types,
+    node: &Node,
+    datum: &Datum,
+    notation: Option<Notation>,
+    has_standard: &AtomicBool,
+) -> Result<Vec<u8>, Mismatch> {
     let run = |notation| {
         let mut encoder = Encoder::new(types, notation, datum);
-        encoder.value(types.root(), datum).map(|()| encoder)
+        encoder.value(node, datum).map(|()| encoder)
     };
     let natural = run(notation.unwrap_or(Notation::Natural));
-    let is_decided = notation.is_some() || natural.as_ref().is_ok_and(|natural| !natural.wraps_optional);
-    let Some(standard) = (!is_decided).then(|| run(Notation::Standard).ok()).flatten() else {
+    let is_ordinary =
+        natural.as_ref().is_ok_and(|natural| !natural.wraps_optional) && !has_standard.load(Relaxed);
+    let standard = (notation.is_none() && !is_ordinary).then(|| run(Notation::Standard).ok()).flatten();
+    let Some(standard) = standard.filter(|standard| !standard.has_fraction) else {
         return Ok(natural?.output.0);
     };
     match natural {
-        Ok(natural) if natural.output.0 == standard.output.0 => Ok(natural.output.0),
-        Ok(_) => Err(Mismatch::new(
-            "a string of bytes or of a decimal has two readings: write optional values without {\"TYPE\": …}, or pass \
-             --avro-json for Avro's own JSON encoding",
+        _ if standard.is_ambiguous => Err(Mismatch::new(
+            "a string of bytes or of a decimal has two readings: pass --avro-json for Avro's own JSON encoding, or write bytes in \
+             base64 and optional values without {\"TYPE\": …}",
         )),
+        Ok(natural) => Ok(natural.output.0),
         Err(_) if standard.has_binary || (standard.wraps_optional && !standard.has_decimal) => {
+            has_standard.store(true, Relaxed);
             Ok(standard.output.0)
         }
         Err(error) => Err(Mismatch::new(format!("{error}; for Avro's own JSON encoding, pass --avro-json"))),
@@ -75,12 +92,26 @@ struct Encoder<'a> {
     /// A string of bytes has a control character other than white space, so it is no mistyped number or base64.
     has_binary: bool,
     has_decimal: bool,
+    /// A string has other bytes in the natural notation.
+    is_ambiguous: bool,
+    /// A decimal is a string such as "1.00", which its bytes are not by chance.
+    has_fraction: bool,
 }
 
 impl<'a> Encoder<'a> {
     fn new(types: &'a Types, notation: Notation, datum: &Datum) -> Self {
         let (output, budget) = (Output::default(), Budget::for_encoding(datum));
-        Self { types, notation, output, budget, wraps_optional: false, has_binary: false, has_decimal: false }
+        Self {
+            types,
+            notation,
+            output,
+            budget,
+            wraps_optional: false,
+            has_binary: false,
+            has_decimal: false,
+            is_ambiguous: false,
+            has_fraction: false,
+        }
     }
 
     fn value(&mut self, node: &Node, datum: &Datum) -> Result<(), Mismatch> {
@@ -303,6 +334,12 @@ impl<'a> Encoder<'a> {
                 self.has_binary |=
                     raw.iter().any(|byte| char::from(*byte).is_control() && !b"\t\n\r".contains(byte));
                 self.has_decimal |= is_decimal;
+                let natural = meaning
+                    .encode(datum, size)
+                    .ok()
+                    .filter(|natural| size.is_none_or(|size| size == natural.len()));
+                self.is_ambiguous |= natural.as_ref().is_some_and(|natural| *natural != raw);
+                self.has_fraction |= is_decimal && natural.is_some() && raw.len() > 3 && raw.contains(&b'.');
                 // Checks the precision of a decimal.
                 meaning.encode(&meaning.decode(&raw)?, size).map(|_| raw)
             }

@@ -1,15 +1,17 @@
 //! A value of a schema for the user to fill in.
 
 use super::{
+    decode::decode,
+    encode::{Notation, encode},
     logical::Meaning,
-    types::{Node, Type, Types},
+    types::{Field, Node, Type, Types},
 };
-use crate::{Datum, schema::TEMPLATE_DEPTH_MAX};
+use crate::{Datum, outline::Outline};
 
-/// `outer` has the names of the enclosing records. A list is empty, and an optional value null, where one of them would recur.
-pub(super) fn of<'a>(types: &'a Types, node: &'a Node, outer: &mut Vec<&'a str>) -> Datum {
+/// A field has its default, and an optional one without a default is null.
+pub(super) fn of(types: &Types, node: &Node, outline: &mut Outline) -> Datum {
     let zeros = |meaning: &Meaning, size: usize| meaning.decode(&vec![0; size]).unwrap_or(Datum::Int(0));
-    let mut present = |id| Some(of(types, types.get(id), outer)).filter(|value| *value != Datum::Null);
+    let mut present = |id| Some(of(types, types.get(id), outline)).filter(|value| *value != Datum::Null);
     match &node.kind {
         Type::Null => Datum::Null,
         Type::Boolean => Datum::Bool(false),
@@ -24,17 +26,24 @@ pub(super) fn of<'a>(types: &'a Types, node: &'a Node, outer: &mut Vec<&'a str>)
         Type::Enum(symbols) => symbols.symbols.first().cloned().map_or(Datum::Null, Datum::Text),
         Type::Array(items) => Datum::List(present(*items).into_iter().collect()),
         Type::Map(_) => Datum::Object(Vec::new()),
-        Type::Union(branches) => branches.iter().copied().find_map(present).unwrap_or(Datum::Null),
-        Type::Record(_) if outer.len() == TEMPLATE_DEPTH_MAX || outer.contains(&node.name.as_str()) => {
+        Type::Union(branches) if branches.iter().any(|id| matches!(types.get(*id).kind, Type::Null)) => {
             Datum::Null
         }
+        Type::Union(branches) => branches.iter().copied().find_map(present).unwrap_or(Datum::Null),
         Type::Record(record) => {
-            outer.push(&node.name);
-            let fields =
-                record.fields.iter().map(|field| (field.name.clone(), of(types, types.get(field.id), outer)));
-            let fields = fields.collect();
-            outer.pop();
-            Datum::Object(fields)
+            let members = |outline: &mut Outline| {
+                let mut value =
+                    |field| default(types, field).unwrap_or_else(|| of(types, types.get(field.id), outline));
+                Datum::Object(record.fields.iter().map(|field| (field.name.clone(), value(field))).collect())
+            };
+            outline.within(&node.name, members).unwrap_or(Datum::Null)
         }
     }
+}
+
+/// A schema has its defaults in another notation.
+fn default(types: &Types, field: &Field) -> Option<Datum> {
+    let node = types.get(field.id);
+    let bytes = encode(types, node, field.default.as_ref()?, Some(Notation::Default), &false.into()).ok()?;
+    decode(types, node, &bytes, false).ok()
 }

@@ -76,6 +76,8 @@ type Boxed<'a> = Box<dyn Val + 'a>;
 pub(super) struct Variables<'a> {
     record: &'a DecodedRecord<'a>,
     paths: &'a [Path],
+    /// The texts of the expression are the same in the usual code pages.
+    is_ascii: bool,
     /// `None` for a path that the record lacks.
     values: Vec<OnceLock<Option<Boxed<'a>>>>,
 }
@@ -88,8 +90,8 @@ pub(super) struct Resolver<'v, 'a> {
 }
 
 impl<'a> Variables<'a> {
-    pub(super) fn new(record: &'a DecodedRecord<'a>, paths: &'a [Path]) -> Self {
-        Self { record, paths, values: paths.iter().map(|_| OnceLock::new()).collect() }
+    pub(super) fn new(record: &'a DecodedRecord<'a>, paths: &'a [Path], is_ascii: bool) -> Self {
+        Self { record, paths, is_ascii, values: paths.iter().map(|_| OnceLock::new()).collect() }
     }
 
     pub(super) fn until(&self, deadline: Deadline) -> Resolver<'_, 'a> {
@@ -99,15 +101,16 @@ impl<'a> Variables<'a> {
     /// The reason why a key or value that the expression has used is not decoded.
     pub(super) fn problem(&self) -> Option<String> {
         let mut used = self.paths.iter().zip(&self.values).filter(|(_, value)| value.get().is_some());
-        used.find_map(|(path, _)| {
-            let Root::Field(part) = path.root else { return None };
-            let field = self.record.field(part);
-            let problem = field
-                .problem()
-                .map(str::to_owned)
-                .or_else(|| path.steps.first().and_then(|_| field.opacity()));
-            Some(format!("the {} is not decoded: {}", part.name(), problem?))
-        })
+        used.find_map(|(path, _)| self.problem_of(path))
+    }
+
+    fn problem_of(&self, path: &Path) -> Option<String> {
+        let Root::Field(part) = path.root else { return None };
+        let field = self.record.field(part);
+        let needs_content = !path.steps.is_empty() || (!self.is_ascii && field.datum().is_none());
+        let problem =
+            field.problem().map(str::to_owned).or_else(|| needs_content.then(|| field.opacity())?);
+        Some(format!("the {} is not decoded: {}", part.name(), problem?))
     }
 
     /// Marks each path that the expression has used as present or absent. One record that has it is enough.
@@ -139,7 +142,7 @@ impl<'a> Variables<'a> {
             (Root::Offset, _) => number(record.offset),
             (Root::Timestamp, _) => number(record.timestamp),
         };
-        if path.is_test {
+        if path.is_test && (value.is_some() || self.problem_of(path).is_none()) {
             let is_present = value.is_some_and(|value| value.downcast_ref::<CelNull>().is_none());
             return Some(Box::new(CelBool::from(is_present)));
         }

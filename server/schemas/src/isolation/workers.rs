@@ -32,7 +32,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Enough for the JSON and the base64 of the largest record.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// A child keeps all schemas that it was sent. It is replaced beyond this many bytes of their text.
-const SCHEMA_BYTES_MAX: usize = 4 << 20;
+const SCHEMA_BYTES_MAX: usize = 16 << 20;
 /// That of a main thread.
 const STACK_BYTES: usize = 8 << 20;
 

@@ -17,8 +17,9 @@ pub(super) fn is_of(checksum: &str, datum: &Datum) -> bool {
     checksum.split('-').any(|part| part == exact)
 }
 
-pub(super) fn is_of_rounded(checksum: &str, datum: &Datum) -> bool {
-    checksum.split_once('-').is_some_and(|(_, rounded)| is_of(rounded, datum))
+/// Returns whether the datum had numbers that jq would round.
+pub(super) fn has_rounded(checksum: &str) -> bool {
+    checksum.contains('-')
 }
 
 fn compute(datum: &Datum, rounds: bool) -> String {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use super::{checksum, reader::Header};
 use crate::{
-    Datum, Encoder, Format, Part, SchemaId, SchemaKind, SchemaSource, Schemas,
+    Datum, Encoder, Format, Message, Part, SchemaId, SchemaKind, SchemaSource, Schemas,
     avro::Notation,
     datum::excerpt,
     field::{AVRO, BYTES, NULL},
@@ -33,8 +33,10 @@ pub(super) struct FieldEncoder {
     selected: Format,
     /// For a line without a format. `None` until the registry has decided it.
     pub(super) default: Option<Format>,
-    /// The other part is encoded by the registry, so a kept schema id must be one of that registry too.
+    /// See [`crate::LineReader::for_registry`].
     pub(super) checks_ids: bool,
+    /// The other part is encoded again by the registry, so a kept schema id must fit the subject of this one.
+    pub(super) is_moved: bool,
     encoders: HashMap<(Format, Option<SchemaId>), Encoder>,
 }
 
@@ -58,7 +60,16 @@ impl LineField {
 impl FieldEncoder {
     pub(super) fn new(schemas: Schemas, topic: &str, part: Part, selected: &Format) -> Self {
         let (topic, selected, default) = (topic.to_owned(), selected.clone(), Some(Format::Auto));
-        Self { schemas, topic, part, selected, default, checks_ids: false, encoders: HashMap::new() }
+        Self {
+            schemas,
+            topic,
+            part,
+            selected,
+            default,
+            checks_ids: false,
+            is_moved: false,
+            encoders: HashMap::new(),
+        }
     }
 
     pub(super) async fn encode(
@@ -67,13 +78,16 @@ impl FieldEncoder {
         headers: &mut Vec<Header>,
     ) -> Result<Option<Vec<u8>>, String> {
         let Some(datum) = field.datum.take() else { return Ok(field.bytes) };
+        if datum == Datum::Null && field.format.as_deref() == Some(NULL) && field.checksum.is_some() {
+            return Ok(None);
+        }
         let (name, is_unedited) = (self.part.name(), field.was_exported_as(&datum));
         if self.keeps_format(&field) && field.bytes.is_some() {
             if field.checksum.is_none() {
                 return Err(format!(
                     "{name} and {name}_base64 without {name}_checksum: remove one of the two"
                 ));
-            } else if is_unedited {
+            } else if is_unedited && (field.schema_id.is_none() || self.has_own_id(&field, headers)) {
                 return self.check_id(&field).await.map(|()| field.bytes);
             }
         }
@@ -94,69 +108,113 @@ impl FieldEncoder {
             || field.format.as_deref().and_then(Format::plain).as_ref() == Some(&self.selected)
     }
 
+    /// Returns false if the id of the line was edited.
+    fn has_own_id(&self, field: &LineField, headers: &[Header]) -> bool {
+        let header = headers.iter().rfind(|(name, _)| name == self.part.schema_id_header());
+        let places = [header.and_then(|(_, value)| value.as_deref()), field.bytes.as_deref()];
+        let own = places.into_iter().flatten().find_map(wire_format::split_id);
+        field.bytes.is_some() && own.map(|(id, _)| id) == field.schema_id
+    }
+
+    /// Returns the schema of the line's id with the payload, if that gives the exported JSON.
+    async fn own_reading<'a>(&mut self, field: &'a LineField) -> Option<(Encoder, &'a [u8])> {
+        let reader = self.encoder(field, Format::REGISTRY, Some(field.schema_id?)).await.ok()?;
+        field.split(&reader).map(|(_, payload)| (reader, payload))
+    }
+
     async fn check_id(&mut self, field: &LineField) -> Result<(), String> {
-        let Some(id) = field.schema_id.filter(|_| self.checks_ids && self.selected == Format::Auto) else {
-            return Ok(());
-        };
-        let encoder = self.encoder(field, Format::REGISTRY, Some(id)).await;
-        encoder.ok().and_then(|encoder| field.split(&encoder)).map(drop).ok_or_else(|| self.foreign(id))
+        let is_decoded =
+            field.format.as_deref().is_some_and(|name| name != BYTES && Format::plain(name).is_none());
+        let is_checked = self.selected == Format::Auto && (self.is_moved || (self.checks_ids && is_decoded));
+        let Some(id) = field.schema_id.filter(|_| is_checked) else { return Ok(()) };
+        let (own, _) = self.own_reading(field).await.ok_or_else(|| self.foreign(id))?;
+        // The keys of many tables have the same fields.
+        if self.is_moved && self.schemas.has_subject(&self.topic, self.part).await? {
+            let latest = self.encoder(field, Format::REGISTRY, None).await?;
+            if own.message.as_ref().map(Message::name) != latest.message.as_ref().map(Message::name) {
+                return Err(self.foreign(id));
+            }
+        }
+        Ok(())
     }
 
     fn foreign(&self, id: SchemaId) -> String {
         let name = self.part.name();
         format!(
-            "schema {id} of this registry does not give the exported {name}: use --{name}-format registry to encode it again"
+            "schema {id} of this registry does not give the exported {name}: use --{name}-format registry to encode it again, \
+             or no registry to keep its bytes"
         )
     }
 
     async fn convert(
         &mut self,
         field: &LineField,
-        datum: Datum,
+        mut datum: Datum,
         headers: &mut Vec<Header>,
     ) -> Result<Vec<u8>, String> {
-        let (name, header_name) = (self.part.name(), wire_format::header_name(self.part));
+        let name = self.part.name();
         let named = |problem| format!("{name}: {problem}");
         let (format, id) = self.target(field).await?;
-        let mut encoder = self.encoder(field, format.clone(), id).await.map_err(named)?;
-        let header =
-            headers.iter().rfind(|(name, _)| name == header_name).and_then(|(_, value)| value.as_deref());
-        // The id of the line may be edited too.
-        let own_id = header.or(field.bytes.as_deref()).and_then(wire_format::split_id).map(|(id, _)| id);
+        let encoder = self.encoder(field, format.clone(), id).await.map_err(named)?;
         let keeps_framing = match format.source() {
             None => self.keeps_format(field),
             Some(SchemaSource::File(_) | SchemaSource::FramedFile(_)) => true,
-            Some(_) => id.is_some() && id == own_id && field.bytes.is_some(),
+            Some(_) => id.is_some() && self.has_own_id(field, headers),
         };
-        let original = field.split(&encoder);
-        // Deserializers would prefer the header to the new schema.
-        if !keeps_framing || (original.is_none() && format.source().is_some()) {
-            headers.retain(|(name, _)| name != header_name);
+        let split = field.split(&encoder);
+        if let Some(id) =
+            id.filter(|_| if keeps_framing { split.is_none() } else { encoder.schema_id().is_none() })
+        {
+            return Err(self.foreign(id));
         }
-        match (original, id) {
-            (Some((prefix, payload)), _) => {
-                let prefix = if keeps_framing { prefix.to_vec() } else { encoder.prefix()? };
-                Ok([prefix, encoder.edited_payload(datum, payload, true).map_err(named)?].concat())
-            }
-            (None, Some(id)) if keeps_framing || encoder.schema_id().is_none() => Err(self.foreign(id)),
-            (None, _)
-                if field
-                    .checksum
-                    .as_ref()
-                    .is_some_and(|checksum| checksum::is_of_rounded(checksum, &datum)) =>
+        let own =
+            if split.is_none() || format.file().is_some() { self.own_reading(field).await } else { None };
+        let original = split
+            .map(|(_, payload)| (&encoder, payload))
+            .or(own.as_ref().map(|(own, payload)| (own, *payload)));
+        let payload = match original {
+            Some(original) => encoder.edited_payload(datum, original, true),
+            None if field.bytes.is_some()
+                && field.checksum.as_deref().is_some_and(checksum::has_rounded)
+                && datum.may_be_rounded() =>
             {
-                Err(format!("numbers of the {name} have been rounded, as by jq 1.6: use the exported line"))
+                Err(format!(
+                    "its long numbers may have been rounded: edit with jq 1.7, or remove {name}_base64 to write the JSON as it is"
+                ))
             }
-            (None, _) => {
-                encoder.notation =
-                    (field.format.as_deref() == Some(AVRO)).then_some(Notation::Natural).or(encoder.notation);
-                encoder.encode_datum(&datum).map_err(named)
-            }
+            None => encoder.payload(
+                &datum,
+                (field.format.as_deref() == Some(AVRO)).then_some(Notation::Natural).or(encoder.notation),
+            ),
+        };
+        let payload = payload.map_err(named)?;
+        let Some((prefix, _)) = split.filter(|_| keeps_framing) else {
+            // Deserializers would prefer the header to the new schema.
+            let keeps_header = keeps_framing && format.source().is_none();
+            headers.retain(|(name, _)| keeps_header || name != self.part.schema_id_header());
+            return Ok([encoder.prefix()?, payload].concat());
+        };
+        let json = |reader: &Encoder| reader.read(&payload, false).map(|datum| datum.to_string());
+        if own.is_some_and(|(own, _)| json(&own) != json(&encoder)) {
+            return Err(format!(
+                "the file is not the schema of the {name}'s id: use --{name}-format registry, or plain:FILE"
+            ));
         }
+        Ok([prefix, &payload].concat())
     }
 
     /// Returns the format to write, with the id of the line if that selects the schema.
     async fn target(&mut self, field: &LineField) -> Result<(Format, Option<SchemaId>), String> {
+        let lacks_schema = self.is_moved
+            && self.part == Part::Key
+            && self.selected == Format::Auto
+            && field.schema_id.is_none();
+        if lacks_schema && field.format.is_some() && self.schemas.has_subject(&self.topic, self.part).await? {
+            return Err(
+                "the topic has a subject for keys, and this key no schema: use --key-format registry or text"
+                    .to_owned(),
+            );
+        }
         let (name, selected, keeps_format) = (self.part.name(), &self.selected, self.keeps_format(field));
         let format = match (field.format.as_deref(), field.schema_id) {
             (Some(BYTES), _) if keeps_format || *selected == Format::Base64 => Format::Base64,

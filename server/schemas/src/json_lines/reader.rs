@@ -42,15 +42,21 @@ impl LineReader {
             key: FieldEncoder::new(schemas.clone(), topic, Part::Key, key),
             value: FieldEncoder::new(schemas, topic, Part::Value, value),
         };
-        (reader.key.checks_ids, reader.value.checks_ids) = (value.needs_registry(), key.needs_registry());
+        (reader.key.is_moved, reader.value.is_moved) = (value.needs_registry(), key.needs_registry());
         reader
     }
 
-    /// Sets the format of the values in lines without `value_format`. If that needs the registry, keys without `key_format` get
-    /// [`Schemas::implied_key_format`].
+    /// For a user who has named the registry. A key without `key_format` gets [`Schemas::implied_key_format`], and a decoded key or
+    /// value keeps its schema id only if that gives the same JSON in this registry.
+    #[must_use]
+    pub fn for_registry(mut self) -> Self {
+        (self.key.default, self.key.checks_ids, self.value.checks_ids) = (None, true, true);
+        self
+    }
+
+    /// Sets the format of the values in lines without `value_format`.
     #[must_use]
     pub fn with_default_value_format(mut self, default_value_format: Format) -> Self {
-        self.key.default = (!default_value_format.needs_registry()).then_some(Format::Auto);
         self.value.default = Some(default_value_format);
         self
     }
@@ -71,7 +77,10 @@ impl LineReader {
         let (partition, timestamp) =
             (members.number::<i32>("partition")?, members.number::<i64>("timestamp")?);
         let mut headers = members.get("headers")?.map(read_headers).transpose()?.unwrap_or_default();
-        let key = self.key.encode(members.field("key")?, &mut headers).await?;
+        let key = members.field("key")?;
+        let (exported, key) = (key.bytes.clone(), self.key.encode(key, &mut headers).await?);
+        // Later records of a key that is encoded again go by the hash of its new bytes.
+        let partition = partition.filter(|_| exported.is_none() || exported == key);
         let value = self.value.encode(members.field("value")?, &mut headers).await?;
         Ok(Some(LineRecord {
             partition: partition.filter(|partition| *partition >= 0),

@@ -13,8 +13,13 @@ use crate::datum::{Budget, Datum, Mismatch};
 
 type Members = Vec<(Arc<str>, Datum)>;
 
-pub(super) fn decode(table: &Table, message: &MessageType, payload: &[u8]) -> Result<Datum, Mismatch> {
-    Decoder { table, budget: Budget::for_payload(payload.len()) }.message(message, payload)
+pub(super) fn decode(
+    table: &Table,
+    message: &MessageType,
+    payload: &[u8],
+    is_exact: bool,
+) -> Result<Datum, Mismatch> {
+    Decoder { table, budget: Budget::for_payload(payload.len()), is_exact }.message(message, payload)
 }
 
 /// The occurrences of a field so far.
@@ -39,6 +44,8 @@ pub(super) enum Raw<'p> {
 struct Decoder<'a> {
     table: &'a Table,
     budget: Budget,
+    /// A decimal keeps its fields, because its number lacks the precision.
+    is_exact: bool,
 }
 
 impl Decoder<'_> {
@@ -61,6 +68,7 @@ impl Decoder<'_> {
         }
         let datum = match message.well_known {
             None => Ok(Datum::Object(members)),
+            Some(WellKnown::Decimal) if self.is_exact => Ok(Datum::Object(members)),
             Some(WellKnown::Any) => self.any(members),
             Some(other) => other.simplify(members),
         };

@@ -1,7 +1,7 @@
 //! Inputs that could be read in two ways.
 
 use super::*;
-use crate::{IsolatedEncoder, Part};
+use crate::{Conditions, IsolatedEncoder, Matcher, Part, Verdict};
 
 fn file(name: &str, text: &str) -> Schemas {
     let directory = tempfile::tempdir().unwrap();
@@ -52,14 +52,54 @@ fn numbers_keep_their_branches_and_digits_when_their_list_changes() {
     assert_eq!(edit(list, &bytes(large), large, "[9007199254740993]"), Ok(Some(bytes("[9007199254740993]"))));
 }
 
+#[test]
+fn an_item_keeps_its_own_numbers_when_it_moves() {
+    let list = r#"{"type":"array","items":{"type":"map","values":["int","long"]}}"#;
+    let message = crate::schema::testing::first(crate::SchemaKind::Avro, list);
+    let bytes = |json| message.encode(&crate::Datum::parse(json).unwrap()).unwrap();
+    let stored = bytes(r#"[{"n":0},{"n":{"long":0},"id":9007199254740993}]"#);
+    let edited = edit(
+        list,
+        &stored,
+        r#"{"n":0},{"n":0,"id":9007199254740993}"#,
+        r#"{"n":0,"id":9007199254740992},{"n":0}"#,
+    );
+    assert_eq!(edited, Ok(Some(bytes(r#"[{"n":{"long":0},"id":9007199254740993},{"n":0}]"#))));
+}
+
+#[test]
+fn an_input_in_the_standard_json_of_avro_does_not_change_its_notation() {
+    let schemas = file("a.avsc", r#"{"type":"bytes","logicalType":"decimal","precision":6,"scale":2}"#);
+    let encoder = at_once(schemas.encoder("t", Part::Value, &format("a.avsc"))).unwrap();
+    assert_eq!(encoder.encode(br#""\u0004\u00e2""#), Ok(vec![4, 0xe2]));
+    assert!(encoder.encode(br#""09""#).unwrap_err().contains("two readings"));
+}
+
+#[test]
+fn a_record_that_cannot_be_read_neither_matches_nor_is_skipped() {
+    for (expression, text, value) in [
+        (Some("!has(value.deleted)"), None, &br#"{"deleted":true,"x":NaN}"#[..]),
+        (Some("value.id == 1"), None, b"\n\x0aorder-4711"),
+        (Some("value == 'Zürich'"), None, b"Z\xfcrich"),
+        (None, Some("Zürich"), b"Z\xfcrich"),
+    ] {
+        let conditions =
+            Conditions { key: None, text: text.map(String::from), expression: expression.map(String::from) };
+        let (mut matcher, mut decoder) =
+            (Matcher::new(&conditions).unwrap(), decoder(&Schemas::default(), "auto"));
+        let verdict = at_once(decode(&mut decoder, &valued(value), |record| matcher.check(record)));
+        assert!(matches!(verdict, Verdict::Unreadable(_)), "{expression:?}: {verdict:?}");
+    }
+}
+
 #[tokio::test]
 async fn a_template_fits_its_schema_and_ends_where_that_recurs() {
-    let avro = r#"{"type":"record","name":"R","fields":[{"name":"next","type":["null","R"]},
+    let avro = r#"{"type":"record","name":"R","fields":[{"name":"next","type":["null","R"]},{"name":"b","type":"bytes","default":"a"},
         {"name":"days","type":{"type":"array","items":{"type":"int","logicalType":"date"}}}]}"#;
     let protobuf = r#"syntax = "proto3"; message M { M next = 1; repeated bool b = 2; oneof o { string s = 3; int32 i = 4; } }"#;
     let json = r##"{"properties":{"a":{"$ref":"#/definitions/a"},"n":{"type":["null","number"]}},"definitions":{"a":{"enum":["x"]}}}"##;
     for (name, text, expected) in [
-        ("a.avsc", avro, r#"{"next":null,"days":["1970-01-01"]}"#),
+        ("a.avsc", avro, r#"{"next":null,"b":"YQ==","days":["1970-01-01"]}"#),
         ("a.proto", protobuf, r#"{"b":[false],"s":""}"#),
         ("a.json", json, r#"{"a":"x","n":0}"#),
     ] {
