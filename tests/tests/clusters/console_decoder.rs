@@ -37,6 +37,12 @@ fn the_death_of_the_decoder_costs_one_row_and_no_memory_of_the_broker() {
     assert_eq!(Vec::from_iter(decoded), [true, false, true]);
     assert!(peak_mib(broker) < before + 100, "from {before} to {} MiB", peak_mib(broker));
 
+    let headers = format!("{}|a\n", vec!["="; 2_000_000].join(","));
+    assert!(cluster.quorate(&["produce", "h", "--headers-separator=|", "--compression=zstd"], &headers).ok);
+    assert_eq!(visitor.get("/records/download?topic=h").status, 400);
+    assert!(peak_mib(broker) < before + 100, "from {before} to {} MiB", peak_mib(broker));
+
+    assert_eq!(visitor.get(&format!("{url}&from=offset&at=2")).status, 200);
     let child = wait_for("one decoder", TIMEOUT, || <[Pid; 1]>::try_from(children(broker)).ok());
     child.into_iter().for_each(|child| kill_process(child, Signal::KILL).unwrap());
     let last = visitor.get(&format!("{url}&from=offset&at=2")).text();

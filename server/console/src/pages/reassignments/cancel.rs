@@ -35,7 +35,9 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
     let moves = cluster.with_retries(reassign::ongoing).await?;
     reassign::try_cancel(cluster, &moves).await?;
     let notice = format!("Cancelled {}", plural(moves.len(), "reassignment"));
-    let incomplete = |problem| format!("{notice}, but a throttle may remain: {problem}");
+    let incomplete = |error: quorate_client::Error| {
+        error.map(|problem| format!("{notice}, but a throttle may remain: {problem}"))
+    };
     reassign::try_remove_throttle(cluster).await.map_err(incomplete)?;
     cluster.with_retries(reassign::require_all_topics).await.map_err(incomplete)?;
     Ok(Done { location: "/reassignments".to_owned(), notice: notice + "." })

@@ -141,7 +141,14 @@ impl Original {
             return Ok((bytes.map(Vec::from), format));
         }
         Ok((
-            draft::encode(context, topic, part, &format, bytes.zip(prefix).filter(|_| is_own_format)).await?,
+            draft::encode(
+                context,
+                topic,
+                part,
+                &format,
+                bytes.zip(prefix).filter(|_| is_own_format || format.needs_registry()),
+            )
+            .await?,
             format,
         ))
     }
@@ -213,9 +220,16 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
     let (address, (topic, partition)) =
         (Address::parse(&context.params)?, send::parse_target(&context.params)?);
     let original = Original::read(context, &address).await?;
-    let headers = draft::headers(&context.params, &original.headers)?;
+    let mut headers = draft::headers(&context.params, &original.headers)?;
     let (key, key_format) = original.encode(context, &topic, Part::Key).await?;
     let (value, value_format) = original.encode(context, &topic, Part::Value).await?;
+    // Deserializers would prefer the header to the id before the payload.
+    for (part, _) in [(Part::Key, &key_format), (Part::Value, &value_format)]
+        .into_iter()
+        .filter(|(_, format)| format.needs_registry())
+    {
+        headers.retain(|(name, _)| name != part.schema_id_header());
+    }
     let record = NewRecord { timestamp: context.clock.wall_ms(), key, value, headers };
     draft::write(context, (&topic, partition), record, &draft::reading(key_format, value_format)).await
 }

@@ -125,39 +125,38 @@ impl Export<'_> {
         batches: &[(Batch<'_>, Outcome)],
         unread: &mut Range<i64>,
     ) -> Result<(), Error> {
-        for (batch, outcome) in batches {
-            let header = batch.header();
-            match outcome {
-                _ if header.base_offset.0 >= unread.end || header.attributes.is_control() => {}
-                Outcome::Committed => self.write_batch(partition, batch, unread.clone()).await?,
-                Outcome::Aborted | Outcome::Open => {}
-                Outcome::Unknown => break,
-            }
-            unread.start = unread.start.max(header.next_offset().0);
-            self.fetched_bytes += batch.bytes().len();
+        let is_known = |(batch, outcome): &&(Batch<'_>, Outcome)| {
+            *outcome != Outcome::Unknown || batch.header().base_offset.0 >= unread.end
+        };
+        let mut batches = Vec::from_iter(batches.iter().take_while(is_known).cloned());
+        let end = batches.last().map_or(unread.start, |(batch, _)| batch.header().next_offset().0);
+        self.fetched_bytes += batches.iter().map(|(batch, _)| batch.bytes().len()).sum::<usize>();
+        batches.retain(|(batch, outcome)| {
+            *outcome == Outcome::Committed && batch.header().base_offset.0 < unread.end
+        });
+        while !batches.is_empty() {
+            let count = self.write_run(partition, &batches, unread.clone()).await?;
+            batches.drain(..count);
             self.check_limit()?;
         }
-        Ok(())
+        unread.start = unread.start.max(end);
+        self.check_limit()
     }
 
-    async fn write_batch(
+    /// Writes the first of `batches`, and returns their number.
+    async fn write_run(
         &mut self,
         partition: i32,
-        batch: &Batch<'_>,
+        batches: &[(Batch<'_>, Outcome)],
         mut unread: Range<i64>,
-    ) -> Result<(), Error> {
-        let offset = batch.header().base_offset.0;
+    ) -> Result<usize, Error> {
+        let offset = batches.first().map_or(0, |(batch, _)| batch.header().base_offset.0);
         let unreadable = |reason| {
             format!("the batch at offset {offset} of partition {partition} cannot be read: {reason}")
         };
-        let payload = self.selector.batches.payload(batch).await.map_err(unreadable)?;
+        let run = self.selector.unpack(batches).await.map_err(unreadable)?;
         loop {
-            let found = self.selector.candidates(
-                (batch, &payload),
-                unread.clone(),
-                Direction::Forward,
-                CANDIDATES_MAX,
-            );
+            let found = self.selector.candidates(&run, unread.clone(), Direction::Forward, CANDIDATES_MAX);
             let candidates = found.await.map_err(unreadable)?;
             let mut rest = candidates.iter();
             while rest.len() > 0 {
@@ -169,7 +168,7 @@ impl Export<'_> {
                 self.download.flush_if_due().await;
             }
             if candidates.len() < CANDIDATES_MAX {
-                return Ok(());
+                return Ok(run.len());
             }
         }
     }

@@ -31,7 +31,8 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
         form.card.stack.action action="/records/download" {
             p {
                 "The file has a line of JSON for each record, with its whole key, value and headers, in the order of "
-                "partitions and offsets. It omits the records of transactions that have not been committed."
+                "partitions and offsets. It omits the records of transactions that have not been committed. While transactions are "
+                "running, it may have only some partitions of the last ones."
             }
             @for name in query::FIELDS.iter().chain(&["starts", "ends"]) {
                 @if let Some(value) = params.get(name) { (ui::hidden(name, value)) }

@@ -111,8 +111,10 @@ async fn sample(
     let mut has_awaited = false;
     while let Some(index) = search.next_scan().filter(|_| work < budget && context.clock.now() < deadline) {
         source.advance(context, &mut search, index, deadline).await?;
-        // A registry that hangs must not empty the sample.
-        if search.await_schemas().await && !mem::replace(&mut has_awaited, true) {
+        // Neither a registry that hangs nor the death of a decoder must empty the sample.
+        if (search.await_schemas().await || !search.selector.fields.lost.is_zero())
+            && !mem::replace(&mut has_awaited, true)
+        {
             deadline = context.clock.now().plus(SAMPLE_TIMEOUT);
         }
         fetches += 1;
@@ -120,6 +122,7 @@ async fn sample(
         work = search.read_bytes() + fetches * WORK_PER_FETCH + steps * WORK_PER_STEP;
     }
     work += search.rows().len() * WORK_PER_ROW + source.reader.topic.partitions.len() * WORK_PER_PARTITION;
+    work += search.selector.fields.lost.as_micros() as usize * WORK_PER_STEP;
     let skipped = if is_first { 0 } else { search.unread_offsets() };
     let rows = html! {
         @for row in search.rows() { (row.render(&query.topic, &query.formats)) }

@@ -126,7 +126,7 @@ fn list(params: &Params, query: &Query) -> Markup {
                     span.numeric { "Partition" } span.numeric { "Offset" } span { "Time" } span { "Key" }
                     span.cells {
                         @if query.columns.is_empty() { "Value" }
-                        @for path in &query.columns { span { (ui::text(path)) } }
+                        @for path in &query.columns { span title=(ui::plain(path)) { (ui::text(path.strip_prefix("value.").unwrap_or(path))) } }
                     }
                 }
                 div #rows {}

@@ -58,9 +58,13 @@ async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
 async fn schema(context: &mut Context, topic: &str, part: Part) -> Option<Markup> {
     let format = formats::parse(part, &draft::format_name(&context.params, part)).ok()?;
     let format = Some(format).filter(|format| matches!(format, Format::Schema { .. }))?;
-    let encoder =
-        from_registry(IsolatedEncoder::new(&context.schemas, topic, part, &format)).await.flatten().ok()?;
-    let (text, template) = encoder.describe().await.ok()?;
+    let encoder = from_registry(IsolatedEncoder::new(&context.schemas, topic, part, &format)).await.flatten();
+    let (text, template) = match async { encoder?.describe().await }.await {
+        Ok(described) => described,
+        Err(problem) => {
+            return Some(html! { p.hint { "No schema of the " (part.name()) ": " (ui::message(&problem)) } });
+        }
+    };
     if part == Part::Value && !context.params.has("value") && template.len() <= BLOCK_BYTES_MAX {
         context.params.merge(Params::of(&[("value", &template)]));
     }

@@ -3,7 +3,7 @@
 //! After every response, the page has exactly the matches that the scans have passed: a record that a better one displaces
 //! becomes unread again. So a search can end at any time, and another continues at its positions without gap or duplicate.
 
-use std::{mem, ops::Range, time::Duration};
+use std::{mem, time::Duration};
 
 use quorate_client::records::{Outcome, StoredRecord};
 use quorate_consensus::runtime::Clock;
@@ -16,7 +16,7 @@ use super::{
     problems::Problems,
     row::Row,
     scan::Scan,
-    selector::{CANDIDATES_MAX, Candidate, Selector},
+    selector::{CANDIDATES_MAX, Candidate, Selector, Unpacked},
 };
 
 pub(super) const PAGE_ROWS: usize = 50;
@@ -107,11 +107,12 @@ impl Search {
         if !scan.is_forward() {
             batches.reverse();
         }
-        for (batch, outcome) in &batches {
-            if !self.absorb_batch(index, (batch, *outcome), is_late).await || !self.has_budget() || is_late()
-            {
-                return;
-            }
+        let mut rest = batches.as_slice();
+        while !rest.is_empty() {
+            let absorbed =
+                self.absorb_run(index, rest, is_late).await.filter(|_| self.has_budget() && !is_late());
+            let Some(count) = absorbed else { return };
+            rest = rest.get(count..).unwrap_or_default();
         }
         if let Some(scan) = self.scans.get_mut(index) {
             scan.pass(&covered);
@@ -126,54 +127,58 @@ impl Search {
         true
     }
 
-    /// Returns false if the search ends inside the batch.
-    async fn absorb_batch(
+    /// Searches the first of `batches`, and returns their number; `None` if the search ends inside them.
+    async fn absorb_run(
         &mut self,
         index: usize,
-        (batch, outcome): (&Batch<'_>, Outcome),
+        batches: &[(Batch<'_>, Outcome)],
         is_late: &dyn Fn() -> bool,
-    ) -> bool {
-        let header = batch.header();
-        let offsets: Range<i64> = header.base_offset.0..header.next_offset().0;
-        let is_marker = header.attributes.is_control();
-        let absorbed =
-            if is_marker { Ok(true) } else { self.absorb_records(index, (batch, outcome), is_late).await };
-        let Some(scan) = self.scans.get(index) else { return false };
+    ) -> Option<usize> {
+        let (mut count, mut absorbed) = (1, Ok(true));
+        match self.selector.unpack(batches).await {
+            Ok(run) => {
+                // Only a batch that is read alone can be blamed for a malformed record.
+                for part in [run.as_slice(), run.get(..1)?] {
+                    (count, absorbed) = (part.len(), self.absorb_records(index, part, is_late).await);
+                    if absorbed.is_ok() {
+                        break;
+                    }
+                }
+            }
+            Err(reason) => absorbed = Err(reason),
+        }
+        let (scan, first) = (self.scans.get(index)?, batches.first()?.0.header());
         // A cursor at the row's offset must leave the rest of the batch unread.
         let offset = if scan.is_forward() {
-            offsets.start.max(scan.unread.start)
+            first.base_offset.0.max(scan.unread.start)
         } else {
-            offsets.end.min(scan.unread.end) - 1
+            first.next_offset().0.min(scan.unread.end) - 1
         };
         let partition = scan.partition;
-        if !absorbed
-            .unwrap_or_else(|reason| self.offer(index, Row::unreadable(partition, offset, header, &reason)))
-        {
-            return false;
-        }
-        if let Some(scan) = self.scans.get_mut(index) {
-            scan.pass(&offsets);
+        let is_read = absorbed
+            .unwrap_or_else(|reason| self.offer(index, Row::unreadable(partition, offset, first, &reason)));
+        let scan = self.scans.get_mut(index).filter(|_| is_read)?;
+        for header in batches.iter().take(count).map(|(batch, _)| batch.header()) {
+            scan.pass(&(header.base_offset.0..header.next_offset().0));
             // A marker has the time of the broker, which may be far from that of the records.
-            if !is_marker {
+            if !header.attributes.is_control() {
                 scan.reach(header.max_timestamp);
             }
         }
-        true
+        Some(count)
     }
 
-    /// As [`Search::absorb_batch`]. The error is the reason why the batch cannot be read.
+    /// Returns false if the search ends inside the batches. The error is the reason why one cannot be read.
     async fn absorb_records(
         &mut self,
         index: usize,
-        (batch, outcome): (&Batch<'_>, Outcome),
+        run: &[Unpacked<'_>],
         is_late: &dyn Fn() -> bool,
     ) -> Result<bool, String> {
-        let payload = self.selector.batches.payload(batch).await?;
         // One more than a page marks the start of the next.
         let mut count = PAGE_ROWS + 1;
         while let Some(scan) = self.scans.get(index) {
-            let found =
-                self.selector.candidates((batch, &payload), scan.unread.clone(), scan.direction, count);
+            let found = self.selector.candidates(run, scan.unread.clone(), scan.direction, count);
             let candidates = found.await?;
             let (partition, mut rest) = (scan.partition, candidates.as_slice());
             while let Some(first) = rest.first() {
@@ -187,7 +192,7 @@ impl Search {
                 let room = PAGE_ROWS + 1 - self.page.len();
                 let (verdicts, decided) = (self.selector.select(partition, rest, room).await, rest);
                 rest = rest.get(verdicts.len()..).unwrap_or_default();
-                let absorb = |(candidate, verdict)| self.absorb_candidate(index, candidate, verdict, outcome);
+                let absorb = |(candidate, verdict)| self.absorb_candidate(index, candidate, verdict);
                 if !decided.iter().zip(verdicts).all(absorb)
                     || is_late()
                     || (!first.is_match && self.selector.fields.busy >= self.decoding_max)
@@ -212,14 +217,13 @@ impl Search {
     fn absorb_candidate(
         &mut self,
         index: usize,
-        Candidate { stored, .. }: &Candidate<'_>,
+        Candidate { stored, outcome, .. }: &Candidate<'_>,
         verdict: Verdict<Box<RecordView>>,
-        outcome: Outcome,
     ) -> bool {
         let Some(partition) = self.scans.get(index).map(|scan| scan.partition) else { return false };
         let mut is_read = true;
         match verdict {
-            Verdict::Match(view) => is_read = self.offer(index, Row::new(partition, stored, &view, outcome)),
+            Verdict::Match(view) => is_read = self.offer(index, Row::new(partition, stored, &view, *outcome)),
             Verdict::Unreadable(reason) => self.problems.add_unchecked((partition, stored.offset), reason),
             _ => {}
         }

@@ -192,3 +192,12 @@ fn text_is_found_behind_the_escapes_of_json() {
     logs[0].append(Codec::None, &[(0, br#"{"city":"Z\u00fcrich"}"#), (0, br#"{"city":"Gen\u00e8ve"}"#)]);
     assert_eq!(read_all(&logs, Direction::Forward, "ZÜRICH", usize::MAX).rows, [(0, 0, 0)]);
 }
+
+#[test]
+fn small_batches_share_their_requests_to_the_decoder() {
+    let mut log = Log::default();
+    (0..2000).for_each(|_| log.append(Codec::None, &[(0, b"{}")]));
+    let pages =
+        read_filtered(&[log], Direction::Forward, &[("filter", "offset == 7")], (usize::MAX, Duration::MAX));
+    assert!(pages.rows == [(0, 7, 0)] && pages.yields < 1000, "{}", pages.yields);
+}

@@ -1,8 +1,8 @@
 //! Applies a filter to the records of batches, for a list or an export.
 
-use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
+use std::{borrow::Cow, collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 
-use quorate_client::records::StoredRecord;
+use quorate_client::records::{Outcome, StoredRecord};
 use quorate_protocol::batch::Batch;
 use quorate_schemas::{IsolatedDecoder, RecordView, Verdict, View};
 
@@ -14,10 +14,20 @@ use super::{
 
 /// Limits the candidates in memory. A batch may have millions of records.
 pub(super) const CANDIDATES_MAX: usize = 16 << 10;
+/// Batches are searched together up to this size.
+const RUN_BYTES: usize = 128 << 10;
+
+/// A batch with its encoded records.
+pub(super) struct Unpacked<'a> {
+    batch: &'a Batch<'a>,
+    outcome: Outcome,
+    payload: Cow<'a, [u8]>,
+}
 
 /// A record that the filter has not rejected by its bytes.
 pub(super) struct Candidate<'a> {
     pub(super) stored: StoredRecord<'a>,
+    pub(super) outcome: Outcome,
     /// False if the decoded record decides.
     pub(super) is_match: bool,
 }
@@ -36,14 +46,56 @@ impl Selector {
 
     /// Keeps the schemas for another search, and counts its work from zero.
     pub(super) fn restarted(mut self) -> Self {
-        self.fields.busy = Duration::ZERO;
+        (self.fields.busy, self.fields.lost) = (Duration::ZERO, Duration::ZERO);
         Self::new(self.filter, self.fields, self.view)
     }
 
-    /// The first `count` candidates with these offsets in `direction`.
+    /// Decompresses the first of `batches`, and further ones while they are small: a request to the decoder for each would take longer
+    /// than its records. The error is the reason why the first cannot be read.
+    pub(super) async fn unpack<'a>(
+        &mut self,
+        batches: &'a [(Batch<'a>, Outcome)],
+    ) -> Result<Vec<Unpacked<'a>>, String> {
+        let (mut run, mut bytes) = (Vec::new(), 0);
+        for (batch, outcome) in batches {
+            let payload = match self.batches.payload(batch).await {
+                Ok(payload) => payload,
+                Err(reason) if run.is_empty() => return Err(reason),
+                Err(_) => break,
+            };
+            bytes += payload.len();
+            run.push(Unpacked { batch, outcome: *outcome, payload });
+            if bytes >= RUN_BYTES {
+                break;
+            }
+        }
+        Ok(run)
+    }
+
+    /// The first `count` candidates with the offsets `unread`, in batches that are ordered by `direction`.
     pub(super) async fn candidates<'a>(
         &mut self,
-        (batch, payload): (&'a Batch<'_>, &'a [u8]),
+        run: &'a [Unpacked<'_>],
+        unread: Range<i64>,
+        direction: Direction,
+        count: usize,
+    ) -> Result<Vec<Candidate<'a>>, String> {
+        let mut found = Vec::new();
+        for unpacked in run {
+            let header = unpacked.batch.header();
+            let is_unread = header.base_offset.0 < unread.end && header.next_offset().0 > unread.start;
+            if found.len() < count && is_unread && !header.attributes.is_control() {
+                found.extend(
+                    self.candidates_in(unpacked, unread.clone(), direction, count - found.len()).await?,
+                );
+            }
+        }
+        Ok(found)
+    }
+
+    async fn candidates_in<'a>(
+        &mut self,
+        Unpacked { batch, outcome, payload }: &'a Unpacked<'_>,
         Range { start, end }: Range<i64>,
         direction: Direction,
         count: usize,
@@ -65,7 +117,7 @@ impl Selector {
             if verdict == Some(false) {
                 return true;
             }
-            let candidate = Candidate { stored, is_match: verdict.is_some() };
+            let candidate = Candidate { stored, outcome: *outcome, is_match: verdict.is_some() };
             if direction == Direction::Forward {
                 found.push_back(candidate);
                 return found.len() < count;

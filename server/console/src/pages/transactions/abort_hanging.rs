@@ -39,7 +39,7 @@ fn command(params: &Params, quorate: Command) -> String {
 
 async fn run(context: &mut Context) -> Result<Done, Error> {
     let (name, partition) = (context.params.required("name")?, context.params.number("partition")?);
-    let aborted = transactions::abort_all_hanging(&mut context.cluster, name, partition, |_| ()).await?;
+    let aborted = transactions::abort_each_hanging(&mut context.cluster, name, partition, |_| ()).await?;
     let notice = format!("Aborted {}.", plural(aborted, "hanging transaction"));
     Ok(Done { location: Tab::Transactions.url(name), notice })
 }
