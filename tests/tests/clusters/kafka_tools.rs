@@ -88,6 +88,12 @@ fn members_of_both_protocols_commit_and_a_static_one_stays_in_its_group() {
             tool(&bootstrap, &format!("kafka-consumer-groups --describe --members {group}"), "").stdout;
         assert_eq!(members.matches("/127.").count(), usize::from(!instance.is_empty()), "{members}");
     }
+    assert!(tool(&bootstrap, "kafka-console-producer --topic u", "c\n").ok);
+    let moved = "kafka-console-consumer --topic u --from-beginning --max-messages 1 --group Classic3";
+    assert_eq!(
+        tool(&bootstrap, &format!("{moved} --command-property group.instance.id=pod"), "").stdout,
+        "c\n"
+    );
     let listed = tool(&bootstrap, "kafka-consumer-groups --list --type consumer", "").stdout;
     assert!(
         listed.contains("Consumer0") && listed.contains("Consumer3") && !listed.contains("Classic"),

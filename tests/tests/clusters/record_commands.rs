@@ -323,4 +323,22 @@ fn a_copy_has_only_committed_transactions(cluster: &Cluster) {
     assert_prints(cluster, "consume committed", "paid");
     succeed(cluster, "produce uncommitted --input jsonl --keep-uncommitted", &export);
     assert_prints(cluster, "consume uncommitted", "undone paid open");
+
+    assert!(
+        run(cluster, "consume payments --json --isolation read_committed", "")
+            .stderr
+            .contains("may be incomplete")
+    );
+    let decided = String::from_iter(export.split_inclusive('\n').take(2));
+    assert_eq!(succeed(cluster, "consume payments --json --group copier", ""), decided);
+    // The next producer with this id aborts the open transaction.
+    transact(cluster, "payments", "payments", &["later", "commit"]);
+    succeed(
+        cluster,
+        "produce committed --input jsonl",
+        &succeed(cluster, "consume payments --json --group copier", ""),
+    );
+    let queued = succeed(cluster, "consume payments --json --share payments --from-beginning", "");
+    succeed(cluster, "produce committed --input jsonl", &queued);
+    assert_prints(cluster, "consume committed", "paid later paid later");
 }

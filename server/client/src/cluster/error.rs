@@ -8,7 +8,7 @@ pub(crate) const ADD_LISTENER: &str =
     "add that name to listeners and advertised.listeners of every broker, or use another listener";
 
 /// The error of one attempt, with the message for the user.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum AttemptError {
     /// Another attempt may succeed.
     Retriable(String),

@@ -129,6 +129,10 @@ impl Member {
         let assignment = Assignment::decode(&synced.assignment).map_err(|error| {
             AttemptError::Fatal(format!("group '{}': invalid assignment: {error}", self.group))
         })?;
+        // A static member that restarts with other topics first gets its earlier assignment.
+        if assignment.partitions.keys().any(|topic| !self.topics.contains(topic)) {
+            return Err(AttemptError::Retriable(format!("group '{}' has assigned other topics", self.group)));
+        }
         Ok(Some(assignment.partitions))
     }
 

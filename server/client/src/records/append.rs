@@ -1,4 +1,4 @@
-//! Sends a batch to the leader of its partition, once.
+//! Sends batches to the leaders of their partitions, once.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use quorate_protocol::{
     apis::ApiKey,
     client::{Client, ClientError},
     errors::ErrorCode,
-    produce::{ProducePartition, ProduceRequest, ProducedPartition},
+    produce::{ProducePartition, ProduceRequest, ProduceResponse, ProducedPartition},
 };
 
 use crate::{
@@ -63,68 +63,73 @@ pub(super) struct Append {
     pub(super) is_in_doubt: bool,
 }
 
-pub(crate) async fn send_batch(
+/// Sends batches of distinct partitions in one request.
+pub(crate) async fn send_batches(
     leader: &Client,
-    (topic, index): (&TopicDescription, i32),
+    topic: &TopicDescription,
     (acks, timeout_ms): (i16, i32),
-    batch: Bytes,
-) -> Result<Option<ProducedPartition>, ClientError> {
-    let partition = ProducePartition {
-        topic: leader.topic_ref(ApiKey::PRODUCE, &topic.name, topic.id),
+    batches: Vec<(i32, Bytes)>,
+) -> Result<ProduceResponse, ClientError> {
+    let topic = leader.topic_ref(ApiKey::PRODUCE, &topic.name, topic.id);
+    let partitions = batches.into_iter().map(|(index, batch)| ProducePartition {
+        topic: topic.clone(),
         index,
         records: Some(batch),
-    };
-    let request = ProduceRequest {
-        transactional_id: None,
-        acks,
-        timeout_ms,
-        partitions: [partition].into_iter().collect(),
-    };
-    Ok(leader.produce(&request, REQUEST_TIMEOUT).await?.partitions.pop())
+    });
+    let request =
+        ProduceRequest { transactional_id: None, acks, timeout_ms, partitions: partitions.collect() };
+    leader.produce(&request, REQUEST_TIMEOUT).await
 }
 
-/// Sends batches of distinct partitions concurrently. After the outer error none was sent.
+/// Sends batches of distinct partitions to all their leaders at once, and returns the results by partition. Each leader gets one
+/// request: under a quota, several would time out behind each other. After the outer error none was sent.
 pub(super) async fn append(
     cluster: &mut ClusterClient,
     request_limits: &mut BTreeMap<i32, u64>,
     (topic, acks): (&TopicDescription, i16),
     appends: &mut [Append],
-) -> Result<Vec<Result<Appended, AttemptError>>, AttemptError> {
-    let (mut requests, options) =
-        (Vec::new(), (acks, i32::try_from(REQUEST_TIMEOUT.as_millis()).unwrap_or(i32::MAX)));
+) -> Result<BTreeMap<i32, Result<Appended, AttemptError>>, AttemptError> {
+    let (mut leaders, mut results) = (BTreeMap::new(), BTreeMap::new());
     for append in appends {
         let subject = subject(&topic.name, append.partition);
         topic
             .partition(append.partition)
             .ok_or_else(|| AttemptError::Fatal(format!("{subject} was deleted")))?;
         let node = topic.leader(append.partition)?;
-        let leader = cluster.broker(node).await?;
-        let limit = request_limit(cluster, request_limits, &leader, node).await;
-        requests.push(async move {
-            if append.batch.len() as u64 + REQUEST_OVERHEAD_BYTES > limit {
-                return Err(format!("{subject}: a record exceeds {REQUEST_LIMIT}, which is {limit}"));
-            }
-            Ok((
-                send_batch(&leader, (topic, append.partition), options, append.batch.clone()).await,
-                leader,
-                subject,
-                append,
-            ))
-        });
-    }
-    let results = join_all(requests).await.into_iter().map(|sent| match sent {
-        Ok((response, leader, subject, append)) => {
-            let produced =
-                cluster.check_result(&leader, response).inspect_err(|_| append.is_in_doubt = true)?;
-            classify(produced, &subject, &mut append.is_in_doubt)
+        let (leader, led, bytes) =
+            leaders.entry(node).or_insert((cluster.broker(node).await?, Vec::new(), 0));
+        let limit = request_limit(cluster, request_limits, leader, node).await;
+        *bytes += append.batch.len() as u64 + REQUEST_OVERHEAD_BYTES;
+        if *bytes > limit {
+            let problem = format!("{subject}: a record exceeds {REQUEST_LIMIT}, which is {limit}");
+            results.insert(append.partition, Ok(Appended::TooLarge(problem)));
+        } else {
+            led.push((append, subject));
         }
-        Err(problem) => Ok(Appended::TooLarge(problem)),
-    });
-    Ok(results.collect())
+    }
+    leaders.retain(|_, (_, led, _)| !led.is_empty());
+    let (mut requests, timeout_ms) =
+        (Vec::new(), i32::try_from(REQUEST_TIMEOUT.as_millis()).unwrap_or(i32::MAX));
+    for (leader, led, _) in leaders.values() {
+        let batches = led.iter().map(|(append, _)| (append.partition, append.batch.clone())).collect();
+        requests.push(send_batches(leader, topic, (acks, timeout_ms), batches));
+    }
+    for (response, (leader, led, _)) in join_all(requests).await.into_iter().zip(leaders.into_values()) {
+        let response = cluster.check_result(&leader, response);
+        for (append, subject) in led {
+            append.is_in_doubt |= response.is_err();
+            let result = response.as_ref().map_err(AttemptError::clone).and_then(|response| {
+                let produced = response.partitions.iter().find(|produced| produced.index == append.partition);
+                classify(produced, &subject, &mut append.is_in_doubt)
+            });
+            results.insert(append.partition, result);
+        }
+    }
+    Ok(results)
 }
 
 fn classify(
-    produced: Option<ProducedPartition>,
+    produced: Option<&ProducedPartition>,
     subject: &str,
     is_in_doubt: &mut bool,
 ) -> Result<Appended, AttemptError> {

@@ -164,6 +164,11 @@ impl Chunk {
         self.batches().last().map(|batch| batch.header().next_offset().0)
     }
 
+    /// Returns whether an open transaction keeps `read_committed` from the record at `offset`.
+    pub(crate) fn is_unstable_at(&self, offset: i64) -> bool {
+        (self.last_stable_offset..self.high_watermark).contains(&offset)
+    }
+
     /// It ends before an invalid batch, which is the error of the next fetch.
     fn new(found: FetchedPartition, topic: &str) -> Result<Self, AttemptError> {
         let bytes = found.records.to_bytes().map_err(|error| AttemptError::Retriable(error.to_string()))?;

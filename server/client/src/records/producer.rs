@@ -189,9 +189,9 @@ impl<'a> Producer<'a> {
             let results =
                 append(self.cluster, &mut self.request_limits, (topic, self.acks), &mut prepared).await;
             self.in_doubt.extend(prepared.iter().filter(|one| one.is_in_doubt).map(|one| one.partition));
-            let mut results = results.into_iter().flatten();
+            let mut results = results.unwrap_or_default();
             batches.retain(|(partition, encoded)| {
-                let Some(Ok(Appended::At(base))) = results.next() else { return true };
+                let Some(Ok(Appended::At(base))) = results.remove(partition) else { return true };
                 self.record(*partition, base, encoded.records.len());
                 false
             });
@@ -282,7 +282,7 @@ impl<'a> Producer<'a> {
             let mut results =
                 append(cluster, &mut self.request_limits, (topic, self.acks), slice::from_mut(&mut prepared))
                     .await?;
-            results.pop().expect("each batch has a result")
+            results.remove(&partition).expect("each batch has a result")
         });
         let appended = appended.await;
         self.in_doubt.extend((prepared.is_in_doubt && appended.is_err()).then_some(partition));

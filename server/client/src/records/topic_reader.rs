@@ -109,6 +109,8 @@ impl TopicReader {
             }
             if !chunk.fetched.outcomes.is_empty() {
                 return Ok(Some(chunk.fetched));
+            } else if !chunk.is_unstable_at(offset) {
+                break;
             }
         }
         Err(AttemptError::Retriable(format!(
@@ -173,6 +175,10 @@ impl TopicReader {
 }
 
 impl OpenTransactions {
+    pub fn is_empty(&self) -> bool {
+        self.first_offsets.is_empty()
+    }
+
     /// Adds those that are open now. Call it before and after taking the ends.
     pub async fn add(
         &mut self,

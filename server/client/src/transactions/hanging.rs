@@ -22,7 +22,7 @@ pub async fn abort_all_hanging(
 }
 
 /// Like [`abort_all_hanging`], with a closure.
-pub(crate) async fn abort_each_hanging(
+pub async fn abort_each_hanging(
     cluster: &mut ClusterClient,
     topic: &str,
     partition: Option<i32>,

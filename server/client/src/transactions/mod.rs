@@ -5,14 +5,14 @@ mod hanging;
 mod list;
 mod partitions;
 
+pub(crate) use self::partitions::open_at;
 pub use self::{
     coordinator::{describe, try_abort},
-    hanging::abort_all_hanging,
+    hanging::{abort_all_hanging, abort_each_hanging},
     list::{
         ListedTransaction, OPEN_STATES, TransactionList, describe_listed, list, list_in_states,
         missing_coordinator,
     },
     partitions::{OpenTransaction, Owner, abort_hanging, open_in},
 };
-pub(crate) use self::{hanging::abort_each_hanging, partitions::open_at};
 pub use crate::released::transactions::*;

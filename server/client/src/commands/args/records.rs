@@ -103,9 +103,9 @@ pub struct ConsumeArgs {
     /// Print the newest N records that match, the oldest of them first
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=LAST_MAX))]
     pub(crate) last: Option<u32>,
-    /// With read_committed, skip aborted transactions, and read only up to the first open one
-    #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted")]
-    pub(crate) isolation: Isolation,
+    /// With read_committed, skip aborted transactions, and read only up to the first open one [default: read_uncommitted]
+    #[arg(long, value_name = "LEVEL")]
+    pub(crate) isolation: Option<Isolation>,
     /// Wait for new records at the end of the log
     #[arg(long, conflicts_with = "until")]
     pub(crate) follow: bool,

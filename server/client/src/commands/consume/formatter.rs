@@ -21,7 +21,7 @@ use crate::{
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Marks {
     Omitted,
-    /// `dump-log` prints such a record only on request, so `produce` writes it.
+    /// The user has selected `read_uncommitted`, so `produce` writes it.
     Shown,
     /// `produce` does not write it.
     Binding,

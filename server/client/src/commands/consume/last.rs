@@ -18,7 +18,7 @@ use super::{
 use crate::{
     Error,
     cluster::ClusterClient,
-    offsets::{EARLIEST, Isolation},
+    offsets::EARLIEST,
     records::{
         OpenTransactions, Outcome, StoredRecord, TopicReader, invalid_records, records_of, visible_records,
     },
@@ -45,7 +45,7 @@ pub(super) struct Search<'a> {
     pub(super) cluster: &'a mut ClusterClient,
     pub(super) topic: TopicReader,
     pub(super) open: &'a OpenTransactions,
-    pub(super) isolation: Isolation,
+    pub(super) hides_uncommitted: bool,
 }
 
 /// The search in one partition.
@@ -201,7 +201,7 @@ impl Search<'_> {
                 return Ok(range.end);
             }
             next = next.max(header.next_offset().0);
-            let is_hidden = self.isolation == Isolation::ReadCommitted && outcome != Outcome::Committed;
+            let is_hidden = self.hides_uncommitted && outcome != Outcome::Committed;
             let Some(payload) = visible_records(&batch, is_hidden).await.map_err(invalid)? else { continue };
             for stored in records_of(header, &payload) {
                 let stored = stored.map_err(|error| invalid(error.to_string()))?;

@@ -59,8 +59,11 @@ fn formatter(args: &ConsumeArgs) -> Result<Formatter, String> {
     let decodes = layout == Layout::Jsonl || print.has_filter() || print.formats.is_given();
     let schemas = decodes.then(|| print.formats.schemas_of(&args.cluster)).transpose()?;
     let mut formatter = Formatter::new(print, layout, &args.topic, schemas.as_ref())?;
-    let is_marked = layout == Layout::Jsonl && args.isolation == Isolation::ReadUncommitted;
-    formatter.marks = if is_marked { Marks::Binding } else { Marks::Omitted };
+    formatter.marks = match (layout, args.isolation) {
+        (Layout::Jsonl, None) => Marks::Binding,
+        (Layout::Jsonl, Some(Isolation::ReadUncommitted)) => Marks::Shown,
+        _ => Marks::Omitted,
+    };
     Ok(formatter)
 }
 
@@ -85,7 +88,7 @@ async fn read_selected(
     let mut positions = if start >= 0 {
         selected.iter().map(|index| (*index, start)).collect()
     } else {
-        find(start, args.isolation).await?
+        find(start, reader.isolation).await?
     };
     let mut ends = BTreeMap::new();
     if !args.follow || args.last.is_some() || args.print.since.is_some() {
@@ -97,21 +100,32 @@ async fn read_selected(
             )
             .into());
         }
-        if args.isolation == Isolation::ReadCommitted {
-            ends = find(LATEST, args.isolation).await?;
+        if reader.isolation == Isolation::ReadCommitted {
+            ends = find(LATEST, reader.isolation).await?;
         }
     }
     if let Some(since) = args.print.since {
         // After the ends, so that a record that is appended meanwhile is not missed. Older records may follow the first match.
-        let firsts = find(since, args.isolation).await?.into_iter().filter(|(_, first)| *first >= 0);
+        let firsts = find(since, reader.isolation).await?.into_iter().filter(|(_, first)| *first >= 0);
         positions = ends.clone();
         positions.extend(firsts);
     }
     reader.open.add(&mut cluster, &mut topic, &exported).await?;
+    // No request returns the ends of several partitions at one point between transactions.
+    if !reader.open.is_empty() {
+        errorln!(
+            "quorate: topic '{name}' has open transactions, so its last committed ones may be incomplete here: repeat the command \
+             when they have ended, or continue it with --follow or --group"
+        );
+    }
     if let Some(count) = args.last {
         let ranges = ends.iter().map(|(index, end)| (*index, *positions.get(index).unwrap_or(end)..*end));
-        let mut search =
-            Search { cluster: &mut cluster, topic, open: &reader.open, isolation: args.isolation };
+        let mut search = Search {
+            cluster: &mut cluster,
+            topic,
+            open: &reader.open,
+            hides_uncommitted: reader.hides_uncommitted,
+        };
         let mut places = search.find(ranges.collect(), count as usize, &mut reader.formatter).await?;
         places.truncate(usize::try_from(reader.remaining).unwrap_or(usize::MAX));
         reader.remaining -= search.print(&places, &mut reader.formatter).await?;

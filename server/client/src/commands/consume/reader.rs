@@ -31,7 +31,9 @@ pub(super) struct Reader {
     positions: BTreeMap<i32, i64>,
     /// The offsets at which the partitions are complete; empty with `--follow`.
     ends: BTreeMap<i32, i64>,
+    /// Decides whether reading stops at an open transaction.
     pub(super) isolation: Isolation,
+    pub(super) hides_uncommitted: bool,
     follow: bool,
     /// The number of records that `--max` still permits.
     pub(super) remaining: u64,
@@ -47,12 +49,19 @@ impl Reader {
         args: &ConsumeArgs,
         formatter: Formatter,
     ) -> Result<Self, String> {
+        // A copy could not return to a record whose transaction was unfinished.
+        let waits = formatter.marks == Marks::Binding && (args.follow || args.group.is_some());
         Ok(Self {
             partition_count: topic.partitions.len(),
             topic,
             positions: BTreeMap::new(),
             ends: BTreeMap::new(),
-            isolation: args.isolation,
+            isolation: args.isolation.unwrap_or(if waits {
+                Isolation::ReadCommitted
+            } else {
+                Isolation::ReadUncommitted
+            }),
+            hides_uncommitted: args.isolation == Some(Isolation::ReadCommitted),
             follow: args.follow,
             remaining: args.print.max.unwrap_or(u64::MAX),
             formatter,
@@ -85,12 +94,10 @@ impl Reader {
         let (mut topic, chunks) = cluster.with_retries(async |cluster| self.fetch(cluster).await).await?;
         for ((name, partition), chunk) in chunks {
             let at = self.positions.get(&partition).copied().unwrap_or_default();
-            let is_transactional = |batch: Batch<'_>| batch.header().attributes.is_transactional();
+            let passes_open =
+                self.formatter.marks != Marks::Omitted && self.isolation == Isolation::ReadUncommitted;
             let fetched = match chunk {
-                // A response with uncommitted records lacks their outcomes.
-                Some(chunk)
-                    if self.formatter.marks == Marks::Binding && chunk.batches().any(is_transactional) =>
-                {
+                Some(chunk) if passes_open && chunk.is_unstable_at(at) => {
                     topic.try_read(cluster, partition, at, MAX_BYTES).await?.unwrap_or_default()
                 }
                 Some(chunk) => chunk.fetched,
@@ -122,7 +129,10 @@ impl Reader {
         let position = |(_, index): &TopicPartition| {
             self.positions.get(index).filter(|at| self.ends.get(index).is_none_or(|end| *at < end)).copied()
         };
-        let chunks = self.rotation.fetch(cluster, slice::from_ref(&topic), self.isolation, position).await?;
+        // Only this level lists the aborted transactions, and it returns their records too.
+        let isolation =
+            if self.formatter.marks == Marks::Omitted { self.isolation } else { Isolation::ReadCommitted };
+        let chunks = self.rotation.fetch(cluster, slice::from_ref(&topic), isolation, position).await?;
         if chunks.is_empty() {
             let error = topic.partitions.iter().find_map(|partition| partition.reachable_leader().err());
             return Err(AttemptError::new(
@@ -140,11 +150,7 @@ impl Reader {
         (batch, outcome): (&Batch<'_>, Outcome),
         lines: &mut LineBuffer,
     ) -> Result<(), Error> {
-        let payload = visible_records(
-            batch,
-            self.isolation == Isolation::ReadCommitted && outcome != Outcome::Committed,
-        )
-        .await;
+        let payload = visible_records(batch, self.hides_uncommitted && outcome != Outcome::Committed).await;
         let payload = payload.map_err(|error| invalid_records(&self.topic.name, partition, error))?;
         let at = self.positions.get(&partition).copied().unwrap_or_default();
         let end = self.ends.get(&partition).copied().unwrap_or(i64::MAX);

@@ -31,7 +31,7 @@ use crate::{
     groups::{call_coordinator, commit_offsets, committed_offsets, coordinator, member::Member},
     offsets::Isolation,
     reassign::requests,
-    records::{Fetch, append::send_batch},
+    records::{Fetch, append::send_batches},
     terminal::plural::plural,
 };
 
@@ -283,9 +283,9 @@ async fn produce(
     let (node, client) = leader(cluster, topic, index).await?;
     let subject = format!("the partition on broker {node}");
     let sent = cluster.runtime.clock.wall_ms();
-    let response = send_batch(&client, (topic, index), (-1, ACKS_TIMEOUT_MS), batch.clone()).await;
+    let response = send_batches(&client, topic, (-1, ACKS_TIMEOUT_MS), vec![(index, batch.clone())]).await;
     let received = cluster.runtime.clock.wall_ms().max(sent);
-    let produced = cluster.check_result(&client, response)?;
+    let produced = cluster.check_result(&client, response)?.partitions.pop();
     let produced =
         produced.ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
     AttemptError::check(produced.error, &subject, produced.message.as_deref())?;

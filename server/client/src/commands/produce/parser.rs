@@ -55,6 +55,7 @@ impl LineParser {
             },
             Input::Jsonl => {
                 let reader = schemas.line_reader(&args.topic, &args.formats.key(), &args.formats.value());
+                let reader = if uses_registry(args) { reader.for_registry() } else { reader };
                 Syntax::Json {
                     reader: Box::new(reader.with_default_value_format(value_format(args))),
                     keeps_partitions: !args.repartition && args.partition.is_none(),
@@ -127,13 +128,18 @@ pub(super) async fn encode_argument(
 
 async fn encoder(args: &ProduceArgs, schemas: &Schemas, part: Part) -> Result<Encoder, String> {
     let has_key = args.key.is_some() || args.key_separator.is_some();
-    let uses_registry = args.formats.schema_registry.is_some() || args.formats.value().needs_registry();
     let format = match (part, &args.formats.key_format) {
-        (Part::Key, None) if has_key && uses_registry => schemas.implied_key_format(&args.topic).await?,
+        (Part::Key, None) if has_key && uses_registry(args) => {
+            schemas.implied_key_format(&args.topic).await?
+        }
         (Part::Key, _) => args.formats.key(),
         _ => value_format(args),
     };
     schemas.encoder(&args.topic, part, &format).await
+}
+
+fn uses_registry(args: &ProduceArgs) -> bool {
+    args.formats.schema_registry.is_some() || args.formats.value().needs_registry()
 }
 
 fn value_format(args: &ProduceArgs) -> Format {

@@ -36,9 +36,6 @@ const PRINT_TIMEOUT: Duration = Duration::from_millis(500);
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Prints and accepts records until none is available, or without end with `--follow`.
-///
-/// # Errors
-/// The message for the user, which is empty if the standard output is closed.
 pub(super) async fn consume(
     mut cluster: ClusterClient,
     topic: TopicDescription,
@@ -56,7 +53,7 @@ pub(super) async fn consume(
     }
     let mut consumer = ShareConsumer {
         signals: Signals::new().map_err(|error| format!("cannot install signal handlers: {error}"))?,
-        printer: Printer::new(args, formatter, cluster.runtime.tasks.clone())?,
+        printer: Printer::new(args, topic.clone(), formatter, cluster.runtime.tasks.clone())?,
         fetcher: Fetcher::new(ShareMember::new(&cluster, group), topic, args.follow),
         cluster,
     };
@@ -106,6 +103,17 @@ impl ShareConsumer {
 
     /// Prints acquired records, and accepts those that were written. Returns false after a signal.
     async fn deliver(&mut self, leader: i32, partitions: &[PartitionData]) -> Result<bool, Error> {
+        let decided = async {
+            while !self.printer.find_outcomes(&mut self.cluster, partitions).await? {
+                self.cluster.runtime.clock.sleep(RENEW_INTERVAL / 4).await;
+                self.fetcher.renew(&mut self.cluster, leader, partitions).await;
+            }
+            Ok::<_, Error>(())
+        };
+        tokio::select! { biased;
+            decided = decided => decided?,
+            _ = self.signals.next() => return Ok(false),
+        }
         let positions = Vec::from_iter(partitions.iter().map(|data| (data, Arc::new(AtomicI64::new(0)))));
         let print = async {
             for (data, position) in &positions {
@@ -119,7 +127,7 @@ impl ShareConsumer {
             is_interrupted = true;
             let _ = clock.timeout(PRINT_TIMEOUT, self.signals.next()).await;
         };
-        let outcome: Result<(), String> = {
+        let outcome: Result<(), Error> = {
             let (mut print, mut give_up) = (pin!(print), pin!(give_up));
             loop {
                 tokio::select! { biased;
@@ -132,6 +140,6 @@ impl ShareConsumer {
         let printed =
             Vec::from_iter(positions.iter().map(|(data, position)| (*data, position.load(Relaxed))));
         self.fetcher.accept(&mut self.cluster, leader, &printed).await;
-        Ok(outcome.map(|()| !is_interrupted)?)
+        outcome.map(|()| !is_interrupted)
     }
 }

@@ -1,6 +1,7 @@
 //! Prints acquired records on another thread, so that a signal ends a member whose output is blocked.
 
 use std::{
+    collections::BTreeMap,
     fs::File,
     sync::{
         Arc,
@@ -12,7 +13,7 @@ use quorate_consensus::runtime::TaskScope;
 use quorate_protocol::{batch::Batch, bodies::share_fetch_response::PartitionData};
 
 use crate::{
-    Error,
+    ClusterClient, Error, TopicDescription,
     commands::{
         args::ConsumeArgs,
         consume::{
@@ -21,27 +22,62 @@ use crate::{
             output::{closed, unbuffered_stdout},
         },
     },
-    records::{Outcome, invalid_records, records_of, visible_records, whole_batches},
+    records::{Outcome, TopicReader, invalid_records, records_of, visible_records, whole_batches},
 };
 
 pub(super) struct Printer {
     /// The number of records that `--max` still permits.
     pub(super) remaining: u64,
-    topic: String,
+    reader: TopicReader,
+    /// Of the acquired batches of transactions, by partition and base offset.
+    outcomes: BTreeMap<(i32, i64), Outcome>,
     formatter: Formatter,
     output: Arc<File>,
     tasks: TaskScope,
 }
 
 impl Printer {
-    pub(super) fn new(args: &ConsumeArgs, formatter: Formatter, tasks: TaskScope) -> Result<Self, String> {
+    pub(super) fn new(
+        args: &ConsumeArgs,
+        topic: TopicDescription,
+        formatter: Formatter,
+        tasks: TaskScope,
+    ) -> Result<Self, String> {
         Ok(Self {
             remaining: args.print.max.unwrap_or(u64::MAX),
-            topic: args.topic.clone(),
+            reader: TopicReader { topic },
+            outcomes: BTreeMap::new(),
             formatter,
             output: Arc::new(unbuffered_stdout()?),
             tasks,
         })
+    }
+
+    /// Fetches the outcomes that JSON Lines need and ShareFetch lacks. Returns false while one of them is unknown.
+    pub(super) async fn find_outcomes(
+        &mut self,
+        cluster: &mut ClusterClient,
+        partitions: &[PartitionData],
+    ) -> Result<bool, Error> {
+        self.outcomes.clear();
+        for data in partitions.iter().filter(|_| self.formatter.is_jsonl()) {
+            let batches = whole_batches(&data.records).map_while(Result::ok);
+            for batch in batches.filter(|batch| batch.header().attributes.is_transactional()) {
+                let place @ (partition, offset) = (data.partition_index, batch.header().base_offset.0);
+                if !self.outcomes.contains_key(&place) {
+                    let fetched =
+                        self.reader.try_read(cluster, partition, offset, data.records.len() as i32).await?;
+                    let read = fetched.iter().flat_map(|fetched| fetched.to_vec());
+                    self.outcomes.extend(
+                        read.map(|(batch, outcome)| ((partition, batch.header().base_offset.0), outcome)),
+                    );
+                }
+                if let Some(Outcome::Open | Outcome::Unknown) = self.outcomes.get(&place) {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
     }
 
     /// Prints the acquired records of a partition. All of them below `position` are written, also if the future is dropped.
@@ -59,7 +95,7 @@ impl Printer {
             };
             // The records before an invalid one are printed.
             self.write(lines, position.clone()).await?;
-            decoded.map_err(|error| invalid_records(&self.topic, index, error))?;
+            decoded.map_err(|error| invalid_records(&self.reader.topic.name, index, error))?;
         }
         if self.remaining > 0 {
             // The other acquired offsets have markers or records that do not match, or the cleaner has removed their records.
@@ -75,6 +111,11 @@ impl Printer {
         lines: &mut LineBuffer,
     ) -> Result<(), Error> {
         let Some(payload) = visible_records(batch, false).await? else { return Ok(()) };
+        let outcome = self
+            .outcomes
+            .get(&(data.partition_index, batch.header().base_offset.0))
+            .copied()
+            .unwrap_or(Outcome::Committed);
         for stored in records_of(batch.header(), &payload) {
             let stored = stored.map_err(|error| error.to_string())?;
             let offset = stored.offset;
@@ -82,10 +123,7 @@ impl Printer {
             let mut acquired = data.acquired_records.iter();
             if self.remaining == 0
                 || !acquired.any(|own| (own.first_offset..=own.last_offset).contains(&offset))
-                || !self
-                    .formatter
-                    .append(&mut lines.bytes, data.partition_index, &stored, Outcome::Committed)
-                    .await
+                || !self.formatter.append(&mut lines.bytes, data.partition_index, &stored, outcome).await
             {
                 continue;
             }
