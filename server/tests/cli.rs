@@ -119,6 +119,22 @@ fn the_version_can_be_printed_as_json() {
 }
 
 #[test]
+fn bash_completes_commands_and_flags() {
+    let script = stdout(&run(quorate().args(["completion", "bash"])));
+    let dir = dir_with_properties("");
+    fs::write(dir.path().join("completion"), script).unwrap();
+    let complete =
+        r#". ./completion; COMP_WORDS=("$@"); COMP_CWORD=2; _quorate "$1" "$3" "$2"; echo "${COMPREPLY[*]}""#;
+    for (command, begun, expected) in
+        [("topic", "cre", "create"), ("produce", "--keep-u", "--keep-uncommitted")]
+    {
+        let mut bash = Command::new("bash");
+        bash.current_dir(&dir).args(["-c", complete, "bash", "quorate", command, begun]);
+        assert_eq!(stdout(&run(&mut bash)).trim(), expected);
+    }
+}
+
+#[test]
 fn a_closed_pipe_is_no_error_but_a_full_disk_is() {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);

@@ -12,7 +12,7 @@
 //! The compiler cannot prove `Send` for a retry whose closure borrows, as those of changes do. Run them on one thread.
 //!
 //! ```no_run
-//! # async fn example() -> Result<(), Error> {
+//! # async fn example() -> Result<(), quorate_client::Error> {
 //! use std::time::Duration;
 //!
 //! use quorate_client::{ClusterClient, groups, quorum};
@@ -37,7 +37,6 @@ mod cluster;
 pub mod config;
 pub mod dial;
 pub mod disks;
-mod error;
 pub mod groups;
 pub mod mirror;
 pub mod names;
@@ -60,5 +59,4 @@ pub mod terminal;
 
 pub mod commands;
 
-pub use cluster::{AttemptError, ClusterClient, FailureCause, PartitionDescription, TopicDescription};
-pub use error::Error;
+pub use cluster::{AttemptError, ClusterClient, Error, FailureCause, PartitionDescription, TopicDescription};

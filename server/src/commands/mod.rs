@@ -5,7 +5,6 @@ mod bucket;
 #[cfg(feature = "conformance")]
 mod conformance;
 mod consensus;
-pub(crate) mod decode_records;
 mod dev;
 mod exec_child;
 mod health;
@@ -19,7 +18,7 @@ use clap::{CommandFactory as _, Parser as _};
 use quorate_client::terminal::{Printer, signals};
 
 use self::args::{Cli, Command};
-use crate::process::exit::Failure;
+use crate::process::{decoder, exit::Failure};
 
 /// Parses the command line, and runs its command.
 pub(crate) fn run() -> Result<(), Failure> {
@@ -53,7 +52,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         #[cfg(feature = "conformance")]
         Command::ConformanceNode(args) => conformance::run_node(&args),
         Command::ExecChild(args) => Err(exec_child::run(&args)),
-        Command::DecodeRecords { parent } => decode_records::run(parent),
+        Command::DecodeRecords { parent } => decoder::run(parent),
         Command::Completion { shell } => {
             // The generators offer hidden commands too.
             let (all, mut script) = (Cli::command(), Vec::new());

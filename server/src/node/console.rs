@@ -23,13 +23,13 @@ use quorate_core::{
 use quorate_schemas::{RegistryConfig, Schemas};
 
 use crate::{
-    commands::decode_records,
     config::{
         ListenerConfig, ServerConfig, container,
         endpoints::{is_loopback, items},
         environment,
     },
     network::{listener::Bound, tls::ListenerTls},
+    process::decoder,
 };
 
 /// The order in the login form. `quorate user create` and `quorate secure` give a user the first.
@@ -93,7 +93,7 @@ impl ConsoleConfig {
             connections_max,
             ..self.settings
         };
-        self.options.schemas = decode_records::isolate(self.options.schemas)?;
+        self.options.schemas = decoder::isolate(self.options.schemas)?;
         Console::start_with(settings, self.options, Arc::new(ConsoleNetwork::new(own)))
     }
 }

@@ -1,5 +1,6 @@
-//! This process in its operating system: limits, memory, user, parent and exit code.
+//! This process in its operating system: limits, memory, user, parent, children and exit code.
 
+pub(crate) mod decoder;
 pub(crate) mod descriptors;
 pub(crate) mod exit;
 pub(crate) mod heap;

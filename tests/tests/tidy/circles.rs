@@ -26,6 +26,9 @@ const FOLDERS: [&str; 16] = [
     "server/src/",
 ];
 
+/// Its wrappers call the modules that export them at their released paths.
+const WRAPPERS: &str = "server/client/src/released.rs";
+
 /// Stands for the items that the `mod.rs` or `lib.rs` of the folder defines.
 const ROOT: &str = "(root)";
 
@@ -77,7 +80,8 @@ fn folders_have_no_circular_imports() {
     for folder in FOLDERS {
         let src = folder.find("src/").expect("a folder of a crate") + "src/".len();
         let files = all.iter().filter(|(name, _)| name.starts_with(folder) && !is_test(name));
-        let files: Vec<_> = files.map(|(name, text)| (&name[src..], text.as_str())).collect();
+        let files: Vec<_> =
+            files.map(|(name, text)| (&name[src..], if name == WRAPPERS { "" } else { text })).collect();
         assert!(!files.is_empty(), "{folder} has no files");
         let found = circles(imports(&folder[src..], &files));
         if !found.is_empty() {

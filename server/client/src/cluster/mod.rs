@@ -8,6 +8,7 @@ pub(crate) mod describe_quorum;
 pub(crate) mod describe_status;
 mod error;
 mod failure;
+mod final_error;
 mod metadata;
 mod own_apis;
 mod pool;
@@ -29,6 +30,7 @@ pub use self::{
     client::ClusterClient,
     error::AttemptError,
     failure::FailureCause,
+    final_error::Error,
     metadata::{PartitionDescription, TopicDescription},
 };
 pub(crate) use topic_lookup::look_up_topics;

@@ -103,11 +103,8 @@ async fn follow(
     let local =
         Box::pin(session.cluster.with_retries(async |cluster| cluster.existing_topics(&conflicts).await))
             .await?;
-    let known = status
-        .topics
-        .iter()
-        .map(|topic| topic.name.as_str())
-        .chain(local.iter().map(|topic| topic.name.as_str()));
+    let mirrored = status.topics.iter().map(|topic| topic.name.as_str());
+    let known = mirrored.chain(local.iter().map(|topic| topic.name.as_str()));
     selection::check_patterns(&status, patterns, &Vec::from_iter(known))?;
     let is_meant = !patterns.is_empty() || (local.is_empty() && status.copies().next().is_none());
     let mut promoted = selection::in_states(&status, patterns, |state| !state.is_copy());

@@ -35,9 +35,11 @@ pub(crate) struct Fetch {
     pub(crate) max_wait_ms: i32,
 }
 
+type PendingResponse = oneshot::Receiver<Result<FetchResponse, ClientError>>;
+
 /// Requests that proceed while the caller does other work.
 pub(crate) struct InFlight {
-    responses: Vec<(i32, Client, oneshot::Receiver<Result<FetchResponse, ClientError>>)>,
+    responses: Vec<(i32, Client, PendingResponse)>,
     partitions: Vec<(TopicRef, TopicPartition)>,
 }
 

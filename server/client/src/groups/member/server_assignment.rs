@@ -71,7 +71,7 @@ impl Member {
         // The response to a request with all fields has the assignment, so a lost one does not matter.
         let request = request
             .with_rebalance_timeout_ms(milliseconds(REBALANCE_TIMEOUT))
-            .with_subscribed_topic_names(Some(self.topics.iter().map(|name| topic_name(name)).collect()))
+            .with_subscribed_topic_names(Some(self.topics.iter().map(topic_name).collect()))
             .with_server_assignor(state.assignor.clone())
             .with_topic_partitions(Some(owned.collect()));
         let response = call_coordinator(cluster, &self.group, &request).await?;

@@ -37,7 +37,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         Ok(Some(open)) => html! { (open.notice()) (open.value) },
         Ok(None) => return Ok(page.denial(ui::empty("You may not describe these transactions", PERMISSIONS))),
         // The filter stays, to select a partition that has a leader.
-        Err(problem) => Error::from(problem).notice(),
+        Err(problem) => problem.notice(),
     };
     let filter = Field::number("partition", "Partition", params.text("partition")).placeholder("all");
     let filter = ui::filters("/topic/transactions", "Show", html! { (ui::hidden("name", name)) (filter) });

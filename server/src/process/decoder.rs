@@ -5,7 +5,7 @@ use std::{env, fs, io, os::fd::AsFd as _, path::PathBuf, process};
 use quorate_schemas::Schemas;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::process::{exit::Failure, parent_death};
+use super::{exit::Failure, parent_death};
 
 /// Enough for the largest record with its decoded form and its JSON.
 const MEMORY_BYTES_MAX: u64 = 256 << 20;
@@ -18,7 +18,7 @@ pub(crate) fn isolate(schemas: Schemas) -> io::Result<Schemas> {
     Ok(schemas.with_decoder_command(program, vec!["decode-records".to_owned(), process::id().to_string()]))
 }
 
-pub(super) fn run(parent: u32) -> Result<(), Failure> {
+pub(crate) fn run(parent: u32) -> Result<(), Failure> {
     parent_death::kill_on_parent_death(parent).map_err(Failure::new)?;
     // The kernel then kills this process before the broker. Only Linux has the file, and counts all memory as data.
     drop(fs::write("/proc/self/oom_score_adj", "1000"));
