@@ -99,7 +99,7 @@ impl Encoder {
         is_of_line: bool,
     ) -> Result<Vec<u8>, String> {
         let (shown, is_reformatted) = (reader.read(original, false)?, is_of_line && edited.may_be_rounded());
-        if is_reformatted {
+        if is_of_line {
             edited.restore_digits(shown.clone())?;
         }
         let mut typed = edited.clone();

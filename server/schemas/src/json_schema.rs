@@ -102,12 +102,19 @@ pub(crate) fn template(document: &Datum, schema: &Datum, outline: &mut Outline) 
             ["oneOf", "anyOf"].into_iter().flat_map(listed).find_map(inner)?
         }
         (_, fields) => {
-            let parts = listed("allOf").iter().filter_map(&mut inner);
-            let mut members =
-                Vec::from_iter(parts.flat_map(|part| part.as_object().unwrap_or_default().to_vec()));
-            members.extend(
+            let mut all = Vec::new();
+            for part in listed("allOf").iter().filter_map(&mut inner) {
+                let Some(members) = part.as_object() else { return Some(part) };
+                all.extend_from_slice(members);
+            }
+            all.extend(
                 fields.into_iter().flatten().filter_map(|(name, field)| Some((name.clone(), inner(field)?))),
             );
+            let mut members = Vec::new();
+            for member in all {
+                members.retain(|(name, _)| *name != member.0);
+                members.push(member);
+            }
             Datum::Object(members)
         }
     })

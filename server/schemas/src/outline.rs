@@ -1,7 +1,7 @@
 //! Limits a template to what fits into a form.
 
 const DEPTH_MAX: usize = 8;
-const RECORDS_MAX: usize = 50;
+const RECORDS_MAX: usize = 500;
 
 /// The records of a template so far.
 #[derive(Default)]

@@ -1,40 +1,45 @@
 //! Restores what the JSON of an edited value has lost of its numbers: digits that jq has rounded, and the branches of unions.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::{
+    collections::{BTreeMap, HashMap, VecDeque},
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+};
 
 use super::Datum;
 
 impl Datum {
     /// Returns true if all numbers are written as by a program that reads them as doubles.
     pub(crate) fn may_be_rounded(&mut self) -> bool {
-        let mut numbers = Vec::new();
-        self.collect_numbers(&mut numbers);
-        numbers.iter().all(|number| {
-            let is_padded = matches!(number, Self::Decimal(text) if text.contains('.') && text.ends_with("00") && !text.contains('e'));
-            !is_padded && number.normalized(true) == number.normalized(false)
-        })
+        self.numbers().iter().all(|(_, number)| number.may_be_double())
     }
 
-    /// Gives each number that is one of `original` after rounding its digits back, wherever the edit has moved it.
+    /// Gives each number its digits back that is the rounded number of its field in `original`, in any item of a list.
     pub(crate) fn restore_digits(&mut self, mut original: Self) -> Result<(), String> {
-        let (mut originals, mut edited, mut by_double) =
-            (Vec::new(), Vec::new(), HashMap::<_, BTreeMap<_, _>>::new());
-        original.collect_numbers(&mut originals);
-        self.collect_numbers(&mut edited);
-        for number in originals {
-            by_double.entry(number.normalized(true)).or_default().insert(number.normalized(false), &*number);
+        // Python rounds only fractions.
+        let (rounds_integers, edited) = (self.may_be_rounded(), self.numbers());
+        let is_affected = |number: &Self| rounds_integers || number.to_string().contains(['.', 'e', 'E']);
+        if edited.iter().any(|(_, number)| is_affected(number) && !number.may_be_double()) {
+            return Ok(());
         }
-        for number in edited {
-            let digits = number.normalized(false);
-            match Vec::from_iter(by_double.get(&digits).into_iter().flatten()).as_slice() {
-                [(exact, only)] if **exact != digits => number.clone_from(only),
-                [(_, one), (_, other), ..] => {
+        let (mut by_field, mut inexact) = (HashMap::<_, BTreeMap<_, _>>::new(), HashMap::new());
+        for (field, number) in original.numbers() {
+            let (exact, rounded) = (number.normalized(false), number.normalized(is_affected(number)));
+            inexact.extend((exact != rounded).then(|| (rounded.clone(), &*number)));
+            by_field.entry((field, rounded)).or_default().insert(exact, &*number);
+        }
+        for (field, number) in edited {
+            let Some((digits, exact)) = inexact.get_key_value(&number.normalized(false)) else { continue };
+            match by_field
+                .get(&(field, digits.clone()))
+                .filter(|own| own.len() == 1)
+                .and_then(|own| own.values().next())
+            {
+                Some(own) => number.clone_from(own),
+                None => {
                     return Err(format!(
-                        "{one} and {other} may have been rounded to one number: edit with jq 1.7, or remove the base64 to write the \
-                         JSON as it is"
+                        "{number} may be {exact} after rounding: edit with jq 1.7, or remove the base64 to write the JSON as it is"
                     ));
                 }
-                _ => {}
             }
         }
         Ok(())
@@ -64,9 +69,11 @@ impl Datum {
             (edited, ..) if edited.text(is_reformatted) == shown.text(is_reformatted) => {
                 edited.clone_from(exact)
             }
-            // An edited number keeps its branch. An int may outgrow it.
+            // An edited number keeps its branch. An int or a float may outgrow it.
             (Self::Int(_), Self::Int(_), _) | (Self::Float(_), Self::Float(_), _) => {
-                if let Some([(branch, _)]) = exact.as_object().filter(|_| exact.get("int").is_none()) {
+                if let Some([(branch, _)]) =
+                    exact.as_object().filter(|_| exact.get("int").or(exact.get("float")).is_none())
+                {
                     *self = Self::Object(vec![(branch.clone(), self.clone())]);
                 }
             }
@@ -74,27 +81,38 @@ impl Datum {
         }
     }
 
-    fn collect_numbers<'a>(&'a mut self, numbers: &mut Vec<&'a mut Self>) {
-        match self {
-            Self::List(items) => items.iter_mut().for_each(|item| item.collect_numbers(numbers)),
-            Self::Object(fields) => fields.iter_mut().for_each(|(_, value)| value.collect_numbers(numbers)),
-            _ => numbers.extend(self.is_number().then_some(self)),
+    fn may_be_double(&self) -> bool {
+        let is_padded = matches!(self, Self::Decimal(text) if text.contains('.') && text.ends_with("00") && !text.contains('e'));
+        !is_padded && self.normalized(true) == self.normalized(false)
+    }
+
+    /// Returns each number with a hash of the names of its enclosing fields.
+    fn numbers(&mut self) -> Vec<(u64, &mut Self)> {
+        let (mut pending, mut numbers) = (vec![(0, self)], Vec::new());
+        while let Some((field, datum)) = pending.pop() {
+            let inner = |name: &str| BuildHasherDefault::<DefaultHasher>::new().hash_one((field, name));
+            match datum {
+                Self::List(items) => pending.extend(items.iter_mut().map(|item| (field, item))),
+                Self::Object(fields) => {
+                    pending.extend(fields.iter_mut().map(|(name, value)| (inner(name), value)))
+                }
+                _ => numbers.extend(datum.is_number().then_some((field, datum))),
+            }
         }
+        numbers
     }
 
     /// Returns JSON, in which equal numbers have one notation if it `normalizes` them.
     fn text(&self, normalizes: bool) -> String {
-        let (mut copy, mut numbers) = (self.clone(), Vec::new());
-        copy.collect_numbers(&mut numbers);
-        numbers
-            .into_iter()
-            .filter(|_| normalizes)
-            .for_each(|number| *number = Self::Decimal(number.normalized(false)));
+        let mut copy = self.clone();
+        for (_, number) in copy.numbers().into_iter().filter(|_| normalizes) {
+            *number = Self::Decimal(number.normalized(false));
+        }
         copy.to_string()
     }
 }
 
-/// Returns the earlier index of each item: that of an equal one, and for the edited ones those that are left, if they are as many.
+/// Returns the earlier index of each item: that of an equal one, and for the edited ones those that are left, unless items were removed.
 fn origins(items: &[Datum], before: &[Datum]) -> Vec<Option<usize>> {
     let (mut origins, mut left) = (vec![None; items.len()], BTreeMap::from_iter(before.iter().enumerate()));
     for ((index, item), origin) in
@@ -114,6 +132,6 @@ fn origins(items: &[Datum], before: &[Datum]) -> Vec<Option<usize>> {
                 .inspect(|index| _ = left.remove(index));
         }
     }
-    let mut left = left.into_keys().filter(|_| items.len() == before.len());
+    let mut left = left.into_keys().filter(|_| items.len() >= before.len());
     origins.into_iter().map(|origin| origin.or_else(|| left.next())).collect()
 }

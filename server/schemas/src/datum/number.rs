@@ -112,9 +112,10 @@ impl Datum {
 
     /// Returns a text that is equal for equal numbers. It `rounds` to a double as jq and JavaScript do.
     pub(crate) fn normalized(&self, rounds: bool) -> String {
-        let exact = self.to_string();
-        let rounded = exact.parse::<f64>().ok().filter(|_| rounds).map(|number| format!("{number:e}"));
-        normalize(&rounded.unwrap_or(exact))
+        let (exact, mut buffer) = (self.to_string(), [0; 32]);
+        let rounded = exact.parse::<f64>().ok().filter(|_| rounds);
+        // `format!` breaks a tie in the last digit otherwise than they do.
+        normalize(rounded.and_then(|number| print(&mut buffer, number)).unwrap_or(&exact))
     }
 
     fn digits(&self) -> Option<Cow<'_, str>> {

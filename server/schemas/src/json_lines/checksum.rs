@@ -14,7 +14,8 @@ pub(super) fn of(datum: &Datum) -> String {
 
 pub(super) fn is_of(checksum: &str, datum: &Datum) -> bool {
     let exact = compute(datum, false);
-    checksum.split('-').any(|part| part == exact)
+    let (own, rounded) = checksum.split_once('-').unwrap_or((checksum, ""));
+    exact == own || (exact == rounded && datum.clone().may_be_rounded())
 }
 
 /// Returns whether the datum had numbers that jq would round.

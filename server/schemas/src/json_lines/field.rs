@@ -41,6 +41,16 @@ pub(super) struct FieldEncoder {
 }
 
 impl LineField {
+    /// A line has no base64 for text and for compact JSON.
+    pub(super) fn exported_bytes(&self) -> Option<Vec<u8>> {
+        let plain = || match (Format::plain(self.format.as_deref()?)?, self.datum.as_ref()?) {
+            (Format::Text, Datum::Text(text)) => Some(text.clone()),
+            (Format::Json, datum) => Some(datum.to_string()),
+            _ => None,
+        };
+        self.bytes.clone().or_else(|| plain().map(String::into_bytes))
+    }
+
     fn was_exported_as(&self, datum: &Datum) -> bool {
         self.checksum.as_ref().is_some_and(|checksum| checksum::is_of(checksum, datum))
     }

@@ -78,7 +78,7 @@ impl LineReader {
             (members.number::<i32>("partition")?, members.number::<i64>("timestamp")?);
         let mut headers = members.get("headers")?.map(read_headers).transpose()?.unwrap_or_default();
         let key = members.field("key")?;
-        let (exported, key) = (key.bytes.clone(), self.key.encode(key, &mut headers).await?);
+        let (exported, key) = (key.exported_bytes(), self.key.encode(key, &mut headers).await?);
         // Later records of a key that is encoded again go by the hash of its new bytes.
         let partition = partition.filter(|_| exported.is_none() || exported == key);
         let value = self.value.encode(members.field("value")?, &mut headers).await?;

@@ -48,7 +48,7 @@ fn numbers_keep_their_branches_and_digits_when_their_list_changes() {
     let (large, encoder) =
         ("[9007199254740993,9007199254740992]", crate::schema::testing::first(crate::SchemaKind::Avro, list));
     let bytes = |json| encoder.encode(&crate::Datum::parse(json).unwrap()).unwrap();
-    assert!(edit(list, &bytes(large), large, "[9007199254740992]").unwrap_err().contains("rounded to one"));
+    assert!(edit(list, &bytes(large), large, "[9007199254740992]").unwrap_err().contains("after rounding"));
     assert_eq!(edit(list, &bytes(large), large, "[9007199254740993]"), Ok(Some(bytes("[9007199254740993]"))));
 }
 
@@ -65,6 +65,32 @@ fn an_item_keeps_its_own_numbers_when_it_moves() {
         r#"{"n":0,"id":9007199254740992},{"n":0}"#,
     );
     assert_eq!(edited, Ok(Some(bytes(r#"[{"n":{"long":0},"id":9007199254740993},{"n":0}]"#))));
+}
+
+#[test]
+fn a_number_gets_only_the_digits_of_its_own_field_back() {
+    let restored = |original, edited| {
+        let mut edited = crate::Datum::parse(edited).unwrap();
+        edited.restore_digits(crate::Datum::parse(original).unwrap()).map(|()| edited.to_string())
+    };
+    for (original, rounded) in [
+        ("[9007199254740993,-75.67861938476562]", "[9007199254740992,-75.67861938476562]"),
+        ("[9007199254740993,0.10000000000000000001]", "[9007199254740993,0.1]"),
+        (r#"{"a":9007199254740993,"b":9007199254740992}"#, r#"{"a":9007199254740992,"b":9007199254740992}"#),
+    ] {
+        assert_eq!(restored(original, rounded).as_deref(), Ok(original));
+    }
+    assert!(restored(r#"{"a":99.999999999999999999,"b":5}"#, r#"{"a":100,"b":100}"#).is_err());
+}
+
+#[test]
+fn a_text_key_loses_its_partition_if_it_gets_other_bytes() {
+    let (schemas, line) =
+        (file("a.avsc", r#""string""#), br#"{"partition":3,"key":"k","key_format":"text","value":"v"}"#);
+    for (name, partition) in [("auto", Some(3)), ("a.avsc", None)] {
+        let mut reader = schemas.line_reader("copy", &format(name), &Format::Auto);
+        assert_eq!(at_once(reader.read(line)).unwrap().unwrap().partition, partition);
+    }
 }
 
 #[test]
@@ -101,6 +127,11 @@ async fn a_template_fits_its_schema_and_ends_where_that_recurs() {
     for (name, text, expected) in [
         ("a.avsc", avro, r#"{"next":null,"b":"YQ==","days":["1970-01-01"]}"#),
         ("a.proto", protobuf, r#"{"b":[false],"s":""}"#),
+        (
+            "a.json",
+            r#"{"allOf":[{"properties":{"a":{"type":"string"}}}],"properties":{"a":{"allOf":[{"const":"x"}]}}}"#,
+            r#"{"a":"x"}"#,
+        ),
         ("a.json", json, r#"{"a":"x","n":0}"#),
     ] {
         let encoder = IsolatedEncoder::new(&file(name, text), "t", Part::Value, &format(name)).await.unwrap();
