@@ -38,10 +38,8 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
                 @if let Some(value) = params.get(name) { (ui::hidden(name, value)) }
             }
             (Field::select("records", "Records", "all", &choices))
-            @if query.filter.is_set() {
-                (Field::checkbox("skip", "Leave out the records that the search cannot check", params.has("skip"))
-                    .hint("Otherwise a record that is not decoded, or for which the filter fails, ends the export."))
-            }
+            (Field::checkbox("skip", "Leave out the records that the search cannot check", params.has("skip"))
+                .hint("Otherwise a record that is too large, or for which the filter fails, ends the export."))
             (ui::notice(Tone::Info, format!(
                 "An export reads and writes at most {} each, within {}. Beyond that the download fails. The command has no limit.",
                 ui::size(export::BYTES_MAX),

@@ -40,6 +40,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(15);
 /// A sample may use the work of several seconds, so that a burst is not skipped.
 const BURST_SECONDS: usize = 2;
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A fatal record ends two decoders: that of its group, and its own.
+const LOST_TIME_MAX: Duration = Duration::from_secs(20);
 
 thread_local! {
     /// Each live tail holds a reference.
@@ -110,10 +112,11 @@ async fn sample(
     let (mut fetches, mut work, mut deadline) = (0, 0, context.clock.now().plus(SAMPLE_TIMEOUT));
     let mut has_awaited = false;
     while let Some(index) = search.next_scan().filter(|_| work < budget && context.clock.now() < deadline) {
+        let lost = search.selector.fields.lost;
         source.advance(context, &mut search, index, deadline).await?;
         // Neither a registry that hangs nor the death of a decoder must empty the sample.
-        if (search.await_schemas().await || !search.selector.fields.lost.is_zero())
-            && !mem::replace(&mut has_awaited, true)
+        if (search.await_schemas().await && !mem::replace(&mut has_awaited, true))
+            || (lost < search.selector.fields.lost && lost < LOST_TIME_MAX)
         {
             deadline = context.clock.now().plus(SAMPLE_TIMEOUT);
         }
