@@ -25,6 +25,11 @@ impl Rotation {
         Self { fetches: turn, empty_fetches: 0 }
     }
 
+    /// The last fetch was empty although there are records to read.
+    pub(crate) fn skip_wait(&mut self) {
+        self.empty_fetches = 0;
+    }
+
     /// Fetches those partitions of the next leader that have a `position`. There are none if no such partition has a leader.
     pub(crate) async fn fetch(
         &mut self,

@@ -76,6 +76,7 @@ impl GroupConsumer {
                 }
             }
             if self.reader.is_complete() {
+                self.reader.warn_of_transactions("the next run of this group continues it");
                 return Ok(());
             }
         }
@@ -122,7 +123,7 @@ impl GroupConsumer {
             positions.insert(*index, committed.filter(in_log).unwrap_or(start));
         }
         self.reader.assign(positions, ends);
-        Ok(())
+        self.reader.check_ends(&mut self.cluster).await
     }
 
     /// Commits the positions that have changed.

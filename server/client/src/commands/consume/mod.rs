@@ -88,7 +88,7 @@ async fn read_selected(
     let mut positions = if start >= 0 {
         selected.iter().map(|index| (*index, start)).collect()
     } else {
-        find(start, reader.isolation).await?
+        find(start, args.isolation.unwrap_or(Isolation::ReadUncommitted)).await?
     };
     let mut ends = BTreeMap::new();
     if !args.follow || args.last.is_some() || args.print.since.is_some() {
@@ -111,13 +111,6 @@ async fn read_selected(
         positions.extend(firsts);
     }
     reader.open.add(&mut cluster, &mut topic, &exported).await?;
-    // No request returns the ends of several partitions at one point between transactions.
-    if !reader.open.is_empty() {
-        errorln!(
-            "quorate: topic '{name}' has open transactions, so its last committed ones may be incomplete here: repeat the command \
-             when they have ended, or continue it with --follow or --group"
-        );
-    }
     if let Some(count) = args.last {
         let ranges = ends.iter().map(|(index, end)| (*index, *positions.get(index).unwrap_or(end)..*end));
         let mut search = Search {
@@ -132,12 +125,16 @@ async fn read_selected(
         positions = ends.clone();
     }
     reader.assign(positions, ends);
+    reader.check_ends(&mut cluster).await?;
     while !reader.is_complete() {
         reader.read(&mut cluster).await?;
         if args.follow && args.partition.is_none() {
             assign_added_partitions(&mut cluster, &mut reader).await?;
         }
     }
+    reader.warn_of_transactions(
+        "discard the output, and repeat the command when they have ended or with --follow",
+    );
     Ok(())
 }
 

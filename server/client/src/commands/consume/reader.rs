@@ -7,13 +7,14 @@ use quorate_protocol::{batch::Batch, errors::ErrorCode};
 use super::{
     formatter::{Formatter, Marks},
     line_buffer::LineBuffer,
+    offsets,
     output::{closed, unbuffered_stdout},
 };
 use crate::{
     Error,
     cluster::{AttemptError, ClusterClient, TopicDescription, subject},
     commands::args::ConsumeArgs,
-    offsets::{Isolation, TopicPartition},
+    offsets::{Isolation, LATEST, TopicPartition},
     records::{
         Chunk, OpenTransactions, Outcome, TopicReader, describe_again, invalid_records, records_of,
         rotation::{MAX_BYTES, Rotation},
@@ -40,6 +41,9 @@ pub(super) struct Reader {
     pub(super) formatter: Formatter,
     output: File,
     pub(super) open: OpenTransactions,
+    /// The ends are not those of one moment between transactions.
+    are_ends_moving: bool,
+    has_transactions: bool,
     rotation: Rotation,
 }
 
@@ -67,6 +71,8 @@ impl Reader {
             formatter,
             output: unbuffered_stdout()?,
             open: OpenTransactions::default(),
+            are_ends_moving: false,
+            has_transactions: false,
             rotation: Rotation::starting_at(1),
         })
     }
@@ -75,6 +81,33 @@ impl Reader {
     pub(super) fn assign(&mut self, positions: BTreeMap<i32, i64>, ends: BTreeMap<i32, i64>) {
         self.positions = positions;
         self.ends = if self.follow { BTreeMap::new() } else { ends };
+    }
+
+    /// No request returns the ends of several partitions at one moment, so they are requested again.
+    pub(super) async fn check_ends(&mut self, cluster: &mut ClusterClient) -> Result<(), Error> {
+        if !self.formatter.is_jsonl() || self.ends.is_empty() {
+            return Ok(());
+        }
+        let (name, partitions) = (&self.topic.name, self.ends.keys().copied().collect());
+        let found = cluster.with_retries(async |cluster| {
+            let ends = offsets(cluster, name, &partitions, LATEST, Isolation::ReadUncommitted).await?;
+            Ok((ends, offsets(cluster, name, &partitions, LATEST, Isolation::ReadCommitted).await?))
+        });
+        let (ends, stable) = found.await?;
+        let is_open =
+            !self.open.is_empty() || stable.values().zip(ends.values()).any(|(stable, end)| stable < end);
+        self.has_transactions |= is_open;
+        self.are_ends_moving = is_open || ends != self.ends || stable != self.ends;
+        Ok(())
+    }
+
+    pub(super) fn warn_of_transactions(&self, remedy: &str) {
+        if self.are_ends_moving && self.has_transactions {
+            errorln!(
+                "quorate: topic '{}' has running transactions, so its last committed ones may be incomplete here: {remedy}",
+                self.topic.name
+            );
+        }
     }
 
     /// The offset of the next record of each partition. The records before are printed, or do not match.
@@ -110,6 +143,7 @@ impl Reader {
             };
             let (mut lines, mut printed) = (LineBuffer::default(), Ok(()));
             for (batch, outcome) in self.open.batches(partition, &fetched) {
+                self.has_transactions |= batch.header().attributes.is_transactional();
                 if self.remaining > 0 && printed.is_ok() {
                     printed = self.print_batch(partition, (&batch, outcome), &mut lines).await;
                 }
@@ -133,6 +167,12 @@ impl Reader {
         let isolation =
             if self.formatter.marks == Marks::Omitted { self.isolation } else { Isolation::ReadCommitted };
         let chunks = self.rotation.fetch(cluster, slice::from_ref(&topic), isolation, position).await?;
+        let is_behind_open = |(partition, chunk): &(_, Option<Chunk>)| {
+            chunk.as_ref().zip(position(partition)).is_some_and(|(chunk, at)| chunk.is_unstable_at(at))
+        };
+        if isolation != self.isolation && chunks.iter().any(is_behind_open) {
+            self.rotation.skip_wait();
+        }
         if chunks.is_empty() {
             let error = topic.partitions.iter().find_map(|partition| partition.reachable_leader().err());
             return Err(AttemptError::new(

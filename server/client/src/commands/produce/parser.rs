@@ -34,7 +34,7 @@ pub(super) struct LineParser {
 }
 
 enum Syntax {
-    Separated { separators: Separators, key: Encoder, value: Encoder },
+    Separated { separators: Separators, key: Box<Encoder>, value: Box<Encoder> },
     Json { reader: Box<LineReader>, keeps_partitions: bool, keeps_timestamps: bool, keeps_uncommitted: bool },
 }
 
@@ -50,8 +50,8 @@ impl LineParser {
                     headers: args.headers_separator.clone(),
                     key: args.key_separator.clone(),
                 },
-                key: encoder(args, schemas, Part::Key).await?,
-                value: encoder(args, schemas, Part::Value).await?,
+                key: Box::new(encoder(args, schemas, Part::Key).await?),
+                value: Box::new(encoder(args, schemas, Part::Value).await?),
             },
             Input::Jsonl => {
                 let reader = schemas.line_reader(&args.topic, &args.formats.key(), &args.formats.value());

@@ -139,6 +139,7 @@ impl Consumer {
         let ids = BTreeSet::from_iter(topics.iter().map(|topic| topic.id));
         for deleted in self.topics.iter().filter(|known| !ids.contains(&known.id)) {
             self.positions.retain(|(name, _), _| *name != deleted.name);
+            self.committed.retain(|(name, _), _| *name != deleted.name);
         }
         self.initial_counts
             .get_or_insert_with(|| topics.iter().map(|topic| (topic.id, topic.partitions.len())).collect());

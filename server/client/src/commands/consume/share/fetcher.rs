@@ -38,7 +38,7 @@ pub(super) enum Fetched {
 pub(super) struct Fetcher {
     member: ShareMember,
     topic: TopicDescription,
-    follow: bool,
+    pub(super) follow: bool,
     /// By leader.
     sessions: BTreeMap<i32, Session>,
     next_heartbeat: Option<Moment>,
@@ -73,7 +73,7 @@ impl Fetcher {
         let max_wait_ms = if self.follow { MAX_WAIT_MS } else { MAX_WAIT_AT_END_MS };
         let max_wait_ms = max_wait_ms / i32::try_from(led.len().max(1)).unwrap_or(i32::MAX);
         let limits = (remaining.min(RECORDS_MAX) as i32, max_wait_ms);
-        let mut has_response = false;
+        let (mut has_response, mut is_throttled) = (false, false);
         for (leader, partitions) in led {
             match self.fetch(cluster, leader, partitions, limits).await {
                 Ok(acquired) if acquired.is_empty() => has_response = true,
@@ -81,11 +81,13 @@ impl Fetcher {
                 Err(error @ AttemptError::Retriable(_)) => problem = Some(error),
                 Err(error) => return Err(error),
             }
+            is_throttled |= self.sessions.get(&leader).is_some_and(|session| session.is_throttled);
         }
         match problem {
             // The failure of one leader does not end a member that follows the others.
             _ if self.follow && has_response => return Ok(Fetched::Nothing),
             Some(problem) => return Err(problem),
+            None if is_throttled => return Ok(Fetched::Nothing),
             None => self.idle_since = Some(idle_since),
         }
         let is_idle = cluster.runtime.clock.now().since(idle_since) >= IDLE_TIMEOUT;

@@ -104,7 +104,14 @@ impl ShareConsumer {
     /// Prints acquired records, and accepts those that were written. Returns false after a signal.
     async fn deliver(&mut self, leader: i32, partitions: &[PartitionData]) -> Result<bool, Error> {
         let decided = async {
+            let begun = self.cluster.runtime.clock.now();
             while !self.printer.find_outcomes(&mut self.cluster, partitions).await? {
+                if !self.fetcher.follow
+                    && self.cluster.runtime.clock.now().since(begun) > self.cluster.timeout
+                {
+                    return Err("the next records are in an open transaction: wait for it with --follow, or set the group's \
+                                share.isolation.level to read_committed".into());
+                }
                 self.cluster.runtime.clock.sleep(RENEW_INTERVAL / 4).await;
                 self.fetcher.renew(&mut self.cluster, leader, partitions).await;
             }

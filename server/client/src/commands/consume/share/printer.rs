@@ -75,6 +75,8 @@ impl Printer {
                 if let Some(Outcome::Open | Outcome::Unknown) = self.outcomes.get(&place) {
                     return Ok(false);
                 }
+                // The batch has been deleted since it was acquired.
+                self.outcomes.entry(place).or_insert(Outcome::Unknown);
             }
         }
         Ok(true)

@@ -37,12 +37,14 @@ pub(super) struct Session {
     partitions: BTreeSet<i32>,
     /// The epoch of the next request.
     epoch: i32,
+    /// A quota may have emptied the last response.
+    pub(super) is_throttled: bool,
 }
 
 impl Session {
     /// The first fetch opens it, and replaces the member's previous one.
     pub(super) fn new(client: Client, topic: TopicId, partitions: BTreeSet<i32>) -> Self {
-        Self { client, topic, partitions, epoch: OPEN_EPOCH }
+        Self { client, topic, partitions, epoch: OPEN_EPOCH, is_throttled: false }
     }
 
     pub(super) fn has(&self, client: &Client, partitions: &BTreeSet<i32>) -> bool {
@@ -73,6 +75,7 @@ impl Session {
         let response =
             cluster.check_result(&self.client, self.client.call(&request, REQUEST_TIMEOUT).await)?;
         check(response.error_code, member, response.error_message.as_deref())?;
+        self.is_throttled = response.throttle_time_ms > 0;
         Ok(response.responses.into_iter().flat_map(|topic| topic.partitions).collect())
     }
 
