@@ -145,7 +145,8 @@ test("large records are cut, and a search continues after its budget", async ({ 
   await cluster.kcat([...produce, ...numbered(1, 5000).map((name) => `-H${name}=<b>`)], { input: "\0\x01" });
 
   await page.goto("/records?topic=records-large");
-  await expect(values(page)).toHaveText([/^00 01.*5,000 headers/, /not read.*decompress/, /<script>.*cut, 9.\d MiB/]);
+  await expect(values(page)).toHaveText(["00 01", /not read.*decompress/, /<script>.*cut, 9.\d MiB/]);
+  await expect(page.locator("#rows summary").first()).toContainText("5,000 headers");
   for (const row of await values(page).all()) await row.click();
   await expect(page.locator(".record")).toContainText(["100 of 5,000 headers", "decompress", "Cut after 64 KiB"]);
   expect((await page.content()).length).toBeLessThan(500_000);
