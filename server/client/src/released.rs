@@ -100,6 +100,11 @@ functions!(users in users {
     set_password = try_set_password(cluster: &mut ClusterClient, user: &str, mechanisms: &[ScramMechanism], password: &Secret) -> ();
 });
 
+/// Attributes the message of a failed request to the source.
+pub fn failed(problem: String) -> String {
+    crate::mirror::source::attributed(problem.into()).message
+}
+
 impl crate::groups::OffsetDeletion {
     wrapper!(execute = Self::try_execute, (self: &Self, cluster: &mut ClusterClient) -> BTreeMap<TopicPartition, Result<(), String>>);
 }
@@ -108,7 +113,7 @@ impl crate::groups::reset::Plan {
     wrapper!(commit = Self::try_commit, (self: &Self, cluster: &mut ClusterClient) -> ());
 }
 
-impl Session<'_> {
+impl<'a> Session<'a> {
     wrapper!(alter = Self::try_alter, (self: &mut Self, action: MirrorAction) -> ());
     wrapper!(find = Self::try_find, (self: &mut Self) -> Option<MirrorStatus>);
     wrapper!(import_offsets = Self::try_import_offsets, (self: &mut Self) -> MirrorStatus);
@@ -129,7 +134,7 @@ impl crate::reassign::Reassignment {
     wrapper!(start = Self::try_start, (self: &Self, cluster: &mut ClusterClient, throttle: Option<i64>) -> ());
 }
 
-impl crate::records::Producer<'_> {
+impl<'a> crate::records::Producer<'a> {
     wrapper!(write = Self::try_write, (self: &mut Self, records: Vec<NewRecord>) -> ());
 }
 

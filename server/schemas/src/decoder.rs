@@ -55,7 +55,9 @@ impl<'a> DecodedRecord<'a> {
         let RecordInput { partition, offset, timestamp, record } = *input;
         Self { partition, offset, timestamp, headers: record.headers, key, value, topic }
     }
+}
 
+impl DecodedRecord<'_> {
     /// Returns the JSON that [`crate::LineReader`] reads back, without a newline and without control characters.
     pub fn json_line(&self) -> String {
         json_lines::write(self)

@@ -189,5 +189,8 @@ async fn check_fence(session: &mut Session<'_>, report: &CheckReport) -> Result<
         let acls = acls::of_topics(source, None).await?;
         Ok((!is_known && fence::are_open(source, &names, &acls).await?.is_none()).then_some(fence::UNKNOWN_ACCESS))
     });
-    Box::pin(checked).await.map_err(source::failed)?.map_or(Ok(()), |problem| Err(problem.to_owned().into()))
+    Box::pin(checked)
+        .await
+        .map_err(source::attributed)?
+        .map_or(Ok(()), |problem| Err(problem.to_owned().into()))
 }

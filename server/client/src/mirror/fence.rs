@@ -77,7 +77,7 @@ pub async fn try_plan(
         let is_open = is_open.ok_or_else(|| AttemptError::Fatal(UNKNOWN_ACCESS.to_owned()))?;
         Ok(Plan::new(topics, &acls, is_open))
     });
-    Box::pin(planned).await.map_err(source::failed)
+    Box::pin(planned).await.map_err(source::attributed)
 }
 
 /// Returns whether the operator may create and delete ACLs.
@@ -100,7 +100,7 @@ pub async fn try_create(
     let opening = Vec::from_iter(plan.opened.iter().map(|topic| allow_all(topic)));
     let denying = Vec::from_iter(plan.denied.iter().map(|topic| deny_write(topic)));
     for acls in opening.chunks(ACLS_PER_REQUEST).chain(denying.chunks(ACLS_PER_REQUEST)) {
-        Box::pin(acls::try_add(source, acls)).await.map_err(source::failed)?;
+        Box::pin(acls::try_add(source, acls)).await.map_err(source::attributed)?;
     }
     Ok(())
 }
@@ -120,7 +120,7 @@ pub async fn try_unfenced_brokers(
         }
         Ok(unfenced)
     });
-    Box::pin(listed).await.map_err(source::failed)
+    Box::pin(listed).await.map_err(source::attributed)
 }
 
 /// Describes the ACLs that [`remove`] deletes, in a line for each kind.
@@ -140,7 +140,7 @@ pub async fn try_remove(
     topics: &[TopicStatus],
 ) -> Result<(), Error> {
     let recorded = topics.iter().flat_map(|topic| acls(&topic.name, topic.fence.unwrap_or_default()));
-    delete(source, recorded.collect()).await.map_err(source::failed)?;
+    delete(source, recorded.collect()).await.map_err(source::attributed)?;
     forget(session, topics, |_| true).await
 }
 
@@ -187,7 +187,7 @@ impl OldFences {
             Err(AttemptError::Fatal(_)) => Ok(Vec::new()),
             listed => listed,
         });
-        let mirrors = Box::pin(listed).await.map_err(source::failed)?;
+        let mirrors = Box::pin(listed).await.map_err(source::attributed)?;
         let Some(mirror) = mirrors.iter().find(|mirror| mirror.source_cluster == own.as_str()) else {
             return Ok(Self::default());
         };
@@ -224,7 +224,7 @@ impl OldFences {
         };
         delete(session.cluster, self.acls.clone()).await?;
         let action = MirrorAction::SetFences(SetFences::new(ids.iter().map(|id| (*id, None))));
-        Box::pin(requests::try_alter(source, mirror, action)).await.map(drop).map_err(source::failed)
+        Box::pin(requests::try_alter(source, mirror, action)).await.map(drop).map_err(source::attributed)
     }
 }
 

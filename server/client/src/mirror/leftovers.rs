@@ -45,13 +45,13 @@ impl Leftovers {
     ) -> Result<(), Error> {
         let existing =
             Box::pin(source.with_retries(async |source| source.existing_topics(self.0.keys()).await)).await;
-        let existing = existing.map_err(source::failed)?;
+        let existing = existing.map_err(source::attributed)?;
         let saved = existing
             .iter()
             .filter_map(|topic| Some((topic.name.as_str(), &self.0.get(&topic.name)?.saved_configs)));
         topic_configs::alter(source, &Vec::from_iter(saved)).await?;
         let acls = self.0.iter().flat_map(|(name, leftover)| fence::acls(name, leftover.fence));
-        fence::delete(source, acls.collect()).await.map_err(source::failed)?;
+        fence::delete(source, acls.collect()).await.map_err(source::attributed)?;
         for names in Vec::from_iter(self.0.keys().cloned()).chunks(NAMES_PER_REQUEST) {
             session.try_alter(MirrorAction::ForgetLeftovers(TopicNames::new(names.to_vec()))).await?;
         }

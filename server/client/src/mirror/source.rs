@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use quorate_consensus::runtime::Runtime;
 use quorate_protocol::errors::ErrorCode;
 
-pub use crate::released::source::*;
+pub use crate::released::{failed, source::*};
 use crate::{
     Error,
     cluster::{AttemptError, ClusterClient, TopicDescription, topics_request},
@@ -61,7 +61,7 @@ pub async fn try_open(
             "{servers} is cluster '{found}', but the mirror follows '{cluster_id}': set bootstrap.servers in --source-config"
         )))
     });
-    identified.await.map_err(failed)?;
+    identified.await.map_err(attributed)?;
     Ok(source)
 }
 
@@ -80,11 +80,11 @@ pub(super) async fn open_briefly(
 
 pub(super) async fn list_topics(source: &mut ClusterClient) -> Result<Listing, Error> {
     let listed = source.with_retries(async |source| source.metadata(&topics_request(None)).await);
-    Ok(Box::pin(listed).await.map_err(failed)?.into_iter().collect())
+    Ok(Box::pin(listed).await.map_err(attributed)?.into_iter().collect())
 }
 
 /// Attributes the error of a request to the source, and replaces the flags that its remedy names.
-pub fn failed(error: Error) -> Error {
+pub(crate) fn attributed(error: Error) -> Error {
     error.map(|problem| {
         let problem = problem
             .replace("--command-config", "--source-config")

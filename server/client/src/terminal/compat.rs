@@ -9,13 +9,13 @@ use serde_json::Value;
 
 use super::Printer;
 
-/// Like [`output!`], for a result that `--json` replaces.
+/// Like `output!`, for a result that `--json` replaces.
 #[macro_export]
 macro_rules! text {
     ($($argument:tt)*) => { if !$crate::terminal::json::is_on() { $crate::terminal::output::write_lines(&format!($($argument)*)) } };
 }
 
-/// Like [`outputln!`], for a result that `--json` replaces.
+/// Like `outputln!`, for a result that `--json` replaces.
 #[macro_export]
 macro_rules! textln {
     ($($argument:tt)*) => { if !$crate::terminal::json::is_on() { $crate::terminal::output::write_line(format_args!($($argument)*)) } };

@@ -16,7 +16,7 @@ use crate::{
     cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, Change, ClusterClient},
 };
 
-/// A topic for [`create`]. `None` stands for the default of the cluster.
+/// A topic for [`try_create`]. `None` stands for the default of the cluster.
 pub fn new_topic(
     name: &str,
     partitions: Option<i32>,

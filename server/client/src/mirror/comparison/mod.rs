@@ -109,13 +109,13 @@ impl Comparison {
         let mut theirs = Description::default();
         if let Some(source) = source {
             let parts = Parts { has_ranges, groups: has_groups.then_some(selects) };
-            theirs = Description::read(source, names, parts).await.map_err(source::failed)?;
+            theirs = Description::read(source, names, parts).await.map_err(source::attributed)?;
             status.topics.iter().for_each(|topic| restore_configs(&mut theirs, &ours, topic));
             match is_return {
                 true => Box::pin(read_expired(session.cluster, &mut ours, &theirs, None)).await?,
                 false => Box::pin(read_expired(source, &mut theirs, &ours, Some(status)))
                     .await
-                    .map_err(source::failed)?,
+                    .map_err(source::attributed)?,
             }
         }
         if let Some(access) = &mut theirs.access {

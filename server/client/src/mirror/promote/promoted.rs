@@ -35,7 +35,7 @@ pub(super) async fn differences(
         let described = source.existing_topics(topics.iter().map(|topic| &topic.name)).await?;
         Ok((reader::offsets(source, &described, Bound::LogEnd).await?, described))
     });
-    let (ends, described) = Box::pin(read).await.map_err(source::failed)?;
+    let (ends, described) = Box::pin(read).await.map_err(source::attributed)?;
     let (mut differences, mut returning) = (Vec::new(), Vec::new());
     for (topic, found) in described.iter().filter_map(|found| Some((status.topic(&found.name)?, found))) {
         let is_written = found.partitions.iter().any(|partition| {

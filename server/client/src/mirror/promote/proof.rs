@@ -56,7 +56,7 @@ pub(super) async fn observe(
         let ends = reader::offsets(source, &described, Bound::LogEnd).await?;
         Ok(Observation { listing, transactions, groups, ends })
     });
-    Box::pin(observed).await.map_err(source::failed)
+    Box::pin(observed).await.map_err(source::attributed)
 }
 
 /// Reads only the groups, and returns the time after that.
@@ -67,7 +67,7 @@ pub(super) async fn observe_groups(
     let groups =
         Box::pin(source.with_retries(async |source| Box::pin(consumers(source, topics)).await)).await;
     Ok((
-        Observation { groups: groups.map_err(source::failed)?, ..Observation::default() },
+        Observation { groups: groups.map_err(source::attributed)?, ..Observation::default() },
         source.runtime.clock.now(),
     ))
 }

@@ -62,7 +62,7 @@ impl<'a> Sides<'a> {
         names: &[String],
     ) -> Result<Self, Error> {
         let ours = Reader::try_open(session.cluster, names).await?;
-        Ok(Self { ours, theirs: Reader::try_open(source, names).await.map_err(source::failed)?, source })
+        Ok(Self { ours, theirs: Reader::try_open(source, names).await.map_err(source::attributed)?, source })
     }
 
     pub(super) async fn compare(
@@ -111,7 +111,7 @@ impl<'a> Sides<'a> {
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         let mut starts = self.ours.try_offsets(session.cluster, Bound::LogStart).await?;
         for (partition, theirs) in
-            self.theirs.try_offsets(self.source, Bound::LogStart).await.map_err(source::failed)?
+            self.theirs.try_offsets(self.source, Bound::LogStart).await.map_err(source::attributed)?
         {
             starts.entry(partition).and_modify(|ours| *ours = theirs.max(*ours));
         }
@@ -132,7 +132,7 @@ impl<'a> Sides<'a> {
             self.theirs.try_read(self.source, &wanted, false),
         );
         let (ours, theirs) = reads.await;
-        let (ours, theirs) = (ours?, theirs.map_err(source::failed)?);
+        let (ours, theirs) = (ours?, theirs.map_err(source::attributed)?);
         let is_in_range = ours.iter().chain(&theirs).all(Option::is_some);
         let starts = if is_in_range { None } else { Some(self.starts(session).await?) };
         // The high watermark of a new leader may be below that of the previous one.
@@ -141,7 +141,7 @@ impl<'a> Sides<'a> {
         };
         let mut ends = BTreeMap::new();
         if theirs.iter().zip(&window).any(is_short) {
-            ends = self.theirs.try_offsets(self.source, Bound::LogEnd).await.map_err(source::failed)?;
+            ends = self.theirs.try_offsets(self.source, Bound::LogEnd).await.map_err(source::attributed)?;
         }
         for (mut range, chunks) in window.into_iter().zip(ours.iter().zip(&theirs)) {
             let before = range.start;

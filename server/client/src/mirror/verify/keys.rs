@@ -105,7 +105,7 @@ impl Pass {
         partition: &TopicPartition,
     ) -> Result<i64, Error> {
         let (name, mut offset, mut stall) = (format!("{}-{}", partition.0, partition.1), 0, None);
-        let failed = if side == Side::Ours { std::convert::identity } else { source::failed };
+        let failed = if side == Side::Ours { std::convert::identity } else { source::attributed };
         loop {
             let (reader, cluster) = match side {
                 Side::Ours => (&mut sides.ours, &mut *session.cluster),

@@ -62,7 +62,7 @@ pub(super) async fn recent(
         Ok(source.broker(node).await?.offered_version(ApiKey::FETCH) < Some(13))
     });
     // Kafka before 3.1 ages tombstones by the times of files, so a missed one causes no halt.
-    let mut whole = match Box::pin(is_old).await.map_err(source::failed)? {
+    let mut whole = match Box::pin(is_old).await.map_err(source::attributed)? {
         true => compacted(session.cluster, copies.iter().map(|topic| &topic.name)).await?,
         false => BTreeSet::new(),
     };
@@ -181,7 +181,8 @@ async fn provable(
     if halted.is_empty() {
         return Ok(Vec::new());
     }
-    let theirs = sides.theirs.try_offsets(sides.source, Bound::LastStable).await.map_err(source::failed)?;
+    let theirs =
+        sides.theirs.try_offsets(sides.source, Bound::LastStable).await.map_err(source::attributed)?;
     let wait = session.wait(Some(session.cluster.timeout));
     loop {
         let ours = sides.ours.try_offsets(session.cluster, Bound::LastStable).await?;
@@ -261,7 +262,7 @@ async fn ranges(
     let ends = sides.ours.try_offsets(session.cluster, Bound::HighWatermark).await?;
     let our_starts = sides.ours.try_offsets(session.cluster, Bound::LogStart).await?;
     let their_starts =
-        sides.theirs.try_offsets(sides.source, Bound::LogStart).await.map_err(source::failed)?;
+        sides.theirs.try_offsets(sides.source, Bound::LogStart).await.map_err(source::attributed)?;
     let mut ranges = Vec::new();
     for (topic, one) in topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one))) {
         let partition = (topic.name.clone(), one.index);

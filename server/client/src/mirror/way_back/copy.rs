@@ -196,7 +196,7 @@ impl Copier {
                 name,
                 i32::try_from(*count).unwrap_or(i32::MAX),
             ));
-            added.await.map_err(|problem| AttemptError::Retriable(source::failed(problem).message))?;
+            added.await.map_err(|problem| AttemptError::Retriable(source::attributed(problem).message))?;
         }
         match lacking.first() {
             Some((name, _)) => {

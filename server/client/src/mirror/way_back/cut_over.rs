@@ -93,7 +93,7 @@ async fn copy_rest(
         let ours = bound(session.cluster, &copier.names, Bound::LogEnd).await?;
         let mut is_equal = ours == copier.ends();
         for kind in [Bound::HighWatermark, Bound::LogEnd] {
-            let theirs = bound(&mut copier.source, &copier.names, kind).await.map_err(source::failed)?;
+            let theirs = bound(&mut copier.source, &copier.names, kind).await.map_err(source::attributed)?;
             is_equal &= ours.iter().all(|(partition, end)| theirs.get(partition) == Some(end));
         }
         if is_equal {
@@ -115,13 +115,13 @@ async fn commit_offsets(
     ends: &Offsets,
 ) -> Result<Vec<(String, String)>, Error> {
     let (names, mut left) = (copier.names.clone(), Vec::new());
-    let listed = copier.source.with_retries(groups::of_source).await.map_err(source::failed)?;
+    let listed = copier.source.with_retries(groups::of_source).await.map_err(source::attributed)?;
     for (group, ours) in commits {
         session.check_interrupt()?;
         let examined = copier.source.with_retries(async |source| {
             groups::examine(source, (status, &listed), &names, (group, ours)).await
         });
-        let treatment = Box::pin(examined).await.map_err(source::failed)?;
+        let treatment = Box::pin(examined).await.map_err(source::attributed)?;
         comparison::require(session, &treatment.differences)?;
         let commits = (group.as_str(), &treatment.commits);
         match ours.is_share_group {
@@ -136,7 +136,7 @@ async fn commit_offsets(
     }
     let is_returned = |group: &str| commits.contains_key(group);
     let theirs = copier.source.with_retries(async |source| positions(source, &is_returned).await);
-    let theirs = &Box::pin(theirs).await.map_err(source::failed)?;
+    let theirs = &Box::pin(theirs).await.map_err(source::attributed)?;
     let offsets = commits.iter().flat_map(|(group, ours)| {
         ours.commits
             .iter()

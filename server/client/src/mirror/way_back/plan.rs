@@ -69,12 +69,14 @@ impl Plan {
         })?;
         plan.find_topics(&copier.source(), selection)?;
         let existing = Vec::from_iter(copier.source_topics.iter().map(|topic| topic.name.clone()));
-        let configs = topic_configs::describe(&mut copier.source, &existing).await.map_err(source::failed)?;
+        let configs =
+            topic_configs::describe(&mut copier.source, &existing).await.map_err(source::attributed)?;
         Box::pin(copier.prove(session)).await?;
         check_first_run(copier, selection)?;
         let read = Comparison::read(session, Some(&mut copier.source), (status, &names), Stage::Returning);
         let mut compared = Box::pin(read).await?;
-        let brokers = copier.source.with_retries(ClusterClient::brokers).await.map_err(source::failed)?.len();
+        let brokers =
+            copier.source.with_retries(ClusterClient::brokers).await.map_err(source::attributed)?.len();
         plan.carried = compared.plan_return(status, brokers);
         plan.carried.late.retain(|_, _| !options.follow);
         plan.check_permissions(copier, selection, &configs).await?;
@@ -276,7 +278,7 @@ impl Plan {
         status: &MirrorStatus,
     ) -> Result<(), Error> {
         let (names, mut committed) = (&copier.names, Vec::new());
-        let listed = copier.source.with_retries(groups::of_source).await.map_err(source::failed)?;
+        let listed = copier.source.with_retries(groups::of_source).await.map_err(source::attributed)?;
         for (group, ours) in
             Box::pin(groups::commits(session.cluster, names, Isolation::ReadUncommitted)).await?
         {
@@ -287,7 +289,7 @@ impl Plan {
                 }
                 Ok(treatment)
             });
-            let treatment = Box::pin(examined).await.map_err(source::failed)?;
+            let treatment = Box::pin(examined).await.map_err(source::attributed)?;
             if treatment.merges_configs {
                 Box::pin(self.describe_group_configs(session, &mut copier.source, status, &group)).await;
             }

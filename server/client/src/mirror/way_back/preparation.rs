@@ -54,7 +54,7 @@ pub(super) async fn prepare(
     Box::pin(create_topics(session, copier, claim, plan)).await?;
     let source = &mut copier.source;
     Box::pin(carry_configs(session, source, claim, &plan.carried.early)).await?;
-    let described = topic_configs::describe(source, &copier.names).await.map_err(source::failed)?;
+    let described = topic_configs::describe(source, &copier.names).await.map_err(source::attributed)?;
     let save = |topic: &str, record: &mut ReturnRecord| {
         described
             .get(topic)
@@ -72,7 +72,7 @@ pub(super) async fn prepare(
     }
     topic_configs::alter(source, &changes).await?;
     topic_configs::await_applied(source, &changes).await?;
-    Box::pin(lift_fence(source, &plan.lifted)).await.map_err(source::failed)?;
+    Box::pin(lift_fence(source, &plan.lifted)).await.map_err(source::attributed)?;
     source.runtime.clock.sleep(CONFIG_DELAY).await;
     Ok(())
 }
@@ -149,7 +149,7 @@ pub(super) async fn suspend(
         ));
         for fenced in fenced.chunks(ACLS_PER_REQUEST) {
             let denials = Vec::from_iter(fenced.iter().map(|topic| deny_write(&topic.name)));
-            Box::pin(acls::try_add(source, &denials)).await.map_err(source::failed)?;
+            Box::pin(acls::try_add(source, &denials)).await.map_err(source::attributed)?;
         }
     }
     restore_configs(session, source, claim).await
@@ -183,7 +183,7 @@ async fn create_topics(
     plan: &Plan,
 ) -> Result<(), Error> {
     let source = &mut copier.source;
-    let brokers = source.with_retries(ClusterClient::brokers).await.map_err(source::failed)?.len();
+    let brokers = source.with_retries(ClusterClient::brokers).await.map_err(source::attributed)?.len();
     let factors = copier
         .our_topics
         .iter()
@@ -194,7 +194,7 @@ async fn create_topics(
         let replicas = replicas(&topic.name);
         let creation =
             new_topic(&topic.name, topic.partitions.len().try_into().ok(), replicas.try_into().ok(), &[]);
-        topics::try_create(source, creation).await.map_err(source::failed)?;
+        topics::try_create(source, creation).await.map_err(source::attributed)?;
     }
     let ends = copier.ends();
     let is_empty =
@@ -202,7 +202,7 @@ async fn create_topics(
     let new = claim.topics.iter().filter(|topic| !topic.was_promoted() && is_empty(&topic.name));
     let (new, source) = (Vec::from_iter(new.map(|topic| topic.name.clone())), &mut copier.source);
     let ours = topic_configs::describe(session.cluster, &new).await?;
-    for (topic, theirs) in topic_configs::describe(source, &new).await.map_err(source::failed)? {
+    for (topic, theirs) in topic_configs::describe(source, &new).await.map_err(source::attributed)? {
         let copied = ours.get(&topic).into_iter().flatten().filter(|(key, config)| {
             let count = |value: &str| value.parse::<usize>().unwrap_or(0);
             let is_copied = match key.as_str() {
