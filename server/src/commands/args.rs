@@ -271,8 +271,8 @@ mod tests {
 
     use super::*;
 
-    /// The first runs until it is stopped, and the second has Kafka's flags.
-    const WITHOUT_JSON: [&str; 2] = ["quorate dev", "quorate tool"];
+    /// The first runs until it is stopped, the second has Kafka's flags, and the third prints a script.
+    const WITHOUT_JSON: [&str; 3] = ["quorate dev", "quorate tool", "quorate completion"];
 
     /// Returns the visible commands below `command`, each with whether it has `--json`.
     fn leaves(command: &clap::Command, parents: &str) -> Vec<(String, bool)> {
