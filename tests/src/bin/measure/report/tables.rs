@@ -252,11 +252,18 @@ mod tests {
     #[test]
     fn the_built_in_client_is_compared_by_medians() {
         let (quorate, kcat) = (vec![3.0, 0.5, 1.0], vec![2.0, 9.0, 1.5]);
-        let times = Times { nodes: 3, command: "produce".to_owned(), quorate, kcat, ..Times::default() };
+        let times = Times {
+            nodes: 3,
+            partitions: 12,
+            command: "produce".to_owned(),
+            quorate,
+            kcat,
+            ..Times::default()
+        };
         let (machine, kcat_version) = Default::default();
         let text = built_in_client(&ClientComparison { machine, kcat_version, commands: vec![times] });
         assert!(
-            text.contains("| `produce` | 3 | 1.00 (0.50 to 3.00) | 2.00 (1.50 to 9.00) | 2.00 |"),
+            text.contains("| `produce` | 3 | 12 | 1.00 (0.50 to 3.00) | 2.00 (1.50 to 9.00) | 2.00 |"),
             "{text}"
         );
     }
