@@ -4,7 +4,7 @@
 use std::{fs, path::Path, process::Command, thread, time::Duration};
 
 use quorate_tests::{
-    clients::transact,
+    clients::{python, transact},
     cluster::{Backend, Cluster, Output, binary, free_ports, quorate, wait_for},
     process::Process,
 };
@@ -34,6 +34,7 @@ fn records_are_selected_decoded_copied_and_salvaged() {
             members_of_groups_lose_no_record_to_a_filter,
             a_filter_counts_what_it_cannot_read_and_names_absent_fields,
             a_copy_has_only_committed_transactions,
+            an_export_divides_no_running_transaction,
         ] {
             scope.spawn(move || case(cluster));
         }
@@ -341,4 +342,12 @@ fn a_copy_has_only_committed_transactions(cluster: &Cluster) {
     let queued = succeed(cluster, "consume payments --json --share payments --from-beginning", "");
     succeed(cluster, "produce committed --input jsonl", &queued);
     assert_prints(cluster, "consume committed", "paid later paid later");
+}
+
+fn an_export_divides_no_running_transaction(cluster: &Cluster) {
+    succeed(cluster, "topic create ledger --partitions 3", "");
+    let mut command = python("live_exports.py");
+    command.arg(binary()).args([&cluster.bootstrap(), "ledger"]);
+    let output = quorate_tests::cluster::run(&mut command, "", 3 * TIMEOUT);
+    assert!(output.ok, "{output:?}");
 }

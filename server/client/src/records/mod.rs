@@ -7,6 +7,7 @@ mod outcome;
 pub(crate) mod partitioner;
 pub(crate) mod producer;
 pub(crate) mod rotation;
+mod snapshot;
 mod topic_reader;
 
 pub use self::{
@@ -14,7 +15,8 @@ pub use self::{
     fetch::{Chunk, FetchedBatches},
     outcome::Outcome,
     producer::{Header, Producer, Written, parse_header},
-    topic_reader::{OpenTransactions, TopicReader},
+    snapshot::Snapshot,
+    topic_reader::TopicReader,
 };
 pub(crate) use self::{
     batches::{visible_records, whole_batches},

@@ -2,8 +2,6 @@
 
 use std::{collections::BTreeMap, slice, time::Duration};
 
-use quorate_protocol::batch::Batch;
-
 use super::{
     fetch::{Chunk, Fetch, FetchedBatches},
     outcome::{Outcome, by_markers},
@@ -13,7 +11,7 @@ use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription, subject},
     offsets::{Isolation, list_offsets},
     status::is_tiered,
-    transactions::open_at,
+    transactions::{DescribedProducer, producers_at},
 };
 
 /// Limits the wait for records that a leader loads from its bucket.
@@ -24,14 +22,6 @@ const REMOTE_READ_BACKOFF: Duration = Duration::from_millis(20);
 pub struct TopicReader {
     /// Described again only after an error, as a topic may have thousands of partitions.
     pub topic: TopicDescription,
-}
-
-/// The transactions that were open when an export took its ends. They count as open for all of it: one that is committed meanwhile
-/// may have further records beyond an end, or in a partition that is already read.
-#[derive(Default)]
-pub struct OpenTransactions {
-    /// By partition and producer.
-    first_offsets: BTreeMap<(i32, i64), i64>,
 }
 
 impl TopicReader {
@@ -68,7 +58,7 @@ impl TopicReader {
         .await
     }
 
-    async fn retry<T>(
+    pub(super) async fn retry<T>(
         &mut self,
         cluster: &mut ClusterClient,
         attempt: impl AsyncFn(&Self, &mut ClusterClient) -> Result<T, AttemptError>,
@@ -103,9 +93,19 @@ impl TopicReader {
                 chunk.fetched.outcomes = by_markers(&Vec::from_iter(chunk.batches()));
             }
             if chunk.fetched.outcomes.contains(&Outcome::Unknown) {
-                let open = self.open_transactions(cluster, &[partition]).await?;
-                chunk.fetched.outcomes =
-                    open.batches(partition, &chunk.fetched).iter().map(|(_, outcome)| *outcome).collect();
+                let producers = self.producers(cluster, &[partition]).await?.unwrap_or_default();
+                let first_offsets = BTreeMap::from_iter(
+                    producers.iter().map(|(.., state)| (state.producer_id.0, state.current_txn_start_offset)),
+                );
+                let outcomes = chunk.fetched.to_vec().into_iter().map(|(batch, outcome)| {
+                    let first = first_offsets.get(&batch.header().producer_id.0);
+                    if first.is_some_and(|first| (0..=batch.header().base_offset.0).contains(first)) {
+                        Outcome::Open
+                    } else {
+                        outcome
+                    }
+                });
+                chunk.fetched.outcomes = outcomes.collect();
             }
             if !chunk.fetched.outcomes.is_empty() {
                 return Ok(Some(chunk.fetched));
@@ -155,57 +155,20 @@ impl TopicReader {
         }
     }
 
-    async fn open_transactions(
+    pub(super) async fn producers(
         &self,
         cluster: &mut ClusterClient,
         partitions: &[i32],
-    ) -> Result<OpenTransactions, AttemptError> {
+    ) -> Result<Option<Vec<DescribedProducer>>, AttemptError> {
         let mut led = BTreeMap::<i32, Vec<i32>>::new();
         for &index in partitions {
             led.entry(self.topic.leader(index)?).or_default().push(index);
         }
-        let open = match open_at(cluster, &self.topic.name, led).await {
+        match producers_at(cluster, &self.topic.name, led).await {
             // Kafka before 2.8 lacks DescribeProducers. The fetch reports a denial.
-            Err(AttemptError::Fatal(_) | AttemptError::Denied(_)) => Vec::new(),
-            open => open?,
-        };
-        let first_offsets = open.iter().map(|open| ((open.partition, open.producer_id), open.first_offset));
-        Ok(OpenTransactions { first_offsets: first_offsets.collect() })
-    }
-}
-
-impl OpenTransactions {
-    pub fn is_empty(&self) -> bool {
-        self.first_offsets.is_empty()
-    }
-
-    /// Adds those that are open now. Call it before and after taking the ends.
-    pub async fn add(
-        &mut self,
-        cluster: &mut ClusterClient,
-        reader: &mut TopicReader,
-        partitions: &[i32],
-    ) -> Result<(), Error> {
-        let mut now = reader
-            .retry(cluster, async |reader, cluster| reader.open_transactions(cluster, partitions).await)
-            .await?;
-        now.first_offsets.append(&mut self.first_offsets);
-        *self = now;
-        Ok(())
-    }
-
-    /// As [`FetchedBatches::to_vec`]. The later transactions of their producers count as open too.
-    pub fn batches<'a>(&self, partition: i32, fetched: &'a FetchedBatches) -> Vec<(Batch<'a>, Outcome)> {
-        let mut batches = fetched.to_vec();
-        for (batch, outcome) in &mut batches {
-            let first = self.first_offsets.get(&(partition, batch.header().producer_id.0));
-            if *outcome != Outcome::Aborted
-                && first.is_some_and(|first| *first <= batch.header().base_offset.0)
-            {
-                *outcome = Outcome::Open;
-            }
+            Err(AttemptError::Fatal(_) | AttemptError::Denied(_)) => Ok(None),
+            producers => producers.map(Some),
         }
-        batches
     }
 }
 

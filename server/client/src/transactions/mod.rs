@@ -5,7 +5,7 @@ mod hanging;
 mod list;
 mod partitions;
 
-pub(crate) use self::partitions::open_at;
+pub(crate) use self::partitions::{DescribedProducer, producers_at};
 pub use self::{
     coordinator::{describe, try_abort},
     hanging::{abort_all_hanging, abort_each_hanging},

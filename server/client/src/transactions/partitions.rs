@@ -6,8 +6,8 @@ use quorate_consensus::ids::ProducerId;
 use quorate_metadata::internal_topics::TRANSACTION_STATE;
 use quorate_protocol::{
     bodies::{
-        DescribeProducersRequest, ListTransactionsRequest, describe_producers_request::TopicRequest, text,
-        topic_name,
+        DescribeProducersRequest, ListTransactionsRequest, describe_producers_request::TopicRequest,
+        describe_producers_response::ProducerState, text, topic_name,
     },
     errors::ErrorCode,
     transaction::{Marker, TransactionResult, TransactionVersion},
@@ -19,7 +19,7 @@ use super::{
     coordinator::describe,
     list::{coordinators, list},
 };
-use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT};
+use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, subject};
 
 /// The version without a transaction version, whose marker may have the epoch of the open transaction.
 const WRITE_MARKERS_VERSION: i16 = 1;
@@ -168,16 +168,31 @@ async fn describe_producers(
             .map_err(|error| AttemptError::new(error, &subject(topic, partition.index), None))?;
         led.entry(leader).or_default().push(partition.index);
     }
-    open_at(cluster, topic, led).await
+    let mut open = Vec::new();
+    for (leader, partition, state) in producers_at(cluster, topic, led).await? {
+        open.extend((state.current_txn_start_offset >= 0).then(|| OpenTransaction {
+            partition,
+            first_offset: state.current_txn_start_offset,
+            producer_id: state.producer_id.0,
+            producer_epoch: i16::try_from(state.producer_epoch).unwrap_or(-1),
+            leader,
+            coordinator_epoch: state.coordinator_epoch,
+        }));
+    }
+    open.sort();
+    Ok(open)
 }
 
-/// Returns the sorted open transactions of partitions, which `led` has by their leader.
-pub(crate) async fn open_at(
+/// A leader, one of its partitions, and a producer there.
+pub(crate) type DescribedProducer = (i32, i32, ProducerState);
+
+/// Returns the producers of partitions, which `led` has by their leader.
+pub(crate) async fn producers_at(
     cluster: &mut ClusterClient,
     topic: &str,
     led: BTreeMap<i32, Vec<i32>>,
-) -> Result<Vec<OpenTransaction>, AttemptError> {
-    let mut open = Vec::new();
+) -> Result<Vec<DescribedProducer>, AttemptError> {
+    let mut producers = Vec::new();
     for (leader, indexes) in led {
         let requested = TopicRequest::default().with_name(topic_name(topic)).with_partition_indexes(indexes);
         let request = DescribeProducersRequest::default().with_topics(vec![requested]);
@@ -186,22 +201,9 @@ pub(crate) async fn open_at(
         for described in response.topics.iter().flat_map(|topic| &topic.partitions) {
             let partition = described.partition_index;
             AttemptError::check(ErrorCode(described.error_code), &subject(topic, partition), None)?;
-            let producers =
-                described.active_producers.iter().filter(|producer| producer.current_txn_start_offset >= 0);
-            open.extend(producers.map(|producer| OpenTransaction {
-                partition,
-                first_offset: producer.current_txn_start_offset,
-                producer_id: producer.producer_id.0,
-                producer_epoch: i16::try_from(producer.producer_epoch).unwrap_or(-1),
-                leader,
-                coordinator_epoch: producer.coordinator_epoch,
-            }));
+            producers
+                .extend(described.active_producers.iter().map(|state| (leader, partition, state.clone())));
         }
     }
-    open.sort();
-    Ok(open)
-}
-
-fn subject(topic: &str, partition: i32) -> String {
-    format!("partition {partition} of topic '{topic}'")
+    Ok(producers)
 }

@@ -8,7 +8,7 @@ use quorate_protocol::errors::ErrorCode;
 use super::{offsets, reader::Reader};
 use crate::{
     Error,
-    cluster::{AttemptError, ClusterClient},
+    cluster::ClusterClient,
     groups::{commit_offsets, fetch_offsets, member::Member},
     offsets::{EARLIEST, Isolation, LATEST},
     terminal::signals::Signals,
@@ -76,8 +76,10 @@ impl GroupConsumer {
                 }
             }
             if self.reader.is_complete() {
-                self.reader.warn_of_transactions("the next run of this group continues it");
-                return Ok(());
+                return self
+                    .reader
+                    .warn_of_transactions(&mut self.cluster, "the next run of this group continues it")
+                    .await;
             }
         }
     }
@@ -89,16 +91,13 @@ impl GroupConsumer {
         let assigned = self.member.join(&mut self.cluster).await?;
         self.next_heartbeat = self.cluster.runtime.clock.now().plus(HEARTBEAT_INTERVAL);
         let (group, topic) = (&self.member.group, &self.member.topic);
-        let isolation = self.reader.isolation;
-        let found = self.cluster.with_retries(async |cluster| {
-            let committed = fetch_offsets(cluster, group, isolation).await?;
-            let starts = offsets(cluster, topic, &assigned, EARLIEST, isolation).await?;
-            let ends = offsets(cluster, topic, &assigned, LATEST, isolation).await?;
-            // A committed offset above the last stable offset is still in the log.
-            let log_ends = offsets(cluster, topic, &assigned, LATEST, Isolation::ReadUncommitted).await?;
-            Ok::<_, AttemptError>((committed, starts, ends, log_ends))
-        });
-        let (committed, starts, ends, log_ends) = found.await?;
+        let (cluster, isolation) = (&mut self.cluster, self.reader.isolation);
+        let committed =
+            cluster.with_retries(async |cluster| fetch_offsets(cluster, group, isolation).await).await?;
+        let starts = offsets(cluster, topic, &assigned, EARLIEST, isolation).await?;
+        let ends = offsets(cluster, topic, &assigned, LATEST, isolation).await?;
+        // A committed offset above the last stable offset is still in the log.
+        let log_ends = offsets(cluster, topic, &assigned, LATEST, Isolation::ReadUncommitted).await?;
         let own =
             committed.into_iter().filter(|((name, index), _)| name == topic && assigned.contains(index));
         self.committed = own.map(|((_, index), offset)| (index, offset)).collect();
@@ -123,7 +122,7 @@ impl GroupConsumer {
             positions.insert(*index, committed.filter(in_log).unwrap_or(start));
         }
         self.reader.assign(positions, ends);
-        self.reader.check_ends(&mut self.cluster).await
+        Ok(())
     }
 
     /// Commits the positions that have changed.

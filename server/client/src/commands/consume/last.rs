@@ -19,9 +19,7 @@ use crate::{
     Error,
     cluster::ClusterClient,
     offsets::EARLIEST,
-    records::{
-        OpenTransactions, Outcome, StoredRecord, TopicReader, invalid_records, records_of, visible_records,
-    },
+    records::{Outcome, Snapshot, StoredRecord, TopicReader, invalid_records, records_of, visible_records},
 };
 
 const FETCH_BYTES: i32 = 1 << 20;
@@ -44,7 +42,7 @@ pub(super) struct Place {
 pub(super) struct Search<'a> {
     pub(super) cluster: &'a mut ClusterClient,
     pub(super) topic: TopicReader,
-    pub(super) open: &'a OpenTransactions,
+    pub(super) snapshot: &'a mut Snapshot,
     pub(super) hides_uncommitted: bool,
 }
 
@@ -193,9 +191,10 @@ impl Search<'_> {
             let starts = self.topic.try_offsets(self.cluster, &[partition], EARLIEST).await?;
             return Ok(starts.into_values().find(|start| *start > range.start).unwrap_or(range.end));
         };
+        let batches = self.snapshot.batches(self.cluster, &mut self.topic, partition, &fetched).await?;
         let invalid = |error| invalid_records(&self.topic.topic.name, partition, error);
         let mut next = range.start + 1;
-        for (batch, outcome) in self.open.batches(partition, &fetched) {
+        for (batch, outcome) in batches {
             let header = batch.header();
             if header.base_offset.0 >= range.end {
                 return Ok(range.end);

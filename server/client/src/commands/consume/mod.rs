@@ -9,7 +9,10 @@ mod reader;
 mod selection;
 mod share;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use self::{
     formatter::{Formatter, Marks},
@@ -19,10 +22,14 @@ use self::{
 use super::args::{ConsumeArgs, Layout};
 use crate::{
     Error,
-    cluster::{AttemptError, ClusterClient},
-    offsets::{EARLIEST, Isolation, LATEST, TopicPartition, list_visible_offsets},
-    records::TopicReader,
+    cluster::{ClusterClient, subject},
+    offsets::{EARLIEST, Isolation, LATEST, list_visible_offsets},
+    records::{Snapshot, TopicReader},
 };
+
+/// Kafka Streams commits every 100 ms.
+const STABLE_TIMEOUT: Duration = Duration::from_secs(2);
+const STABLE_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Reads and prints records until the end of each partition, or without end with `--follow`.
 pub(crate) async fn run(args: &ConsumeArgs, mut cluster: ClusterClient) -> Result<(), Error> {
@@ -76,47 +83,52 @@ async fn read_selected(
 ) -> Result<(), Error> {
     let selected: BTreeSet<i32> =
         reader.topic.select(args.partition)?.iter().map(|partition| partition.index).collect();
-    let (name, mut topic) = (&args.topic, TopicReader { topic: reader.topic.clone() });
-    let exported =
-        Vec::from_iter(selected.iter().copied().filter(|_| reader.formatter.is_jsonl() && !args.follow));
-    reader.open.add(&mut cluster, &mut topic, &exported).await?;
-    let mut find = async |timestamp, isolation| {
-        cluster
-            .with_retries(async |cluster| offsets(cluster, name, &selected, timestamp, isolation).await)
-            .await
-    };
+    let mut topic = TopicReader { topic: reader.topic.clone() };
     let mut positions = if start >= 0 {
         selected.iter().map(|index| (*index, start)).collect()
     } else {
-        find(start, args.isolation.unwrap_or(Isolation::ReadUncommitted)).await?
+        offsets(
+            &mut cluster,
+            &args.topic,
+            &selected,
+            start,
+            args.isolation.unwrap_or(Isolation::ReadUncommitted),
+        )
+        .await?
     };
     let mut ends = BTreeMap::new();
     if !args.follow || args.last.is_some() || args.print.since.is_some() {
-        ends = find(LATEST, Isolation::ReadUncommitted).await?;
+        let partitions = Vec::from_iter(selected.iter().copied());
+        ends = if reader.formatter.is_jsonl() && !args.follow {
+            reader.snapshot = Snapshot::take(&mut cluster, &mut topic, &partitions).await?;
+            reader.snapshot.ends.clone()
+        } else {
+            topic.try_offsets(&mut cluster, &partitions, LATEST).await?
+        };
         let beyond = ends.iter().find(|(index, end)| positions.get(index).is_some_and(|at| at > end));
         if let Some((partition, end)) = beyond {
             return Err(format!(
-                "partition {partition} of topic '{name}': offset {start} is beyond the log end offset {end}"
+                "{}: offset {start} is beyond the log end offset {end}",
+                subject(&args.topic, *partition)
             )
             .into());
         }
         if reader.isolation == Isolation::ReadCommitted {
-            ends = find(LATEST, reader.isolation).await?;
+            ends = stable_ends(&mut cluster, &reader, &ends).await?;
         }
     }
     if let Some(since) = args.print.since {
         // After the ends, so that a record that is appended meanwhile is not missed. Older records may follow the first match.
-        let firsts = find(since, reader.isolation).await?.into_iter().filter(|(_, first)| *first >= 0);
+        let firsts = offsets(&mut cluster, &args.topic, &selected, since, reader.isolation).await?;
         positions = ends.clone();
-        positions.extend(firsts);
+        positions.extend(firsts.into_iter().filter(|(_, first)| *first >= 0));
     }
-    reader.open.add(&mut cluster, &mut topic, &exported).await?;
     if let Some(count) = args.last {
         let ranges = ends.iter().map(|(index, end)| (*index, *positions.get(index).unwrap_or(end)..*end));
         let mut search = Search {
             cluster: &mut cluster,
             topic,
-            open: &reader.open,
+            snapshot: &mut reader.snapshot,
             hides_uncommitted: reader.hides_uncommitted,
         };
         let mut places = search.find(ranges.collect(), count as usize, &mut reader.formatter).await?;
@@ -125,27 +137,42 @@ async fn read_selected(
         positions = ends.clone();
     }
     reader.assign(positions, ends);
-    reader.check_ends(&mut cluster).await?;
     while !reader.is_complete() {
         reader.read(&mut cluster).await?;
         if args.follow && args.partition.is_none() {
             assign_added_partitions(&mut cluster, &mut reader).await?;
         }
     }
-    reader.warn_of_transactions(
-        "discard the output, and repeat the command when they have ended or with --follow",
-    );
-    Ok(())
+    let remedy = "discard the output, and repeat the command when they have ended or with --follow";
+    reader.warn_of_transactions(&mut cluster, remedy).await
+}
+
+/// Lowers `ends` to the last stable offsets. An export first waits for the running transactions, as committed ones lie behind them.
+async fn stable_ends(
+    cluster: &mut ClusterClient,
+    reader: &Reader,
+    ends: &BTreeMap<i32, i64>,
+) -> Result<BTreeMap<i32, i64>, Error> {
+    let (partitions, begun) = (ends.keys().copied().collect(), cluster.runtime.clock.now());
+    loop {
+        let mut stable =
+            offsets(cluster, &reader.topic.name, &partitions, LATEST, Isolation::ReadCommitted).await?;
+        stable.values_mut().zip(ends.values()).for_each(|(stable, end)| *stable = (*stable).min(*end));
+        if stable == *ends
+            || !reader.snapshot.is_whole
+            || cluster.runtime.clock.now().since(begun) > STABLE_TIMEOUT
+        {
+            return Ok(stable);
+        }
+        cluster.runtime.clock.sleep(STABLE_BACKOFF).await;
+    }
 }
 
 /// Reads added partitions from their beginning, as all their records are new.
 async fn assign_added_partitions(cluster: &mut ClusterClient, reader: &mut Reader) -> Result<(), Error> {
     let added: BTreeSet<i32> = (0..).take(reader.partition_count).skip(reader.positions().len()).collect();
     if !added.is_empty() {
-        let name = &reader.topic.name;
-        let mut positions = cluster
-            .with_retries(async |cluster| offsets(cluster, name, &added, EARLIEST, reader.isolation).await)
-            .await?;
+        let mut positions = offsets(cluster, &reader.topic.name, &added, EARLIEST, reader.isolation).await?;
         positions.extend(reader.positions());
         reader.assign(positions, BTreeMap::new());
     }
@@ -159,10 +186,11 @@ async fn offsets(
     partitions: &BTreeSet<i32>,
     timestamp: i64,
     isolation: Isolation,
-) -> Result<BTreeMap<i32, i64>, AttemptError> {
-    let topic = cluster.topic(name, false).await?;
-    let partitions: BTreeSet<TopicPartition> =
-        partitions.iter().map(|index| (name.to_owned(), *index)).collect();
-    let found = list_visible_offsets(cluster, &[topic], &partitions, timestamp, isolation).await?;
-    Ok(found.into_iter().map(|((_, index), offset)| (index, offset)).collect())
+) -> Result<BTreeMap<i32, i64>, Error> {
+    let partitions = partitions.iter().map(|index| (name.to_owned(), *index)).collect();
+    let found = cluster.with_retries(async |cluster| {
+        let topic = cluster.topic(name, false).await?;
+        list_visible_offsets(cluster, &[topic], &partitions, timestamp, isolation).await
+    });
+    Ok(found.await?.into_iter().map(|((_, index), offset)| (index, offset)).collect())
 }

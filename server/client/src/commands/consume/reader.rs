@@ -7,7 +7,6 @@ use quorate_protocol::{batch::Batch, errors::ErrorCode};
 use super::{
     formatter::{Formatter, Marks},
     line_buffer::LineBuffer,
-    offsets,
     output::{closed, unbuffered_stdout},
 };
 use crate::{
@@ -16,7 +15,7 @@ use crate::{
     commands::args::ConsumeArgs,
     offsets::{Isolation, LATEST, TopicPartition},
     records::{
-        Chunk, OpenTransactions, Outcome, TopicReader, describe_again, invalid_records, records_of,
+        Chunk, Outcome, Snapshot, TopicReader, describe_again, invalid_records, records_of,
         rotation::{MAX_BYTES, Rotation},
         visible_records,
     },
@@ -40,9 +39,7 @@ pub(super) struct Reader {
     pub(super) remaining: u64,
     pub(super) formatter: Formatter,
     output: File,
-    pub(super) open: OpenTransactions,
-    /// The ends are not those of one moment between transactions.
-    are_ends_moving: bool,
+    pub(super) snapshot: Snapshot,
     has_transactions: bool,
     rotation: Rotation,
 }
@@ -70,8 +67,7 @@ impl Reader {
             remaining: args.print.max.unwrap_or(u64::MAX),
             formatter,
             output: unbuffered_stdout()?,
-            open: OpenTransactions::default(),
-            are_ends_moving: false,
+            snapshot: Snapshot::default(),
             has_transactions: false,
             rotation: Rotation::starting_at(1),
         })
@@ -83,31 +79,29 @@ impl Reader {
         self.ends = if self.follow { BTreeMap::new() } else { ends };
     }
 
-    /// No request returns the ends of several partitions at one moment, so they are requested again.
-    pub(super) async fn check_ends(&mut self, cluster: &mut ClusterClient) -> Result<(), Error> {
-        if !self.formatter.is_jsonl() || self.ends.is_empty() {
+    /// Warns at the end of an export without a whole snapshot, if a printed transaction may continue beyond the ends.
+    pub(super) async fn warn_of_transactions(
+        &self,
+        cluster: &mut ClusterClient,
+        remedy: &str,
+    ) -> Result<(), Error> {
+        let is_whole = self.snapshot.is_whole && self.snapshot.ends == self.ends;
+        if is_whole
+            || !(self.has_transactions || self.snapshot.is_whole)
+            || !self.formatter.is_jsonl()
+            || self.ends.is_empty()
+        {
             return Ok(());
         }
-        let (name, partitions) = (&self.topic.name, self.ends.keys().copied().collect());
-        let found = cluster.with_retries(async |cluster| {
-            let ends = offsets(cluster, name, &partitions, LATEST, Isolation::ReadUncommitted).await?;
-            Ok((ends, offsets(cluster, name, &partitions, LATEST, Isolation::ReadCommitted).await?))
-        });
-        let (ends, stable) = found.await?;
-        let is_open =
-            !self.open.is_empty() || stable.values().zip(ends.values()).any(|(stable, end)| stable < end);
-        self.has_transactions |= is_open;
-        self.are_ends_moving = is_open || ends != self.ends || stable != self.ends;
-        Ok(())
-    }
-
-    pub(super) fn warn_of_transactions(&self, remedy: &str) {
-        if self.are_ends_moving && self.has_transactions {
+        let (mut topic, partitions) =
+            (TopicReader { topic: self.topic.clone() }, Vec::from_iter(self.ends.keys().copied()));
+        if topic.try_offsets(cluster, &partitions, LATEST).await? != self.ends {
             errorln!(
                 "quorate: topic '{}' has running transactions, so its last committed ones may be incomplete here: {remedy}",
                 self.topic.name
             );
         }
+        Ok(())
     }
 
     /// The offset of the next record of each partition. The records before are printed, or do not match.
@@ -142,7 +136,7 @@ impl Reader {
                 }
             };
             let (mut lines, mut printed) = (LineBuffer::default(), Ok(()));
-            for (batch, outcome) in self.open.batches(partition, &fetched) {
+            for (batch, outcome) in self.snapshot.batches(cluster, &mut topic, partition, &fetched).await? {
                 self.has_transactions |= batch.header().attributes.is_transactional();
                 if self.remaining > 0 && printed.is_ok() {
                     printed = self.print_batch(partition, (&batch, outcome), &mut lines).await;

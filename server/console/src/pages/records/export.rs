@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
-use quorate_client::records::{OpenTransactions, Outcome};
+use quorate_client::records::{Outcome, Snapshot};
 use quorate_protocol::batch::Batch;
 use quorate_schemas::{RecordView, Verdict};
 
@@ -24,9 +24,6 @@ pub(super) const FILE: File = File {
 
 /// Limits both the records that are read, after decompression, and the file.
 pub(super) const BYTES_MAX: usize = BUDGET_MIB_MAX << 20;
-/// Limits the wait for the end of an open transaction that hides the outcome of a later one.
-const OUTCOME_TIMEOUT: Duration = Duration::from_secs(3);
-const OUTCOME_BACKOFF: Duration = Duration::from_millis(100);
 
 struct Export<'a> {
     selector: Selector,
@@ -41,37 +38,25 @@ async fn write(context: &mut Context, download: &mut Download) -> Result<(), Err
     let mut selector = query.selector(&context.schemas).await?;
     selector.view.is_line = true;
     let mut source = Source::open(context, &mut query).await?;
-    let mut open = OpenTransactions::default();
-    open.add(&mut context.cluster, &mut source.reader, &source.online).await?;
+    let mut snapshot = Snapshot::take(&mut context.cluster, &mut source.reader, &source.online).await?;
     let ranges = ranges(context, &query, &mut source).await?;
-    open.add(&mut context.cluster, &mut source.reader, &source.online).await?;
     let skips_unchecked = context.params.has("skip");
     let mut export = Export { selector, download, skips_unchecked, fetched_bytes: 0, written_bytes: 0 };
     for (partition, mut unread) in ranges {
-        let mut last_progress = context.clock.now();
+        unread.end = snapshot.ends.get(&partition).map_or(unread.end, |end| unread.end.min(*end));
         while !unread.is_empty() {
             // The limit of downloads bounds these reads. A permit for lists would be held while the browser is slow.
-            let start = unread.start;
-            let fetched =
-                source.reader.try_read(&mut context.cluster, partition, start, FETCH_BYTES_MAX).await?;
-            export
-                .write_batches(
-                    partition,
-                    &open.batches(partition, &fetched.ok_or_else(|| deleted(partition))?),
-                    &mut unread,
-                )
-                .await?;
-            export.download.flush_if_due().await;
-            if unread.start > start {
-                last_progress = context.clock.now();
-            } else if context.clock.now().since(last_progress) < OUTCOME_TIMEOUT {
-                context.clock.sleep(OUTCOME_BACKOFF).await;
-            } else {
-                return Err(Error::unavailable(format!(
-                    "the outcome of the transaction at offset {start} of partition {partition} is unknown while an earlier \
-                     one is open, so the export could be incomplete; 'quorate transaction describe --topic' shows it"
-                )));
+            let (cluster, reader) = (&mut context.cluster, &mut source.reader);
+            let fetched = reader.try_read(cluster, partition, unread.start, FETCH_BYTES_MAX).await?;
+            let fetched = fetched.ok_or_else(|| deleted(partition))?;
+            if !snapshot.is_whole {
+                return Err(Error::unavailable(
+                    "a transaction is still being committed, so the export could have a part of it; try again",
+                ));
             }
+            let batches = snapshot.batches(cluster, reader, partition, &fetched).await?;
+            export.write_batches(partition, batches, &mut unread).await?;
+            export.download.flush_if_due().await;
         }
     }
     Ok(())
@@ -118,17 +103,13 @@ fn deleted(partition: i32) -> Error {
 }
 
 impl Export<'_> {
-    /// Advances `unread` over the batches, up to the first whose transaction may have been committed or aborted.
+    /// Advances `unread` over the batches, and writes the committed ones.
     async fn write_batches(
         &mut self,
         partition: i32,
-        batches: &[(Batch<'_>, Outcome)],
+        mut batches: Vec<(Batch<'_>, Outcome)>,
         unread: &mut Range<i64>,
     ) -> Result<(), Error> {
-        let is_known = |(batch, outcome): &&(Batch<'_>, Outcome)| {
-            *outcome != Outcome::Unknown || batch.header().base_offset.0 >= unread.end
-        };
-        let mut batches = Vec::from_iter(batches.iter().take_while(is_known).cloned());
         let end = batches.last().map_or(unread.start, |(batch, _)| batch.header().next_offset().0);
         self.fetched_bytes += batches.iter().map(|(batch, _)| batch.bytes().len()).sum::<usize>();
         batches.retain(|(batch, outcome)| {
@@ -242,7 +223,7 @@ mod tests {
                 fetched_bytes,
                 written_bytes,
             };
-            let result = export.write_batches(0, &batches, &mut unread).await;
+            let result = export.write_batches(0, batches, &mut unread).await;
             download.finish(result).await;
         };
         let count = async {
@@ -262,9 +243,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_transaction_that_may_have_been_committed_is_not_skipped() {
-        let outcomes = [Committed, Aborted, Open, Committed, Unknown, Committed];
-        assert_eq!(export(&outcomes, "", (0, 0)).await, Ok((2, 4..6)));
+    async fn only_committed_batches_are_exported() {
+        let outcomes = [Committed, Aborted, Open, Committed];
+        assert_eq!(export(&outcomes, "", (0, 0)).await, Ok((2, 4..4)));
     }
 
     #[tokio::test]

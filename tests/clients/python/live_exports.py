@@ -1,0 +1,61 @@
+"""Exports a topic beside running transactions, and checks that none is divided: BINARY BOOTSTRAP TOPIC."""
+
+import collections
+import itertools
+import json
+import subprocess
+import sys
+import threading
+
+from confluent_kafka import Producer
+
+PARTITIONS = 3
+binary, bootstrap, topic = sys.argv[1:]
+running, stopped = threading.Barrier(3, timeout=60), threading.Event()
+
+
+def begin(name):
+    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": topic + name, "linger.ms": 0})
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    return producer
+
+
+def write(name):
+    producer = begin(name)
+    for number in itertools.takewhile(lambda _: not stopped.is_set(), itertools.count()):
+        for partition in range(PARTITIONS):
+            producer.produce(topic, f"{name}{number}", partition=partition)
+        producer.commit_transaction(60)
+        producer.begin_transaction()
+        if number == 0:
+            running.wait()
+
+
+def export(*flags):
+    """Counts the committed records by their value. Returns None after a warning."""
+    done = subprocess.run([binary, "consume", topic, "--json", "-b", bootstrap, *flags], capture_output=True, check=True)
+    records = map(json.loads, done.stdout.splitlines())
+    return None if done.stderr else collections.Counter(r["value"][:20] for r in records if "committed" not in r)
+
+
+writers = [threading.Thread(target=write, args=[name], daemon=True) for name in "ab"]
+for writer in writers:
+    writer.start()
+running.wait()
+for flags in [], ["--isolation", "read_committed"]:
+    exports = [export(*flags) for _ in range(10)]
+    assert {count for counts in exports if counts for count in counts.values()} == {PARTITIONS}, exports
+stopped.set()
+for writer in writers:
+    writer.join()
+
+# Behind an open transaction, the marker of a committed one is several fetches away.
+blocker, large = begin("blocker"), begin("large")
+blocker.produce(topic, "open", partition=0)
+blocker.flush()
+for _ in range(24):
+    large.produce(topic, "x" * 500_000, partition=0)
+large.commit_transaction(60)
+counts = export()
+assert (counts["x" * 20], counts["open"]) == (24, 0), counts
