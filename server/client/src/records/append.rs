@@ -1,6 +1,6 @@
 //! Sends batches to the leaders of their partitions, once.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -9,7 +9,7 @@ use quorate_protocol::{
     apis::ApiKey,
     client::{Client, ClientError},
     errors::ErrorCode,
-    produce::{ProducePartition, ProduceRequest, ProduceResponse, ProducedPartition},
+    produce::{ProducePartition, ProduceRequest, ProducedPartition},
 };
 
 use crate::{
@@ -63,22 +63,38 @@ pub(super) struct Append {
     pub(super) is_in_doubt: bool,
 }
 
-/// Sends batches of distinct partitions in one request.
-pub(crate) async fn send_batches(
-    leader: &Client,
-    topic: &TopicDescription,
-    (acks, timeout_ms): (i16, i32),
-    batches: Vec<(i32, Bytes)>,
-) -> Result<ProduceResponse, ClientError> {
-    let topic = leader.topic_ref(ApiKey::PRODUCE, &topic.name, topic.id);
-    let partitions = batches.into_iter().map(|(index, batch)| ProducePartition {
-        topic: topic.clone(),
-        index,
-        records: Some(batch),
-    });
-    let request =
-        ProduceRequest { transactional_id: None, acks, timeout_ms, partitions: partitions.collect() };
-    leader.produce(&request, REQUEST_TIMEOUT).await
+/// The one place that sends Produce.
+#[derive(Clone, Copy)]
+pub(crate) struct Produce {
+    pub(crate) acks: i16,
+    /// The leader waits so long for its followers.
+    pub(crate) replication_timeout: Duration,
+    pub(crate) timeout: Duration,
+}
+
+impl Produce {
+    pub(crate) const DEFAULT: Self =
+        Self { acks: -1, replication_timeout: REQUEST_TIMEOUT, timeout: REQUEST_TIMEOUT };
+
+    /// Sends batches of distinct partitions in one request. Returns their results in the same order.
+    pub(crate) async fn send(
+        self,
+        leader: &Client,
+        batches: Vec<(&TopicDescription, i32, Bytes)>,
+    ) -> Result<Vec<Option<ProducedPartition>>, ClientError> {
+        let partitions =
+            FromIterator::from_iter(batches.into_iter().map(|(topic, index, batch)| ProducePartition {
+                topic: leader.topic_ref(ApiKey::PRODUCE, &topic.name, topic.id),
+                index,
+                records: Some(batch),
+            }));
+        let timeout_ms = i32::try_from(self.replication_timeout.as_millis()).unwrap_or(i32::MAX);
+        let request = ProduceRequest { transactional_id: None, acks: self.acks, timeout_ms, partitions };
+        let results = leader.produce(&request, self.timeout).await?.partitions.into_iter();
+        let mut results =
+            BTreeMap::from_iter(results.map(|result| ((result.topic.clone(), result.index), result)));
+        Ok(request.partitions.into_iter().map(|sent| results.remove(&(sent.topic, sent.index))).collect())
+    }
 }
 
 /// Sends batches of distinct partitions to all their leaders at once, and returns the results by partition. Each leader gets one
@@ -108,18 +124,17 @@ pub(super) async fn append(
         }
     }
     leaders.retain(|_, (_, led, _)| !led.is_empty());
-    let (mut requests, timeout_ms) =
-        (Vec::new(), i32::try_from(REQUEST_TIMEOUT.as_millis()).unwrap_or(i32::MAX));
+    let mut requests = Vec::new();
     for (leader, led, _) in leaders.values() {
-        let batches = led.iter().map(|(append, _)| (append.partition, append.batch.clone())).collect();
-        requests.push(send_batches(leader, topic, (acks, timeout_ms), batches));
+        let batches = led.iter().map(|(append, _)| (topic, append.partition, append.batch.clone())).collect();
+        requests.push(Produce { acks, ..Produce::DEFAULT }.send(leader, batches));
     }
     for (response, (leader, led, _)) in join_all(requests).await.into_iter().zip(leaders.into_values()) {
         let response = cluster.check_result(&leader, response);
         for (append, subject) in led {
             append.is_in_doubt |= response.is_err();
             let result = response.as_ref().map_err(AttemptError::clone).and_then(|response| {
-                let produced = response.partitions.iter().find(|produced| produced.index == append.partition);
+                let produced = response.iter().flatten().find(|produced| produced.index == append.partition);
                 classify(produced, &subject, &mut append.is_in_doubt)
             });
             results.insert(append.partition, result);

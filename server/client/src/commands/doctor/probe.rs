@@ -1,6 +1,6 @@
 //! The checks that write: a temporary topic with a partition on each broker that is not cordoned, and a temporary group.
 
-use std::{collections::BTreeMap, slice};
+use std::{collections::BTreeMap, slice, time::Duration};
 
 use bytes::Bytes;
 use quorate_metadata::configs::keys;
@@ -31,14 +31,14 @@ use crate::{
     groups::{call_coordinator, commit_offsets, committed_offsets, coordinator, member::Member},
     offsets::Isolation,
     reassign::requests,
-    records::{Fetch, append::send_batches},
+    records::{Fetch, append::Produce},
     terminal::plural::plural,
 };
 
 const VALUE: &[u8] = b"written by quorate doctor";
 const FETCH_BYTES: i32 = 4096;
 /// Below the timeout of the request, so that the leader reports followers that do not replicate.
-const ACKS_TIMEOUT_MS: i32 = 5000;
+const PRODUCE: Produce = Produce { replication_timeout: Duration::from_millis(5000), ..Produce::DEFAULT };
 
 pub(super) struct Probe {
     cluster: ClusterClient,
@@ -283,9 +283,9 @@ async fn produce(
     let (node, client) = leader(cluster, topic, index).await?;
     let subject = format!("the partition on broker {node}");
     let sent = cluster.runtime.clock.wall_ms();
-    let response = send_batches(&client, topic, (-1, ACKS_TIMEOUT_MS), vec![(index, batch.clone())]).await;
+    let response = PRODUCE.send(&client, vec![(topic, index, batch.clone())]).await;
     let received = cluster.runtime.clock.wall_ms().max(sent);
-    let produced = cluster.check_result(&client, response)?.partitions.pop();
+    let produced = cluster.check_result(&client, response)?.pop().flatten();
     let produced =
         produced.ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
     AttemptError::check(produced.error, &subject, produced.message.as_deref())?;

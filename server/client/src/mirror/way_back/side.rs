@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_protocol::{apis::ApiKey, client::Client, errors::ErrorCode, topics::TopicRef};
+use quorate_protocol::{client::Client, errors::ErrorCode};
 
 use crate::{
     cluster::{AttemptError, ClusterClient, PartitionDescription, TopicDescription},
@@ -70,11 +70,6 @@ impl<'a> Side<'a> {
             groups.push((self.cluster.broker(leader).await?, items));
         }
         Ok(groups)
-    }
-
-    /// Refers to a topic as the version of a request to `client` requires.
-    pub(super) fn topic_ref(&self, client: &Client, api: ApiKey, name: &str) -> TopicRef {
-        client.topic_ref(api, name, self.topic(name).map(|topic| topic.id).unwrap_or_default())
     }
 
     /// As [`list_visible_offsets`].

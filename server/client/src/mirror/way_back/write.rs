@@ -5,12 +5,10 @@ use std::{collections::BTreeMap, ops::Range, time::Duration};
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use quorate_protocol::{
-    apis::ApiKey,
     bodies::text,
     client::{Client, ClientError},
     errors::ErrorCode,
-    produce::{ProducePartition, ProduceRequest, ProduceResponse, ProducedPartition},
-    topics::TopicRef,
+    produce::ProducedPartition,
     transaction::Marker,
     write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse},
 };
@@ -22,11 +20,13 @@ use super::{
 use crate::{
     cluster::{AttemptError, error_text},
     offsets::TopicPartition,
+    records::append::Produce,
 };
 
 /// Above the 30 s for which a broker lets markers wait for its followers: an unknown outcome is worse than a late one.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(40);
-const REPLICATION_TIMEOUT_MS: i32 = 10_000;
+const PRODUCE: Produce =
+    Produce { acks: -1, replication_timeout: Duration::from_secs(10), timeout: WRITE_TIMEOUT };
 /// The version that Kafka 2.8 and all later releases have.
 pub(super) const MARKERS_VERSION: i16 = 1;
 /// Far below the limit of elements in a request, and within [`WRITE_TIMEOUT`].
@@ -35,18 +35,16 @@ const REQUEST_MARKERS_MAX: usize = 10_000;
 /// The requests to one leader. No partition has both batches and markers.
 #[derive(Default)]
 struct Requests {
-    produce: Vec<ProduceRequest>,
-    /// By request.
-    expected: Vec<Expected>,
+    /// A request has one batch of a partition, here with the offsets that it must get.
+    produce: Vec<Vec<(TopicPartition, Range<i64>, Bytes)>>,
     markers: WriteTxnMarkersRequest,
     marker_counts: BTreeMap<TopicPartition, i64>,
 }
 
-/// The offsets that the batches of a request must get.
-type Expected = BTreeMap<(TopicRef, i32), (TopicPartition, Range<i64>)>;
-
-type Responses =
-    (Vec<Result<ProduceResponse, ClientError>>, Option<Result<WriteTxnMarkersResponse, ClientError>>);
+type Responses = (
+    Vec<Result<Vec<Option<ProducedPartition>>, ClientError>>,
+    Option<Result<WriteTxnMarkersResponse, ClientError>>,
+);
 
 /// Sends writes that continue the logs at `ends`, and advances each end that the source confirms.
 ///
@@ -57,25 +55,16 @@ pub(super) async fn send(
     ends: &mut Offsets,
 ) -> Result<(), AttemptError> {
     let leaders = source.by_leader(writes).await?.into_iter();
-    let leaders =
-        Vec::from_iter(leaders.map(|(client, writes)| (Requests::new(source, &client, writes), client)));
-    let responses = join_all(leaders.iter().map(|(requests, client)| requests.send(client))).await;
+    let leaders = Vec::from_iter(leaders.map(|(client, writes)| (Requests::new(writes), client)));
+    let responses = join_all(leaders.iter().map(|(requests, client)| requests.send(source, client))).await;
     let mut filled = Offsets::new();
     for ((requests, client), (produced, markers)) in leaders.into_iter().zip(responses) {
-        for (response, mut expected) in produced.into_iter().zip(requests.expected) {
-            for result in source.cluster.check_result(&client, response)?.partitions {
-                let Some((partition, offsets)) = expected.remove(&(result.topic.clone(), result.index))
-                else {
-                    continue;
-                };
-                check_batch(&result, offsets.start, || source.subject(&partition))?;
+        for (response, batches) in produced.into_iter().zip(requests.produce) {
+            for (result, (partition, offsets, _)) in
+                source.cluster.check_result(&client, response)?.into_iter().zip(batches)
+            {
+                check_batch(result, offsets.start, || source.subject(&partition))?;
                 ends.insert(partition, offsets.end);
-            }
-            if let Some((partition, _)) = expected.values().next() {
-                return Err(AttemptError::Retriable(format!(
-                    "{}: missing in the response",
-                    source.subject(partition)
-                )));
             }
         }
         if let Some(response) = markers {
@@ -116,10 +105,12 @@ pub(super) fn marker_results(
 }
 
 fn check_batch(
-    result: &ProducedPartition,
+    result: Option<ProducedPartition>,
     offset: i64,
     subject: impl Fn() -> String,
 ) -> Result<(), AttemptError> {
+    let result =
+        result.ok_or_else(|| AttemptError::Retriable(format!("{}: missing in the response", subject())))?;
     if !result.error.is_none() {
         let invalid = result.record_errors.first().and_then(|record| record.message.as_deref());
         let subject = format!("offset {offset} of {}", subject());
@@ -157,42 +148,20 @@ fn check_code(error: ErrorCode, subject: &str, message: Option<&str>) -> Result<
 }
 
 impl Requests {
-    fn new(source: &Side<'_>, client: &Client, writes: Vec<(TopicPartition, Write)>) -> Self {
+    fn new(writes: Vec<(TopicPartition, Write)>) -> Self {
         let mut requests = Self::default();
         for (partition, write) in writes {
             match write {
                 Write::Batches(batches) => {
-                    let topic = source.topic_ref(client, ApiKey::PRODUCE, &partition.0);
-                    requests.add_batches(&partition, &topic, batches);
+                    requests.produce.resize_with(requests.produce.len().max(batches.len()), Vec::new);
+                    for (request, (offsets, batch)) in requests.produce.iter_mut().zip(batches) {
+                        request.push((partition.clone(), offsets, batch));
+                    }
                 }
                 Write::Markers(markers) => requests.add_markers(partition, markers),
             }
         }
         requests
-    }
-
-    /// A request has one batch of a partition.
-    fn add_batches(
-        &mut self,
-        partition: &TopicPartition,
-        topic: &TopicRef,
-        batches: Vec<(Range<i64>, Bytes)>,
-    ) {
-        let empty =
-            || ProduceRequest { acks: -1, timeout_ms: REPLICATION_TIMEOUT_MS, ..ProduceRequest::default() };
-        let count = self.produce.len().max(batches.len());
-        self.produce.resize_with(count, empty);
-        self.expected.resize_with(count, BTreeMap::new);
-        for ((request, expected), (offsets, batch)) in
-            self.produce.iter_mut().zip(&mut self.expected).zip(batches)
-        {
-            request.partitions.push(ProducePartition {
-                topic: topic.clone(),
-                index: partition.1,
-                records: Some(batch),
-            });
-            expected.insert((topic.clone(), partition.1), (partition.clone(), offsets));
-        }
     }
 
     /// Markers that do not fit are left to the next request, but each partition gets one.
@@ -203,8 +172,13 @@ impl Requests {
         self.markers.markers.extend(markers.into_iter().map(|marker| (marker, topics.clone())));
     }
 
-    async fn send(&self, client: &Client) -> Responses {
-        let produced = join_all(self.produce.iter().map(|request| client.produce(request, WRITE_TIMEOUT)));
+    async fn send(&self, source: &Side<'_>, client: &Client) -> Responses {
+        let produced = join_all(self.produce.iter().map(|request| {
+            let batches = request.iter().map(|((name, index), _, batch)| {
+                (source.topic(name).expect("it has a leader"), *index, batch.clone())
+            });
+            PRODUCE.send(client, batches.collect())
+        }));
         let markers = async {
             if self.markers.markers.is_empty() {
                 return None;
