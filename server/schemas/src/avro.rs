@@ -13,9 +13,7 @@ mod normalize;
 mod template;
 mod types;
 
-use std::sync::atomic::AtomicBool;
-
-pub(crate) use self::encode::Notation;
+pub(crate) use self::encode::{Notation, Precedents};
 use self::types::{Type, Types};
 use crate::{
     datum::{Datum, Mismatch},
@@ -57,9 +55,9 @@ impl AvroSchema {
         &self,
         datum: &Datum,
         notation: Option<Notation>,
-        has_standard: &AtomicBool,
+        precedents: &Precedents,
     ) -> Result<Vec<u8>, Mismatch> {
-        let payload = encode::encode(&self.types, self.types.root(), datum, notation, has_standard)?;
+        let payload = encode::encode(&self.types, self.types.root(), datum, notation, precedents)?;
         match self.types.root().kind {
             Type::Bytes(_) => Ok(binary::Input(&payload).bytes()?.to_vec()),
             _ => Ok(payload),

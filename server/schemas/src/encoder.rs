@@ -1,13 +1,10 @@
 //! Converts text to the bytes of a key or value.
 
-use std::{
-    fmt,
-    sync::{Arc, atomic::AtomicBool},
-};
+use std::{fmt, sync::Arc};
 
 use crate::{
     Datum, Format, Message, SchemaId, SchemaKind, SchemaSource,
-    avro::Notation,
+    avro::{Notation, Precedents},
     plain::{self, BYTE_ORDER_MARK},
     plan::Selection,
     registry::Registered,
@@ -22,8 +19,7 @@ pub struct Encoder {
     /// The schema of a file has none, so its payload has no prefix.
     id: Option<i32>,
     pub(crate) notation: Option<Notation>,
-    /// An earlier value had the standard notation of Avro.
-    has_standard: Arc<AtomicBool>,
+    precedents: Arc<Precedents>,
 }
 
 impl Encoder {
@@ -35,7 +31,7 @@ impl Encoder {
         let selection = schema.as_ref().map(|schema| Selection::new(&schema.source, format)).transpose()?;
         let (message, id) =
             (selection.map(|selection| selection.message), schema.and_then(|schema| schema.id));
-        Ok(Self { format: format.clone(), message, id, notation, has_standard: Arc::default() })
+        Ok(Self { format: format.clone(), message, id, notation, precedents: Arc::default() })
     }
 
     /// A schema takes JSON. A single string needs no quotes.
@@ -43,16 +39,20 @@ impl Encoder {
         self.encode_text(text, |datum| self.encode_datum(&datum))
     }
 
-    /// As [`Encoder::encode`], for an edit of `original`, whose first bytes are its prefix.
+    /// As [`Encoder::encode`], for an edit of `original`, whose first bytes are its prefix. `reader` has its own schema.
     pub(crate) fn encode_edit(
         &self,
         text: &[u8],
         original: &[u8],
         prefix_bytes: usize,
+        reader: Option<Self>,
     ) -> Result<Vec<u8>, String> {
         let (prefix, payload) = original.split_at(prefix_bytes.min(original.len()));
         if self.id.is_some() && self.prefix()? != prefix {
-            return self.encode(text);
+            let Some(reader) = reader else { return self.encode(text) };
+            let encoded =
+                self.encode_text(text, |datum| self.edited_payload(datum, (&reader, payload), false))?;
+            return Ok([self.prefix()?, encoded].concat());
         }
         let encoded = self.encode_text(text, |datum| self.edited_payload(datum, (self, payload), false))?;
         Ok([prefix, &self.in_form_of(original, encoded)].concat())
@@ -90,18 +90,15 @@ impl Encoder {
         }
     }
 
-    /// Encodes an edit of the payload `original`, which has the format of `reader`, so that only what was edited changes. An
-    /// exported line may have passed through jq.
+    /// Encodes an edit of the payload `original`, which has the format of `reader`, so that only what was edited changes. See
+    /// [`Datum::restore_types`] for `is_reformatted`.
     pub(crate) fn edited_payload(
         &self,
-        mut edited: Datum,
+        edited: Datum,
         (reader, original): (&Self, &[u8]),
-        is_of_line: bool,
+        is_reformatted: bool,
     ) -> Result<Vec<u8>, String> {
-        let (shown, is_reformatted) = (reader.read(original, false)?, is_of_line && edited.may_be_rounded());
-        if is_of_line {
-            edited.restore_digits(shown.clone())?;
-        }
+        let shown = reader.read(original, false)?;
         let mut typed = edited.clone();
         typed.restore_types(&shown, &reader.read(original, reader.kind() == self.kind())?, is_reformatted);
         // Another schema may lack a branch.
@@ -135,7 +132,7 @@ impl Encoder {
 
     pub(crate) fn payload(&self, datum: &Datum, notation: Option<Notation>) -> Result<Vec<u8>, String> {
         match (&self.message, &self.format, datum) {
-            (Some(message), ..) => message.encode_from(datum, notation, &self.has_standard),
+            (Some(message), ..) => message.encode_from(datum, notation, &self.precedents),
             (None, Format::Json, _) => Ok(datum.to_string().into()),
             (None, format, Datum::Text(text)) => plain::encode(format, text.as_bytes()),
             (None, format, _) => plain::encode(format, datum.to_string().as_bytes()),

@@ -178,11 +178,19 @@ impl IsolatedEncoder {
     }
 
     /// As [`crate::Encoder::encode`]. For an edit, `original` has the earlier bytes and [`crate::FieldView::prefix_bytes`]: their
-    /// framing stays, and so does all that is not edited.
-    pub async fn encode(&self, text: String, original: Option<(&[u8], usize)>) -> Result<Vec<u8>, String> {
+    /// framing stays, and so does all that is not edited. `own` has their format, if that is another one.
+    pub async fn encode(
+        &self,
+        text: String,
+        original: Option<(&[u8], usize)>,
+        own: Option<Self>,
+    ) -> Result<Vec<u8>, String> {
         let (original, prefix_bytes) = original.unzip();
-        let job = Job::Encode { format: self.format.clone(), id: self.id, text, prefix_bytes };
-        self.workers.call(job, self.schema.as_slice(), original.unwrap_or_default(), true).await?
+        let (own_format, own_schema) = own.and_then(|own| Some((own.format, own.schema?))).unzip();
+        let job = Job::Encode { format: self.format.clone(), id: self.id, text, prefix_bytes, own_format };
+        let schemas =
+            Vec::from_iter([self.schema.clone(), own_schema].into_iter().map_while(|schema| schema));
+        self.workers.call(job, &schemas, original.unwrap_or_default(), true).await?
     }
 
     /// Returns the text of the schema, and indented JSON for the user to fill in.

@@ -1,4 +1,4 @@
-//! Protobuf. `protox` parses the files, and `prost-reflect` resolves them and encodes messages.
+//! Protobuf. `protox` parses the files, and `prost-reflect` resolves them.
 //!
 //! Payloads are read over a table of its descriptors. `DynamicMessage::decode` has no limit on memory, loses the order
 //! of maps, and does not report the field of an error.

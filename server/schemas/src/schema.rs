@@ -9,7 +9,7 @@ use std::{
     fmt,
     panic::{self, AssertUnwindSafe},
     path::Path,
-    sync::{Arc, atomic::AtomicBool},
+    sync::Arc,
     thread,
 };
 
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Format,
-    avro::{AvroSchema, Notation},
+    avro::{AvroSchema, Notation, Precedents},
     datum::{Datum, Mismatch, check_payload_size, excerpt},
     files::Sources,
     json_schema::{self, JsonSchema},
@@ -224,17 +224,17 @@ impl Message {
 
     /// Accepts the JSON of `decode`, and the standard JSON of Avro and Protobuf. A value with two readings is an error.
     pub fn encode(&self, datum: &Datum) -> Result<Vec<u8>, String> {
-        self.encode_from(datum, None, &AtomicBool::new(false))
+        self.encode_from(datum, None, &Precedents::default())
     }
 
     pub(crate) fn encode_from(
         &self,
         datum: &Datum,
         notation: Option<Notation>,
-        has_standard: &AtomicBool,
+        precedents: &Precedents,
     ) -> Result<Vec<u8>, String> {
         let payload = guarded(|| match &*self.schema.compiled {
-            Compiled::Avro(schema) => Ok(schema.encode(datum, notation, has_standard)?),
+            Compiled::Avro(schema) => Ok(schema.encode(datum, notation, precedents)?),
             Compiled::Protobuf(schema) => Ok(schema.encode(self.position, datum)?),
             Compiled::Json(schema) => schema.encode(datum),
         })?;

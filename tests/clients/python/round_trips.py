@@ -32,7 +32,7 @@ def quorate(*words, lines=()):
     command = [binary, *words, "-b", bootstrap]
     done = subprocess.run(command, input="\n".join(lines), capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
-    assert not done.stderr, done.stderr
+    assert all("only rounded" in line for line in done.stderr.splitlines()), done.stderr
     return done.stdout.splitlines()
 
 

@@ -168,7 +168,7 @@ fn the_standard_json_is_accepted_where_it_is_the_only_reading() {
         ORDERS.encode_from(
             &crate::Datum::parse(ambiguous).unwrap(),
             Some(super::Notation::Standard),
-            &false.into()
+            &Default::default()
         ),
         encode(&ORDERS, r#"{"id":1,"note":"x","items":[{"price":0.49}],"raw":"YWJjZA==","at":1}"#)
     );
@@ -321,4 +321,20 @@ proptest! {
         let error = parse(Avro, &String::from_utf8_lossy(&text), &[]).err().unwrap_or_default();
         prop_assert!(!error.contains("internal error"), "{}", error);
     }
+}
+
+#[test]
+fn an_input_in_the_standard_notation_is_not_misread_without_a_message() {
+    let decimal = r#"{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}"#;
+    let fields =
+        format!(r#"[{{"name":"u","type":["null","int","string"]}},{{"name":"a","type":{decimal}}}]"#);
+    let message = first(Avro, &format!(r#"{{"type":"record","name":"R","fields":{fields}}}"#));
+    let precedents = super::Precedents::default();
+    let next = |json| message.encode_from(&crate::Datum::parse(json).unwrap(), None, &precedents);
+    assert!(next(r#"{"u":{"int":1},"a":"09"}"#).unwrap_err().contains("two readings"));
+    assert_eq!(
+        decode(&message, &next(r#"{"u":null,"a":"25"}"#).unwrap()).unwrap(),
+        r#"{"u":null,"a":25.00}"#
+    );
+    assert!(next(r#"{"u":null,"a":"\u0004\u00e2"}"#).unwrap_err().contains("earlier lines were misread"));
 }

@@ -31,32 +31,51 @@ pub(crate) enum Notation {
     Default,
 }
 
+/// The earlier values of an input without a given notation.
+#[derive(Default)]
+pub(crate) struct Precedents {
+    /// One was standard, so the natural reading is no longer the ordinary one.
+    has_standard: AtomicBool,
+    /// One was taken as natural, and has other bytes as a standard one.
+    has_ambiguous: AtomicBool,
+}
+
 /// The notations differ in the strings of bytes and decimals. Without a given one, the value must show which it has.
-/// `has_standard` is set by the first standard value of an input, after which the natural reading is no longer the ordinary one.
 pub(super) fn encode(
     types: &Types,
     node: &Node,
     datum: &Datum,
     notation: Option<Notation>,
-    has_standard: &AtomicBool,
+    precedents: &Precedents,
 ) -> Result<Vec<u8>, Mismatch> {
     let run = |notation| {
         let mut encoder = Encoder::new(types, notation, datum);
         encoder.value(node, datum).map(|()| encoder)
     };
     let natural = run(notation.unwrap_or(Notation::Natural));
-    let is_ordinary =
-        natural.as_ref().is_ok_and(|natural| !natural.wraps_optional) && !has_standard.load(Relaxed);
-    let standard = (notation.is_none() && !is_ordinary).then(|| run(Notation::Standard).ok()).flatten();
+    let Precedents { has_standard, has_ambiguous } = precedents;
+    let is_ordinary = !has_standard.load(Relaxed)
+        && natural
+            .as_ref()
+            .is_ok_and(|natural| !(natural.wraps_optional || (natural.wraps && natural.has_decimal)));
+    let is_decided = notation.is_some() || natural.as_ref().is_ok_and(|natural| !natural.has_bytes);
+    let standard = (!is_decided).then(|| run(Notation::Standard).ok()).flatten();
     let Some(standard) = standard.filter(|standard| !standard.has_fraction) else {
         return Ok(natural?.output.0);
     };
     match natural {
+        Ok(natural) if is_ordinary => {
+            has_ambiguous.fetch_or(standard.is_ambiguous, Relaxed);
+            Ok(natural.output.0)
+        }
         _ if standard.is_ambiguous => Err(Mismatch::new(
             "a string of bytes or of a decimal has two readings: pass --avro-json for Avro's own JSON encoding, or write bytes in \
              base64 and optional values without {\"TYPE\": …}",
         )),
         Ok(natural) => Ok(natural.output.0),
+        Err(error) if has_ambiguous.load(Relaxed) => Err(Mismatch::new(format!(
+            "{error}; if this is Avro's own JSON encoding, earlier lines were misread: write all again with --avro-json"
+        ))),
         Err(_) if standard.has_binary || (standard.wraps_optional && !standard.has_decimal) => {
             has_standard.store(true, Relaxed);
             Ok(standard.output.0)
@@ -89,6 +108,9 @@ struct Encoder<'a> {
     budget: Budget,
     /// The value has a wrapper where there is no choice, as only the standard notation needs it.
     wraps_optional: bool,
+    wraps: bool,
+    /// The value has bytes or a decimal as a string.
+    has_bytes: bool,
     /// A string of bytes has a control character other than white space, so it is no mistyped number or base64.
     has_binary: bool,
     has_decimal: bool,
@@ -107,6 +129,8 @@ impl<'a> Encoder<'a> {
             output,
             budget,
             wraps_optional: false,
+            wraps: false,
+            has_bytes: false,
             has_binary: false,
             has_decimal: false,
             is_ambiguous: false,
@@ -208,6 +232,7 @@ impl<'a> Encoder<'a> {
                 Ok(()) => {
                     let choices =
                         branches.iter().filter(|id| !matches!(self.types.get(**id).kind, Type::Null));
+                    self.wraps |= !ptr::eq(value, datum);
                     self.wraps_optional |= !ptr::eq(value, datum) && choices.count() == 1;
                     return Ok(());
                 }
@@ -328,12 +353,14 @@ impl<'a> Encoder<'a> {
             .as_str()
             .and_then(|text| text.chars().map(|c| u8::try_from(c).ok()).collect::<Option<Vec<_>>>());
         let is_decimal = matches!(meaning, Meaning::Decimal { .. } | Meaning::BigDecimal);
+        if raw.is_some() && self.notation != Notation::Default {
+            (self.has_bytes, self.has_decimal) = (true, self.has_decimal || is_decimal);
+        }
         match (self.notation, raw) {
             (Notation::Default, Some(raw)) => Ok(raw),
             (Notation::Standard, Some(raw)) => {
                 self.has_binary |=
                     raw.iter().any(|byte| char::from(*byte).is_control() && !b"\t\n\r".contains(byte));
-                self.has_decimal |= is_decimal;
                 let natural = meaning
                     .encode(datum, size)
                     .ok()

@@ -44,6 +44,7 @@ pub(super) fn of(types: &Types, node: &Node, outline: &mut Outline) -> Datum {
 /// A schema has its defaults in another notation.
 fn default(types: &Types, field: &Field) -> Option<Datum> {
     let node = types.get(field.id);
-    let bytes = encode(types, node, field.default.as_ref()?, Some(Notation::Default), &false.into()).ok()?;
+    let bytes =
+        encode(types, node, field.default.as_ref()?, Some(Notation::Default), &Default::default()).ok()?;
     decode(types, node, &bytes, false).ok()
 }

@@ -13,13 +13,22 @@ impl Datum {
         self.numbers().iter().all(|(_, number)| number.may_be_double())
     }
 
+    /// Returns true if a decimal has just the digits of a double, as after Python, which rounds no integers.
+    pub(crate) fn may_have_rounded_decimal(&mut self) -> bool {
+        self.numbers().iter().filter(|(_, number)| matches!(number, Self::Decimal(_))).any(|(_, number)| {
+            let digits = number.normalized(false);
+            digits.len() > f64::DIGITS as usize + 2 && digits == number.normalized(true)
+        })
+    }
+
     /// Gives each number its digits back that is the rounded number of its field in `original`, in any item of a list.
-    pub(crate) fn restore_digits(&mut self, mut original: Self) -> Result<(), String> {
+    /// Returns whether one has changed.
+    pub(crate) fn restore_digits(&mut self, mut original: Self) -> Result<bool, String> {
         // Python rounds only fractions.
         let (rounds_integers, edited) = (self.may_be_rounded(), self.numbers());
         let is_affected = |number: &Self| rounds_integers || number.to_string().contains(['.', 'e', 'E']);
         if edited.iter().any(|(_, number)| is_affected(number) && !number.may_be_double()) {
-            return Ok(());
+            return Ok(false);
         }
         let (mut by_field, mut inexact) = (HashMap::<_, BTreeMap<_, _>>::new(), HashMap::new());
         for (field, number) in original.numbers() {
@@ -27,6 +36,7 @@ impl Datum {
             inexact.extend((exact != rounded).then(|| (rounded.clone(), &*number)));
             by_field.entry((field, rounded)).or_default().insert(exact, &*number);
         }
+        let mut is_changed = false;
         for (field, number) in edited {
             let Some((digits, exact)) = inexact.get_key_value(&number.normalized(false)) else { continue };
             match by_field
@@ -34,7 +44,10 @@ impl Datum {
                 .filter(|own| own.len() == 1)
                 .and_then(|own| own.values().next())
             {
-                Some(own) => number.clone_from(own),
+                Some(own) => {
+                    is_changed |= own.normalized(false) != *digits;
+                    number.clone_from(own);
+                }
                 None => {
                     return Err(format!(
                         "{number} may be {exact} after rounding: edit with jq 1.7, or remove the base64 to write the JSON as it is"
@@ -42,7 +55,7 @@ impl Datum {
                 }
             }
         }
-        Ok(())
+        Ok(is_changed)
     }
 
     /// `self` is an edit of `shown`. Each number gets the form that it has in `exact`, which names its type. With `is_reformatted`,

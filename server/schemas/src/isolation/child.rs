@@ -45,9 +45,16 @@ pub fn serve_decoder(mut socket: UnixStream) -> io::Result<()> {
                 &matcher(&mut matchers, &search.conditions)
                     .and_then(|matcher| decode(&search, matcher, &schemas, &body, &view, matches_max)),
             ),
-            Job::Encode { format, id, text, prefix_bytes } => {
+            Job::Encode { format, id, text, prefix_bytes, own_format } => {
+                let own = schemas
+                    .get(1)
+                    .cloned()
+                    .and_then(Result::ok)
+                    .map(|source| Registered { id: None, source });
+                let reader =
+                    own_format.and_then(|format| Encoder::new(&format.parse().ok()?, own, None).ok());
                 serde_json::to_vec(&encoder(format, id).and_then(|encoder| match prefix_bytes {
-                    Some(prefix_bytes) => encoder.encode_edit(text.as_bytes(), &body, prefix_bytes),
+                    Some(prefix_bytes) => encoder.encode_edit(text.as_bytes(), &body, prefix_bytes, reader),
                     None => encoder.encode(text.as_bytes()),
                 }))
             }

@@ -35,6 +35,8 @@ pub(super) enum Job {
         id: Option<i32>,
         text: String,
         prefix_bytes: Option<usize>,
+        /// The format of the original, if the second schema is its own.
+        own_format: Option<String>,
     },
     Describe {
         format: String,

@@ -18,9 +18,9 @@ pub(super) fn is_of(checksum: &str, datum: &Datum) -> bool {
     exact == own || (exact == rounded && datum.clone().may_be_rounded())
 }
 
-/// Returns whether the datum had numbers that jq would round.
-pub(super) fn has_rounded(checksum: &str) -> bool {
-    checksum.contains('-')
+/// Returns whether the exported datum had numbers that jq would round, and differs from this one.
+pub(super) fn may_have_lost_digits(checksum: &str, datum: &Datum) -> bool {
+    checksum.split_once('-').is_some_and(|(own, _)| own != compute(datum, false))
 }
 
 fn compute(datum: &Datum, rounds: bool) -> String {

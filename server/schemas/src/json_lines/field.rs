@@ -37,6 +37,7 @@ pub(super) struct FieldEncoder {
     pub(super) checks_ids: bool,
     /// The other part is encoded again by the registry, so a kept schema id must fit the subject of this one.
     pub(super) is_moved: bool,
+    pub(super) has_rounded: bool,
     encoders: HashMap<(Format, Option<SchemaId>), Encoder>,
 }
 
@@ -53,6 +54,26 @@ impl LineField {
 
     fn was_exported_as(&self, datum: &Datum) -> bool {
         self.checksum.as_ref().is_some_and(|checksum| checksum::is_of(checksum, datum))
+    }
+
+    fn may_have_lost_digits(&self, datum: &Datum) -> bool {
+        self.bytes.is_some()
+            && self.checksum.as_ref().is_some_and(|checksum| checksum::may_have_lost_digits(checksum, datum))
+    }
+
+    /// Encodes JSON whose exported bytes no known schema reads.
+    fn payload(&self, encoder: &Encoder, mut datum: Datum, name: &str) -> Result<Vec<u8>, String> {
+        let notation =
+            (self.format.as_deref() == Some(AVRO)).then_some(Notation::Natural).or(encoder.notation);
+        let payload = encoder.payload(&datum, notation)?;
+        if self.may_have_lost_digits(&datum)
+            && (datum.may_be_rounded() || encoder.read(&payload, false)?.may_have_rounded_decimal())
+        {
+            return Err(format!(
+                "its long numbers may have been rounded: edit with jq 1.7, or remove {name}_base64 to write the JSON as it is"
+            ));
+        }
+        Ok(payload)
     }
 
     /// Returns the prefix and the payload of the bytes, if they have the exported JSON in the format of `encoder`.
@@ -78,6 +99,7 @@ impl FieldEncoder {
             default,
             checks_ids: false,
             is_moved: false,
+            has_rounded: false,
             encoders: HashMap::new(),
         }
     }
@@ -98,6 +120,7 @@ impl FieldEncoder {
                     "{name} and {name}_base64 without {name}_checksum: remove one of the two"
                 ));
             } else if is_unedited && (field.schema_id.is_none() || self.has_own_id(&field, headers)) {
+                self.has_rounded |= field.may_have_lost_digits(&datum);
                 return self.check_id(&field).await.map(|()| field.bytes);
             }
         }
@@ -183,19 +206,13 @@ impl FieldEncoder {
             .map(|(_, payload)| (&encoder, payload))
             .or(own.as_ref().map(|(own, payload)| (own, *payload)));
         let payload = match original {
-            Some(original) => encoder.edited_payload(datum, original, true),
-            None if field.bytes.is_some()
-                && field.checksum.as_deref().is_some_and(checksum::has_rounded)
-                && datum.may_be_rounded() =>
-            {
-                Err(format!(
-                    "its long numbers may have been rounded: edit with jq 1.7, or remove {name}_base64 to write the JSON as it is"
-                ))
+            Some(original @ (reader, bytes)) => {
+                let is_reformatted = datum.may_be_rounded();
+                self.has_rounded |=
+                    reader.read(bytes, false).and_then(|shown| datum.restore_digits(shown)).map_err(named)?;
+                encoder.edited_payload(datum, original, is_reformatted)
             }
-            None => encoder.payload(
-                &datum,
-                (field.format.as_deref() == Some(AVRO)).then_some(Notation::Natural).or(encoder.notation),
-            ),
+            None => field.payload(&encoder, datum, name),
         };
         let payload = payload.map_err(named)?;
         let Some((prefix, _)) = split.filter(|_| keeps_framing) else {

@@ -61,6 +61,11 @@ impl LineReader {
         self
     }
 
+    /// Returns whether a line has had an exported number in its rounded form, which counts as no edit.
+    pub fn has_rounded(&self) -> bool {
+        self.key.has_rounded || self.value.has_rounded
+    }
+
     /// Returns `None` for a blank line. Suspends only to load a schema.
     pub async fn read(&mut self, line: &[u8]) -> Result<Option<LineRecord>, String> {
         let line = plain::utf8(line)?.trim_start_matches(BYTE_ORDER_MARK).trim_ascii_end();

@@ -44,7 +44,7 @@ pub(super) enum Raw<'p> {
 struct Decoder<'a> {
     table: &'a Table,
     budget: Budget,
-    /// A decimal keeps its fields, because its number lacks the precision.
+    /// For an edit. A decimal keeps its fields, because its number lacks the precision.
     is_exact: bool,
 }
 
@@ -69,6 +69,16 @@ impl Decoder<'_> {
         let datum = match message.well_known {
             None => Ok(Datum::Object(members)),
             Some(WellKnown::Decimal) if self.is_exact => Ok(Datum::Object(members)),
+            Some(WellKnown::Value)
+                if self.is_exact
+                    && members
+                        .iter()
+                        .all(|(_, value)| matches!(value, Datum::Float(number) if !number.is_finite())) =>
+            {
+                Err(Mismatch::new(
+                    "JSON has no Value that is empty or not finite, so an edit would change it: write a new record",
+                ))
+            }
             Some(WellKnown::Any) => self.any(members),
             Some(other) => other.simplify(members),
         };

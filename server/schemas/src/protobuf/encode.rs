@@ -1,15 +1,12 @@
-//! Converts JSON to a `DynamicMessage`, which writes the wire format.
+//! Converts JSON to Protobuf's wire format. A `DynamicMessage` would drop -0.0 as a default, and shuffle maps.
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use prost::{
     Message,
-    encoding::{DecodeContext, decode_key},
+    encoding::{DecodeContext, WireType, decode_key, encode_key, encode_varint, key_len, skip_field},
 };
-use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage, Value};
+use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor};
 
 use super::well_known::{self, TYPE_MEMBER, UNKNOWN_MEMBER, WellKnown};
 use crate::datum::{Budget, Datum, Mismatch};
@@ -18,9 +15,11 @@ use crate::datum::{Budget, Datum, Mismatch};
 const STRUCT_DEPTH_MAX: usize = 30;
 
 type Member = (Arc<str>, Datum);
+/// The bytes of the given fields by their numbers.
+type Fields = BTreeMap<u32, Vec<u8>>;
 
 pub(super) fn encode(descriptor: &MessageDescriptor, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
-    Ok(Encoder { budget: Budget::for_encoding(datum) }.message(descriptor, datum)?.encode_to_vec())
+    Encoder { budget: Budget::for_encoding(datum) }.message(descriptor, datum)
 }
 
 struct Encoder {
@@ -28,7 +27,7 @@ struct Encoder {
 }
 
 impl Encoder {
-    fn message(&mut self, descriptor: &MessageDescriptor, datum: &Datum) -> Result<DynamicMessage, Mismatch> {
+    fn message(&mut self, descriptor: &MessageDescriptor, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
         self.budget.enter()?;
         let message = match (WellKnown::of(descriptor), datum) {
             (Some(WellKnown::Collection | WellKnown::Value), _) => standard(descriptor, datum),
@@ -51,45 +50,59 @@ impl Encoder {
         &mut self,
         descriptor: &MessageDescriptor,
         members: &mut dyn Iterator<Item = &Member>,
-    ) -> Result<DynamicMessage, Mismatch> {
+    ) -> Result<Vec<u8>, Mismatch> {
         self.budget.spend(descriptor.fields().len())?;
-        let mut message = DynamicMessage::new(descriptor.clone());
-        let mut given = HashSet::new();
+        let (mut fields, mut unknown) = (Fields::new(), Vec::new());
         for (name, datum) in members {
             let field =
                 descriptor.get_field_by_name(name).or_else(|| descriptor.get_field_by_json_name(name));
-            let result = match field {
-                Some(field) if !given.insert(field.number()) => Err(Mismatch::new("it has two values")),
-                Some(field) => self.set_field(&mut message, &field, datum),
-                None if &**name == UNKNOWN_MEMBER => self.set_unknown(&mut message, datum),
-                None if descriptor.get_extension_by_json_name(name).is_some() => {
-                    self.set_extension(&mut message, name, datum)
+            let named = |error: Mismatch| error.in_field(name);
+            let (number, bytes) = match (field, descriptor.get_extension_by_json_name(name)) {
+                (Some(field), _) if fields.contains_key(&field.number()) => {
+                    return Err(named(Mismatch::new("it has two values")));
                 }
-                None => return Err(unknown_field(descriptor, name)),
+                (Some(field), _) => (field.number(), self.field(&fields, &field, datum)),
+                (None, Some(_)) if *datum == Datum::Null => continue,
+                (None, Some(own)) => {
+                    let slot = Slot { number: own.number(), kind: own.kind(), is_group: own.is_group() };
+                    (
+                        own.number(),
+                        if own.is_list() {
+                            self.list(&slot, own.is_packed(), datum)
+                        } else {
+                            self.tagged(&slot, datum)
+                        },
+                    )
+                }
+                (None, None) if &**name == UNKNOWN_MEMBER => {
+                    unknown.extend(unknown_bytes(descriptor, datum).map_err(named)?);
+                    continue;
+                }
+                (None, None) => return Err(unknown_field(descriptor, name)),
             };
-            result.map_err(|error| error.in_field(name))?;
+            fields.insert(number, bytes.map_err(named)?);
         }
-        match descriptor.fields().find(|field| field.is_required() && !message.has_field(field)) {
+        match descriptor.fields().find(|field| field.is_required() && !is_set(&fields, field)) {
             Some(field) => Err(Mismatch::new("it is required, but missing").in_field(field.name())),
-            None => Ok(message),
+            None => Ok(Vec::from_iter(fields.into_values().chain([unknown])).concat()),
         }
     }
 
-    fn set_field(
+    fn field(
         &mut self,
-        message: &mut DynamicMessage,
+        earlier: &Fields,
         field: &FieldDescriptor,
         datum: &Datum,
-    ) -> Result<(), Mismatch> {
-        let kind = field.kind();
+    ) -> Result<Vec<u8>, Mismatch> {
+        let slot = Slot::of(field);
         let holds_null =
-            !field.is_list() && kind.as_message().and_then(WellKnown::of) == Some(WellKnown::Value);
+            !field.is_list() && slot.kind.as_message().and_then(WellKnown::of) == Some(WellKnown::Value);
         if *datum == Datum::Null && !holds_null {
-            return Ok(());
+            return Ok(Vec::new());
         }
         if let Some(oneof) = field.containing_oneof() {
             self.budget.spend(oneof.fields().len())?;
-            if let Some(other) = oneof.fields().find(|other| message.has_field(other)) {
+            if let Some(other) = oneof.fields().find(|other| is_set(earlier, other)) {
                 return Err(Mismatch::new(format!(
                     "the oneof {} already has the field {}",
                     oneof.name(),
@@ -97,87 +110,66 @@ impl Encoder {
                 )));
             }
         }
-        let value = match kind.as_message() {
-            Some(entry) if field.is_map() => self.map(entry, datum)?,
-            _ if field.is_list() => self.list(&kind, datum)?,
-            _ => self.value(&kind, datum)?,
-        };
-        message.set_field(field, value);
-        Ok(())
-    }
-
-    fn set_extension(
-        &mut self,
-        message: &mut DynamicMessage,
-        name: &str,
-        datum: &Datum,
-    ) -> Result<(), Mismatch> {
-        if let Some(extension) =
-            message.descriptor().get_extension_by_json_name(name).filter(|_| *datum != Datum::Null)
-        {
-            let kind = extension.kind();
-            let value =
-                if extension.is_list() { self.list(&kind, datum)? } else { self.value(&kind, datum)? };
-            message.set_extension(&extension, value);
+        match slot.kind.as_message() {
+            Some(entry) if field.is_map() => self.map(&slot, entry, datum),
+            _ if field.is_list() => self.list(&slot, field.is_packed(), datum),
+            _ => self.single(field, datum),
         }
-        Ok(())
     }
 
-    fn set_unknown(&mut self, message: &mut DynamicMessage, datum: &Datum) -> Result<(), Mismatch> {
-        let invalid = || Mismatch::expected("fields that the schema lacks, in base64", datum);
-        let (descriptor, bytes) = (message.descriptor(), datum.to_bytes().ok_or_else(invalid)?);
-        // A group can hold a field in every two bytes.
-        self.budget.spend(bytes.len() * size_of::<Datum>())?;
-        let mut input = bytes.as_slice();
-        while !input.is_empty() {
-            let (number, wire_type) = decode_key(&mut input).map_err(|_| invalid())?;
-            if descriptor.get_field(number).is_some() || descriptor.get_extension(number).is_some() {
-                return Err(invalid());
-            }
-            message
-                .merge_field(number, wire_type, &mut input, DecodeContext::default())
-                .map_err(|_| invalid())?;
+    /// A field without presence omits its default.
+    fn single(&mut self, field: &FieldDescriptor, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
+        let mut bytes = self.tagged(&Slot::of(field), datum)?;
+        if !field.supports_presence() && bytes.iter().skip(key_len(field.number())).all(|byte| *byte == 0) {
+            bytes.clear();
         }
-        Ok(())
+        Ok(bytes)
     }
 
-    fn list(&mut self, kind: &Kind, datum: &Datum) -> Result<Value, Mismatch> {
+    fn list(&mut self, slot: &Slot, is_packed: bool, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
         self.budget.enter()?;
-        let mut values = Vec::new();
-        for item in datum.as_list().ok_or_else(|| Mismatch::expected("a list", datum))? {
-            values.push(self.value(kind, item).map_err(|error| error.in_item(values.len()))?);
+        let mut bytes = Vec::new();
+        for (index, item) in
+            datum.as_list().ok_or_else(|| Mismatch::expected("a list", datum))?.iter().enumerate()
+        {
+            let item = if is_packed { self.value(&slot.kind, item) } else { self.tagged(slot, item) };
+            bytes.extend(item.map_err(|error| error.in_item(index))?);
         }
         self.budget.leave();
-        Ok(Value::List(values))
+        Ok(if is_packed && !bytes.is_empty() { slot.tag(WireType::LengthDelimited, &bytes) } else { bytes })
     }
 
-    fn map(&mut self, entry: &MessageDescriptor, datum: &Datum) -> Result<Value, Mismatch> {
+    fn map(&mut self, slot: &Slot, entry: &MessageDescriptor, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
         self.budget.enter()?;
-        let (key_kind, value_kind) =
-            (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
-        let mut entries = HashMap::new();
+        let (key_field, value_field) = (entry.map_entry_key_field(), entry.map_entry_value_field());
+        let mut bytes = Vec::new();
         for (name, value) in datum.as_object().ok_or_else(|| Mismatch::expected("an object", datum))? {
-            let key = match (&key_kind, name.parse()) {
+            let key = match (key_field.kind(), name.parse()) {
                 (Kind::Bool, Ok(key)) => Datum::Bool(key),
                 _ => Datum::Text(name.to_string()),
             };
-            let key = self.value(&key_kind, &key).map_err(|error| error.in_field(name))?.into_map_key();
-            let key = key.ok_or_else(|| Mismatch::new("the map has keys of an invalid type"))?;
-            entries.insert(key, self.value(&value_kind, value).map_err(|error| error.in_field(name))?);
+            let mut part = |field, datum| self.single(field, datum).map_err(|error| error.in_field(name));
+            let pair = [part(&key_field, &key)?, part(&value_field, value)?].concat();
+            bytes.extend(slot.tag(WireType::LengthDelimited, &pair));
         }
         self.budget.leave();
-        Ok(Value::Map(entries))
+        Ok(bytes)
     }
 
-    fn value(&mut self, kind: &Kind, datum: &Datum) -> Result<Value, Mismatch> {
+    fn tagged(&mut self, slot: &Slot, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
+        let wire_type = if slot.is_group { WireType::StartGroup } else { slot.kind.wire_type() };
+        Ok(slot.tag(wire_type, &self.value(&slot.kind, datum)?))
+    }
+
+    fn value(&mut self, kind: &Kind, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
         if let Kind::Message(descriptor) = kind {
-            return self.message(descriptor, datum).map(Value::Message);
+            return self.message(descriptor, datum);
         }
         self.budget.spend(datum.text_bytes())?;
         scalar(kind, datum)
     }
 
-    fn any(&mut self, descriptor: &MessageDescriptor, datum: &Datum) -> Result<DynamicMessage, Mismatch> {
+    fn any(&mut self, descriptor: &MessageDescriptor, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
         let url = datum.get(TYPE_MEMBER).and_then(Datum::as_str).unwrap_or_default();
         let content =
             url.rsplit('/').next().and_then(|name| descriptor.parent_pool().get_message_by_name(name));
@@ -189,10 +181,10 @@ impl Encoder {
                 let content =
                     self.members(&content, &mut members.iter().filter(|(name, _)| &**name != TYPE_MEMBER))?;
                 self.budget.leave();
-                Some(content.encode_to_vec())
+                Some(content)
             }
             (Some(content), Some(value)) => {
-                Some(self.message(&content, value).map_err(|error| error.in_field("value"))?.encode_to_vec())
+                Some(self.message(&content, value).map_err(|error| error.in_field("value"))?)
             }
             (Some(_), None) => {
                 return Err(Mismatch::new("an Any of this type has the members @type and value"));
@@ -210,13 +202,57 @@ impl Encoder {
     }
 }
 
+/// A field or an extension.
+struct Slot {
+    number: u32,
+    kind: Kind,
+    is_group: bool,
+}
+
+impl Slot {
+    fn of(field: &FieldDescriptor) -> Self {
+        Self { number: field.number(), kind: field.kind(), is_group: field.is_group() }
+    }
+
+    fn tag(&self, wire_type: WireType, value: &[u8]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        encode_key(self.number, wire_type, &mut bytes);
+        if wire_type == WireType::LengthDelimited {
+            encode_varint(value.len() as u64, &mut bytes);
+        }
+        bytes.extend(value);
+        if wire_type == WireType::StartGroup {
+            encode_key(self.number, WireType::EndGroup, &mut bytes);
+        }
+        bytes
+    }
+}
+
+fn is_set(fields: &Fields, field: &FieldDescriptor) -> bool {
+    fields.get(&field.number()).is_some_and(|bytes| !bytes.is_empty())
+}
+
+fn unknown_bytes(descriptor: &MessageDescriptor, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
+    let invalid = || Mismatch::expected("fields that the schema lacks, in base64", datum);
+    let bytes = datum.to_bytes().ok_or_else(invalid)?;
+    let mut input = bytes.as_slice();
+    while !input.is_empty() {
+        let (number, wire_type) = decode_key(&mut input).map_err(|_| invalid())?;
+        if descriptor.get_field(number).is_some() || descriptor.get_extension(number).is_some() {
+            return Err(invalid());
+        }
+        skip_field(wire_type, number, &mut input, DecodeContext::default()).map_err(|_| invalid())?;
+    }
+    Ok(bytes)
+}
+
 fn unknown_field(descriptor: &MessageDescriptor, name: &str) -> Mismatch {
     let known = descriptor.descriptor_proto().field.iter().map(|field| field.name());
     Mismatch::unknown_field(name, descriptor.full_name(), known)
 }
 
 /// Reads a well-known type with the crate's implementation of the standard JSON.
-fn standard(descriptor: &MessageDescriptor, datum: &Datum) -> Result<DynamicMessage, Mismatch> {
+fn standard(descriptor: &MessageDescriptor, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
     if !datum.has_depth_at_most(STRUCT_DEPTH_MAX) {
         return Err(Mismatch::new(format!("a Struct is nested more than {STRUCT_DEPTH_MAX} levels deep")));
     }
@@ -227,27 +263,42 @@ fn standard(descriptor: &MessageDescriptor, datum: &Datum) -> Result<DynamicMess
         "Duration" => "a duration such as \"1.5s\"",
         _ => descriptor.full_name(),
     };
-    message.map_err(|_| Mismatch::expected(expected, datum))
+    message.map(|message| message.encode_to_vec()).map_err(|_| Mismatch::expected(expected, datum))
 }
 
-fn scalar(kind: &Kind, datum: &Datum) -> Result<Value, Mismatch> {
-    let (value, expected) = match kind {
-        Kind::Bool => {
-            (if let Datum::Bool(value) = datum { Some(Value::Bool(*value)) } else { None }, "true or false")
+fn scalar(kind: &Kind, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
+    let integer = |number: i64| match kind {
+        Kind::Fixed32 | Kind::Sfixed32 => (number as u32).to_le_bytes().to_vec(),
+        Kind::Fixed64 | Kind::Sfixed64 => number.to_le_bytes().to_vec(),
+        _ => {
+            let (mut bytes, is_zigzag) = (Vec::new(), matches!(kind, Kind::Sint32 | Kind::Sint64));
+            encode_varint(
+                if is_zigzag { (number << 1) ^ (number >> 63) } else { number }.cast_unsigned(),
+                &mut bytes,
+            );
+            bytes
         }
-        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => (datum.to_integer().map(Value::I32), "an int32"),
-        Kind::Uint32 | Kind::Fixed32 => (datum.to_integer().map(Value::U32), "a uint32"),
-        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => (datum.to_integer().map(Value::I64), "an int64"),
-        Kind::Uint64 | Kind::Fixed64 => (datum.to_integer().map(Value::U64), "a uint64"),
-        Kind::Float => (datum.to_float().map(Value::F32), "a float"),
-        Kind::Double => (datum.to_float().map(Value::F64), "a double"),
-        Kind::String => (datum.as_str().map(|text| Value::String(text.to_owned())), "a string"),
-        Kind::Bytes => (datum.to_bytes().map(|bytes| Value::Bytes(bytes.into())), "bytes in base64"),
+    };
+    let (value, expected) = match kind {
+        Kind::Bool => (
+            if let Datum::Bool(value) = datum { Some(vec![u8::from(*value)]) } else { None },
+            "true or false",
+        ),
+        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => {
+            (datum.to_integer::<i32>().map(i64::from).map(integer), "an int32")
+        }
+        Kind::Uint32 | Kind::Fixed32 => (datum.to_integer::<u32>().map(i64::from).map(integer), "a uint32"),
+        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => (datum.to_integer().map(integer), "an int64"),
+        Kind::Uint64 | Kind::Fixed64 => (datum.to_integer().map(u64::cast_signed).map(integer), "a uint64"),
+        Kind::Float => (datum.to_float().map(f32::to_le_bytes).map(Vec::from), "a float"),
+        Kind::Double => (datum.to_float().map(f64::to_le_bytes).map(Vec::from), "a double"),
+        Kind::String => (datum.as_str().map(Vec::from), "a string"),
+        Kind::Bytes => (datum.to_bytes(), "bytes in base64"),
         Kind::Message(_) => (None, "an object"),
         Kind::Enum(values) => {
             let named =
                 datum.as_str().and_then(|name| values.get_value_by_name(name)).map(|value| value.number());
-            return named.or_else(|| datum.to_integer()).map(Value::EnumNumber).ok_or_else(|| {
+            return named.or_else(|| datum.to_integer()).map(i64::from).map(integer).ok_or_else(|| {
                 let names =
                     Mismatch::list(values.enum_descriptor_proto().value.iter().map(|value| value.name()));
                 Mismatch::expected(&format!("one of [{names}]"), datum)

@@ -43,6 +43,23 @@ fn a_message_keeps_its_values_and_shows_its_defaults() {
 }
 
 #[test]
+fn negative_zero_and_the_order_of_a_map_are_written() {
+    let message =
+        first(Protobuf, r#"syntax = "proto3"; message M { double x = 1; map<string, float> m = 2; }"#);
+    let json = r#"{"x":-0.0,"m":{"d":-0.0,"a":0.0,"c":1.0,"":2.0}}"#;
+    assert_eq!(echo(&message, json), json);
+}
+
+#[test]
+fn a_value_that_json_lacks_is_shown_and_not_edited() {
+    let schema = r#"syntax = "proto3"; import "google/protobuf/struct.proto"; message M { google.protobuf.Value v = 1; }"#;
+    for payload in [&b"\x0a\x00"[..], b"\x0a\x09\x11\0\0\0\0\0\0\xf0\x7f"] {
+        assert!(first(Protobuf, schema).read(payload, false).is_ok());
+        assert!(first(Protobuf, schema).read(payload, true).unwrap_err().contains("an edit would change it"));
+    }
+}
+
+#[test]
 fn the_standard_json_is_accepted() {
     let standard = r#"{"orderId":"7","state":1,"counts":["1"],"card":null,"at":"1970-01-01T01:00:01+01:00"}"#;
     assert_eq!(encode(&ORDERS, standard).unwrap(), b"\x08\x01\x22\x01\x02\x42\x02\x08\x01\xa0\x01\x07");

@@ -71,7 +71,7 @@ fn an_item_keeps_its_own_numbers_when_it_moves() {
 fn a_number_gets_only_the_digits_of_its_own_field_back() {
     let restored = |original, edited| {
         let mut edited = crate::Datum::parse(edited).unwrap();
-        edited.restore_digits(crate::Datum::parse(original).unwrap()).map(|()| edited.to_string())
+        edited.restore_digits(crate::Datum::parse(original).unwrap()).map(|_| edited.to_string())
     };
     for (original, rounded) in [
         ("[9007199254740993,-75.67861938476562]", "[9007199254740992,-75.67861938476562]"),
@@ -137,6 +137,6 @@ async fn a_template_fits_its_schema_and_ends_where_that_recurs() {
         let encoder = IsolatedEncoder::new(&file(name, text), "t", Part::Value, &format(name)).await.unwrap();
         let (schema, template) = encoder.describe().await.unwrap();
         assert_eq!((&*schema, &*template.replace([' ', '\n'], "")), (text, expected));
-        encoder.encode(template, None).await.unwrap();
+        encoder.encode(template, None, None).await.unwrap();
     }
 }

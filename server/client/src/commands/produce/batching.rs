@@ -1,6 +1,6 @@
 //! Collects lines into batches. A batch never waits for more lines.
 
-use std::time::Duration;
+use std::{fs::File, io::stdin, os::fd::AsFd as _, time::Duration};
 
 use quorate_consensus::runtime::Clock;
 use quorate_protocol::{builder::NewRecord, compression::Compression};
@@ -20,7 +20,7 @@ const INITIAL_RECORDS_MAX: usize = 512;
 const INITIAL_BYTES_MAX: usize = 512 << 10;
 /// Just below the default `max.message.bytes`. A batch that the broker finds too large is split.
 const GROWN_BYTES_MAX: usize = 1_000_000;
-/// A grown batch has at most an eighth of a partition's share of the input so far, which keeps the partitions balanced.
+/// A grown batch has at most an eighth of a partition's share of the known input, which keeps the partitions balanced.
 const GROWTH_DIVISOR: usize = 8;
 /// Batches shrink after a slower write, long before a quota or a slow link makes a request time out.
 const SLOW_WRITE_TIME: Duration = Duration::from_secs(1);
@@ -36,15 +36,22 @@ pub(super) struct BatchLimit {
     grown_bytes: usize,
     /// Falls at each split, so that the broker does not reject the same size again.
     grown_bytes_max: usize,
+    input_bytes: usize,
 }
 
 impl Default for BatchLimit {
     fn default() -> Self {
-        Self { grown_bytes: 0, grown_bytes_max: GROWN_BYTES_MAX }
+        Self { grown_bytes: 0, grown_bytes_max: GROWN_BYTES_MAX, input_bytes: 0 }
     }
 }
 
 impl BatchLimit {
+    /// The length of a file shows at once how large its batches may be. A pipe has none.
+    pub(super) fn for_stdin() -> Self {
+        let length = stdin().as_fd().try_clone_to_owned().and_then(|input| File::from(input).metadata());
+        Self { input_bytes: length.map_or(0, |file| file.len() as usize), ..Self::default() }
+    }
+
     /// Adapts the limit to the write of a batch of `bytes`.
     pub(super) fn adapt(&mut self, bytes: usize, write_time: Duration, report: WriteReport) {
         if report.was_split {
@@ -53,7 +60,8 @@ impl BatchLimit {
         self.grown_bytes = self.grown_bytes_max.min(if write_time > SLOW_WRITE_TIME {
             self.grown_bytes / 2
         } else {
-            self.grown_bytes + bytes / GROWTH_DIVISOR / report.partitions.max(1)
+            let share = |bytes| bytes / GROWTH_DIVISOR / report.partitions.max(1);
+            (self.grown_bytes + share(bytes)).max(share(self.input_bytes).min(bytes + bytes / GROWTH_DIVISOR))
         });
     }
 
@@ -183,6 +191,19 @@ mod tests {
                 assert!(most - least <= INITIAL_RECORDS_MAX.max(most / 6), "{counts:?}");
             }
         }
+    }
+
+    #[test]
+    fn the_batches_of_a_file_grow_as_fast_on_many_partitions_as_on_one() {
+        let mut limit = BatchLimit { input_bytes: 200_000_000, ..BatchLimit::default() };
+        for _ in 0..30 {
+            limit.adapt(
+                records_in_a_batch(limit) * RECORD_BYTES,
+                Duration::ZERO,
+                WriteReport { partitions: 12, ..WHOLE },
+            );
+        }
+        assert_eq!(records_in_a_batch(limit), 10_000);
     }
 
     #[test]

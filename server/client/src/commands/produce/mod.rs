@@ -77,10 +77,10 @@ pub(crate) async fn run(
         Ok(()) if written == 0 => out.line("no records written: standard input is empty"),
         Ok(()) => {}
         Err(problem) if written == 0 && is_routed => {
-            return Err(format!("{problem}; no record is acknowledged").into());
+            return Err(problem.map(|problem| format!("{problem}; no record is acknowledged")));
         }
         Err(problem) if written == 0 => return Err(problem),
-        Err(problem) => return Err(format!("{problem}; {}", progress.describe()).into()),
+        Err(problem) => return Err(problem.map(|problem| format!("{problem}; {}", progress.describe()))),
     }
     Ok(())
 }
@@ -109,10 +109,7 @@ async fn write_input(
         let mut batcher = ParsingBatcher { lines: start(limit)?, parser, clock, problem: None };
         let write = async |lines| router.write(producer, lines).await;
         let outcome = write_batches(async |limit| batcher.next(limit).await, write).await;
-        if batcher.parser.aborted > 0 {
-            let records = plural(batcher.parser.aborted, "record");
-            errorln!("quorate: skipped {records} of aborted transactions; --keep-uncommitted writes them");
-        }
+        batcher.parser.report();
         return outcome;
     }
     let mut batcher =
@@ -130,7 +127,7 @@ async fn write_batches<T>(
     mut read: impl AsyncFnMut(BatchLimit) -> Result<Option<(T, usize)>, Error>,
     mut write: impl AsyncFnMut(T) -> Result<(Duration, WriteReport), Error>,
 ) -> Result<(), Error> {
-    let mut limit = BatchLimit::default();
+    let mut limit = BatchLimit::for_stdin();
     let mut next = read(limit).await;
     while let Some((records, bytes)) = next? {
         // An error of the input must not cancel the write.

@@ -6,6 +6,7 @@ use quorate_schemas::{Encoder, Format, LineReader, Part, Schemas};
 use crate::{
     commands::args::{Input, ProduceArgs},
     records::{Header, parse_header},
+    terminal::plural::plural,
 };
 
 /// Editors on Windows begin a file with it.
@@ -30,7 +31,7 @@ pub(super) struct LineParser {
     /// The number of lines so far.
     count: u64,
     /// The number of skipped records of aborted transactions.
-    pub(super) aborted: u64,
+    aborted: u64,
 }
 
 enum Syntax {
@@ -76,6 +77,19 @@ impl LineParser {
             Ok(parsed) => Ok(parsed.map(|(partition, record)| ParsedLine { number, partition, record })),
             Err(_) if line.trim_ascii().is_empty() => Ok(None),
             Err(problem) => Err(format!("line {number}: {problem}")),
+        }
+    }
+
+    /// Reports the input that was not written as it stands.
+    pub(super) fn report(&self) {
+        if self.aborted > 0 {
+            let records = plural(self.aborted, "record");
+            errorln!("quorate: skipped {records} of aborted transactions; --keep-uncommitted writes them");
+        }
+        if matches!(&self.syntax, Syntax::Json { reader, .. } if reader.has_rounded()) {
+            errorln!(
+                "quorate: long numbers that were only rounded keep their exported digits; without its base64, JSON is written as it is"
+            );
         }
     }
 

@@ -100,13 +100,13 @@ pub(super) fn format_name(params: &Params, part: Part) -> String {
     }
 }
 
-/// The bytes of the typed key or value. See [`IsolatedEncoder::encode`] for `original`.
+/// The bytes of the typed key or value. See [`IsolatedEncoder::encode`] for `original`, which has its own format.
 pub(super) async fn encode(
     context: &mut Context,
     topic: &str,
     part: Part,
     format: &Format,
-    original: Option<(&[u8], usize)>,
+    original: Option<((&[u8], usize), Option<Format>)>,
 ) -> Result<Option<Vec<u8>>, Error> {
     let Some(text) = text(&context.params, part) else { return Ok(None) };
     if *format == Format::Auto {
@@ -125,7 +125,12 @@ pub(super) async fn encode(
         }
         Err(problem) => return Err(Error::invalid(failed(problem))),
     };
-    encoder.encode(text, original).await.map(Some).map_err(|problem| Error::invalid(failed(problem)))
+    let (original, own) = original.unzip();
+    let own = match own.flatten().filter(|own| own != format) {
+        Some(own) => Some(IsolatedEncoder::new(&context.schemas, topic, part, &own).await.map_err(failed)?),
+        None => None,
+    };
+    encoder.encode(text, original, own).await.map(Some).map_err(|problem| Error::invalid(failed(problem)))
 }
 
 /// Fails unless the visitor may write to the topic (KIP-430).

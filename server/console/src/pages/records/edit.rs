@@ -128,8 +128,11 @@ impl Original {
         let name = draft::format_name(params, part);
         let is_own_format = name == draft::format_name(&self.fields, part);
         // The record's own schema id is the only one that a visitor can use.
-        let own = name.parse().ok().filter(|_| is_own_format);
-        let format = match (own.map_or_else(|| formats::parse(part, &name), Ok), &self.problem) {
+        let own = draft::format_name(&self.fields, part).parse::<Format>().ok();
+        let format = match (
+            own.clone().filter(|_| is_own_format).map_or_else(|| formats::parse(part, &name), Ok),
+            &self.problem,
+        ) {
             (Err(_), Some(problem)) => {
                 return Err(Error::unavailable(format!("nothing was written: {problem}")));
             }
@@ -146,7 +149,7 @@ impl Original {
                 topic,
                 part,
                 &format,
-                bytes.zip(prefix).filter(|_| is_own_format || format.needs_registry()),
+                bytes.zip(prefix).filter(|_| is_own_format || format.needs_registry()).zip(Some(own)),
             )
             .await?,
             format,
