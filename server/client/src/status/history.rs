@@ -103,9 +103,18 @@ fn times<'a>(histories: impl Iterator<Item = &'a Samples>) -> impl Iterator<Item
 }
 
 fn sum_traffic(brokers: &[Samples]) -> Vec<(Duration, Option<Activity>)> {
-    let sum = |age_ms| {
+    // Half an interval apart, the nearest samples of a broker would skip some and repeat others.
+    let shift = |broker: &Samples| {
+        let own = broker.samples.first()?;
+        let shifts = times(brokers.iter()).filter_map(|age_ms| own.age_ms.checked_signed_diff(age_ms));
+        shifts.min_by_key(|shift| shift.abs()).filter(|shift| shift.unsigned_abs() <= own.interval_ms)
+    };
+    let shifted = Vec::from_iter(brokers.iter().map(|broker| (broker, shift(broker).unwrap_or(0))));
+    let sum = |age_ms: u64| {
         let mut sum = Activity::default();
-        for sample in brokers.iter().filter_map(|broker| broker.near(age_ms)) {
+        for sample in shifted.iter().filter_map(|(broker, shift)| {
+            broker.near(age_ms).and(broker.near(age_ms.saturating_add_signed(*shift)))
+        }) {
             sum.add(sample.traffic.as_ref()?, sample.interval_ms);
         }
         Some(sum)
@@ -142,6 +151,14 @@ mod tests {
             partitions: Vec::new(),
         };
         Samples::decode(Samples::encode_all(samples.iter().map(sample))).unwrap()
+    }
+
+    #[test]
+    fn no_sample_is_skipped_of_a_broker_that_is_half_an_interval_apart() {
+        let idle = history(&[(46, Some(0)), (36, Some(0)), (24, Some(0)), (14, Some(0))]);
+        let busy = history(&[(40, Some(0)), (30, Some(500)), (20, Some(0)), (10, Some(0))]);
+        let rates = sum_traffic(&[idle, busy]).into_iter().map(|(_, sum)| sum.unwrap().produced_records);
+        assert_eq!(Vec::from_iter(rates), [0.0, 0.0, 50.0, 0.0]);
     }
 
     #[test]
