@@ -100,13 +100,14 @@ pub(super) fn format_name(params: &Params, part: Part) -> String {
     }
 }
 
-/// The bytes of the typed key or value. See [`IsolatedEncoder::encode`] for `original`, which has its own format.
+/// The bytes of the typed key or value. See [`IsolatedEncoder::encode`] for `original`, whose format is `own`.
 pub(super) async fn encode(
     context: &mut Context,
     topic: &str,
     part: Part,
     format: &Format,
-    original: Option<((&[u8], usize), Option<Format>)>,
+    original: Option<(&[u8], usize)>,
+    own: Option<Format>,
 ) -> Result<Option<Vec<u8>>, Error> {
     let Some(text) = text(&context.params, part) else { return Ok(None) };
     if *format == Format::Auto {
@@ -125,8 +126,7 @@ pub(super) async fn encode(
         }
         Err(problem) => return Err(Error::invalid(failed(problem))),
     };
-    let (original, own) = original.unzip();
-    let own = match own.flatten().filter(|own| own != format) {
+    let own = match own.filter(|own| original.is_some() && own != format) {
         Some(own) => Some(IsolatedEncoder::new(&context.schemas, topic, part, &own).await.map_err(failed)?),
         None => None,
     };

@@ -149,7 +149,8 @@ impl Original {
                 topic,
                 part,
                 &format,
-                bytes.zip(prefix).filter(|_| is_own_format || format.needs_registry()).zip(Some(own)),
+                bytes.zip(prefix).filter(|_| is_own_format || format.needs_registry()),
+                own,
             )
             .await?,
             format,

@@ -112,8 +112,8 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
     let (key, value) = (format(Part::Key)?, format(Part::Value)?);
     let record = NewRecord {
         headers: draft::headers(params, &[])?,
-        key: draft::encode(context, &topic, Part::Key, &key, None).await?,
-        value: draft::encode(context, &topic, Part::Value, &value, None).await?,
+        key: draft::encode(context, &topic, Part::Key, &key, None, None).await?,
+        value: draft::encode(context, &topic, Part::Value, &value, None, None).await?,
         timestamp: context.clock.wall_ms(),
     };
     draft::write(context, (&topic, partition), record, &draft::reading(key, value)).await
