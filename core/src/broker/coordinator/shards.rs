@@ -164,15 +164,15 @@ impl<S: Shard, C: Default> Shards<S, C> {
             if left.is_zero() {
                 return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
             }
-            match shard {
-                Some((messages, mut state)) => {
-                    let leads = state.wait_for(|state| *state == ShardState::Leader);
-                    if let Ok(Ok(_)) = clock.timeout(left.min(REPLICA_CHECK_INTERVAL), leads).await {
-                        return Ok(messages);
-                    }
+            let next_check = clock.now().plus(left.min(REPLICA_CHECK_INTERVAL));
+            if let Some((messages, mut state)) = shard {
+                let leads = state.wait_for(|state| *state == ShardState::Leader);
+                if let Ok(Ok(_)) = clock.timeout(left.min(REPLICA_CHECK_INTERVAL), leads).await {
+                    return Ok(messages);
                 }
-                None => clock.sleep(left.min(REPLICA_CHECK_INTERVAL)).await,
             }
+            // The wait ends at once if the shard's task has ended, as during a move to another log directory.
+            clock.sleep_until(next_check).await;
         }
     }
 
