@@ -142,7 +142,7 @@ impl Loader {
                 Some(load) = replication.partitions.loads.next() => load,
             };
             let name = partition_dir_name(&load.topic, load.partition.index);
-            match self.load(&load) {
+            match self.load(&load).await {
                 Ok(loaded) => self.completed.push((load, loaded)),
                 Err(OpenReplicaError::OutOfService { reason, is_denied }) => {
                     self.completed.push((load, Loaded::OutOfService { reason, is_denied }));
@@ -178,7 +178,7 @@ impl Loader {
         });
     }
 
-    fn load(&self, load: &Load) -> Result<Loaded<Arc<Replica>>, OpenReplicaError> {
+    async fn load(&self, load: &Load) -> Result<Loaded<Arc<Replica>>, OpenReplicaError> {
         let Load { partition, ref topic, ref settings } = *load;
         let name = (topic.clone(), partition.index);
         let placed = Placement::of(&self.replication.node.image(), self.replication.node.id(), &name)
@@ -186,6 +186,7 @@ impl Loader {
         if placed == Some((partition, true)) {
             self.replication.storage.dirs.adopt_stray(&name, partition)?;
         }
+        self.replication.storage.dirs.set_aside_superseded(&name, partition).await?;
         let directory = match self.replication.storage.dirs.find(&name, partition)? {
             Found::In(directory) => directory,
             _ if self.replication.storage.dirs.has_offline() => {

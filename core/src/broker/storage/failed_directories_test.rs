@@ -13,7 +13,12 @@ use crate::{
     runtime::simulated::Fault,
 };
 use quorate_protocol::{
-    bodies::{CreateTopicsRequest, create_topics_request::CreatableTopic, topic_name},
+    bodies::{
+        AlterPartitionReassignmentsRequest, CreateTopicsRequest,
+        alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+        create_topics_request::CreatableTopic,
+        topic_name,
+    },
     builder::BatchBuilder,
     compression::Codec,
 };
@@ -148,6 +153,34 @@ async fn a_sole_replica_waits_for_its_disk_across_restarts_and_returns_whole() {
     cluster.write("after").await;
     let values = values(&cluster.replica(1).unwrap());
     assert_eq!([values.first().unwrap(), values.last().unwrap()], ["before", "after"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repaired_disk_does_not_displace_a_replica_that_was_added_again() {
+    let mut cluster = with_two_disks(2).await;
+    cluster.broker(1).fail_directory(DIRS[0].as_ref(), "a fault");
+    for node in [2, 1] {
+        cluster.clock.sleep(Duration::from_secs(5)).await;
+        let partition = ReassignablePartition::default().with_replicas(Some(vec![node.into()]));
+        let topic =
+            ReassignableTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
+        let request =
+            AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]).with_timeout_ms(5000);
+        let deadline = cluster.clock.now().plus(Duration::from_secs(5));
+        cluster
+            .broker(2)
+            .forward(&request, &crate::broker::cluster_test::client_identity(), deadline)
+            .await
+            .unwrap();
+        cluster.until("it has moved", |image| cluster.state(image).replicas[..] == [NodeId(node)]).await;
+    }
+    cluster.write("moved").await;
+    for _ in 0..2 {
+        cluster.kill(1);
+        start(&mut cluster, 1).await;
+        cluster.clock.sleep(Duration::from_secs(10)).await;
+        assert_eq!(values(&cluster.replica(1).unwrap()), ["before", "moved"]);
+    }
 }
 
 #[tokio::test(start_paused = true)]

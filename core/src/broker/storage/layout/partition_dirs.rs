@@ -17,13 +17,17 @@ use crate::{
     ids::{PartitionId, TopicId},
     log::{
         FileCache, LogContext, PARTITION_METADATA, PageCache, parse_partition_dir_name, partition_dir_name,
-        read_topic_id, renamed_dir_name, wal::Replayed,
+        read_topic_id, renamed_dir_name,
+        wal::{Replayed, WalNumber},
     },
     metadata::{Image, cordon, lost_topics::StoredLog, settings::is_cleanup_paused},
-    runtime::{Disk, Open, Runtime, is_path_error},
+    runtime::{Disk, Open, Runtime, is_path_error, replace_file},
 };
 
 const LOGGER: &str = "quorate_core::broker::storage::partition_dirs";
+
+/// An empty file in the directory of a replica that was removed, and added again elsewhere, while its disk was offline.
+const SUPERSEDED: &str = "superseded";
 
 /// The partition directories of a node. Only one task at a time works on the directories of one name.
 pub(crate) struct PartitionDirs {
@@ -184,7 +188,27 @@ impl PartitionDirs {
         Ok(self.directories.iter().find(lists_it).map(missing).map_or(Found::Obsolete, Found::Missing))
     }
 
-    /// Renames the directory of an earlier topic with this name, which was deleted while its disk was offline.
+    /// Sets aside the directories of a name that [`mark_superseded`] has marked, unless it has no other one.
+    pub(crate) async fn set_aside_superseded(
+        &self,
+        name: &PartitionName,
+        partition: PartitionId,
+    ) -> io::Result<()> {
+        let existing = if self.directories.len() > 1 { self.existing(name)? } else { Vec::new() };
+        let is_marked =
+            |path: &Path| existing.len() > 1 && self.disk().exists(&path.join(SUPERSEDED)).unwrap_or(false);
+        let marked = Vec::from_iter(existing.iter().filter(|(_, path)| is_marked(path)));
+        for (directory, path) in marked.iter().filter(|_| marked.len() < existing.len()) {
+            // Another replay would miss the directory of these entries.
+            directory.shared.wal.entries_up_to(WalNumber::REPLAYED).release().await;
+            directory.remove_deferred(self.disk(), |deferred| deferred == name)?;
+            self.set_aside(directory, path, name)?;
+            directory.replayed.lock().remove(&partition);
+        }
+        Ok(())
+    }
+
+    /// Renames the directory of an earlier replica with this name, which was deleted while its disk was offline.
     fn set_aside(&self, directory: &LogDirectory, path: &Path, name: &PartitionName) -> io::Result<()> {
         let dir_name = partition_dir_name(&name.0, name.1);
         let renamed = path.with_file_name(renamed_dir_name(&dir_name, self.runtime.rng.uuid(), STRAY));
@@ -193,7 +217,7 @@ impl PartitionDirs {
         self.disk().sync_dir(&directory.path)?;
         Self::unplace_from(directory);
         directory.strays.add(self.disk(), &renamed);
-        tracing::warn!(target: LOGGER, "{dir_name}: the files of an earlier topic are kept as {}: remove them when they are not needed", renamed.display());
+        tracing::warn!(target: LOGGER, "{dir_name}: the files of an earlier topic or replica are kept as {}: remove them when they are not needed", renamed.display());
         directory.checkpoints.remove_durably([name])
     }
 
@@ -355,6 +379,17 @@ impl PartitionDirs {
             _ => Err(invalid(format!("{} has no readable {PARTITION_METADATA}", path.display()))),
         }
     }
+}
+
+/// Marks the partitions of a log directory that has `returned`, which one of the `others` has got meanwhile.
+pub(crate) fn mark_superseded(disk: &dyn Disk, returned: &Path, others: &[&PathBuf]) -> io::Result<()> {
+    for name in disk.list(returned)? {
+        let id_in = |dir: &Path| read_topic_id(disk, &dir.join(&name)).ok().flatten();
+        if others.iter().any(|other| id_in(other).is_some_and(|id| Some(id) == id_in(returned))) {
+            replace_file(disk, &returned.join(&name).join(SUPERSEDED), &[])?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether a log directory has a directory of a partition.
