@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     ids::Offset,
-    runtime::{Open, is_out_of_descriptors, is_path_error, read_file},
+    runtime::{ErrorClass, Open, is_out_of_descriptors, is_path_error, read_file},
 };
 
 /// The maximum size of a snapshot: more than a million producers.
@@ -147,6 +147,12 @@ impl Log {
         let path = file_path(&self.files.dir, offset, FileKind::Snapshot);
         let decoded = match read_file(&*self.files.disk, &path, SNAPSHOT_BYTES_MAX) {
             Err(error) if !is_path_error(&error) => return Err(error),
+            // No local batch restores the producers of the records in the bucket.
+            Err(error)
+                if is_unreadable(&error) && offset == self.first_base() && self.has_remote_only_records() =>
+            {
+                return Err(error);
+            }
             content => content.and_then(|content| ProducerStates::decode(&content).map_err(io::Error::other)),
         };
         if let Err(error) = &decoded {
@@ -156,10 +162,14 @@ impl Log {
     }
 }
 
+fn is_unreadable(error: &io::Error) -> bool {
+    ErrorClass::of(error) == ErrorClass::Unreadable
+}
+
 /// Returns `None` if the snapshot is missing or damaged.
 pub(super) fn read_intact(files: &Files, at: Offset) -> io::Result<Option<ProducerStates>> {
     match read_file(&*files.disk, &files.path(at, FileKind::Snapshot), SNAPSHOT_BYTES_MAX) {
-        Err(error) if is_out_of_descriptors(&error) => Err(error),
+        Err(error) if is_out_of_descriptors(&error) || is_unreadable(&error) => Err(error),
         content => Ok(content.ok().and_then(|content| ProducerStates::decode(&content).ok())),
     }
 }

@@ -169,7 +169,7 @@ impl UploadSource {
 
     /// Snapshots are not synced, so the one at the end may have to be rebuilt from an earlier one.
     fn producers_at_end(&self) -> Result<ProducerStates, ScanError> {
-        if let Some(producers) = read_intact(&self.files, self.offsets.end)? {
+        if let Ok(Some(producers)) = read_intact(&self.files, self.offsets.end) {
             return Ok(producers);
         }
         let (mut first, mut producers) = (0, ProducerStates::default());

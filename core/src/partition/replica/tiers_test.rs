@@ -338,6 +338,19 @@ async fn a_torn_producer_snapshot_is_rebuilt_before_the_batches_before_it_are_de
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_failed_read_does_not_drop_the_producers_of_the_records_in_the_bucket() {
+    let mut tiered = Tiered::new();
+    tiered.leader().append_as_leader(&idempotent("a", 0, 0), Acks::All).unwrap();
+    tiered.segment(&["b"]).await;
+    tiered.tier().await;
+    let producers = tiered.producers(NODES[0]);
+    tiered.disks[0].inject(".snapshot", crate::runtime::simulated::Fault::FailRead, 1);
+    assert!(tiered.leader().with_log(|log, _| log.load_producer_states().is_err()));
+    tiered.restart(NODES[0], |_| ());
+    assert_eq!(tiered.producers(NODES[0]), producers);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_upload_waits_for_its_transactions_and_has_their_later_aborts() {
     let mut tiered = Tiered::new();
     tiered.begin(7);
