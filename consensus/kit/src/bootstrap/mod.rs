@@ -57,7 +57,8 @@ pub struct Bootstrap {
     state: Mutex<State>,
     /// Whether the log has been created. Locked during a transition, from the decision until it is durable.
     log_created: tokio::sync::Mutex<bool>,
-    phase: watch::Sender<Phase>,
+    /// The published phase. Each subscriber has its own channel, as tokio wakes the receivers of one in an order that no seed decides.
+    phase: Mutex<(Phase, Vec<watch::Sender<Phase>>)>,
 }
 
 struct State {
@@ -87,7 +88,7 @@ impl Bootstrap {
             runtime: runtime.clone(),
             state: Mutex::new(state),
             log_created: tokio::sync::Mutex::new(record.log_created),
-            phase: watch::Sender::new(record.phase),
+            phase: Mutex::new((record.phase, Vec::new())),
         })
     }
 
@@ -100,7 +101,20 @@ impl Bootstrap {
     /// Subscribes to the phase. It is also notified of a failure, see [`Bootstrap::failure`].
     #[must_use]
     pub fn phase(&self) -> watch::Receiver<Phase> {
-        self.phase.subscribe()
+        let (phase, subscribers) = &mut *self.phase.lock();
+        let (sender, receiver) = watch::channel(phase.clone());
+        subscribers.retain(|subscriber| !subscriber.is_closed());
+        subscribers.push(sender);
+        receiver
+    }
+
+    /// Wakes the subscribers, also without a `next` phase.
+    fn publish(&self, next: Option<Phase>) {
+        let (phase, subscribers) = &mut *self.phase.lock();
+        if let Some(next) = next {
+            *phase = next;
+        }
+        subscribers.retain(|subscriber| subscriber.send(phase.clone()).is_ok());
     }
 
     /// Returns whether the log has been created, see [`Bootstrap::record_log_created`].
@@ -164,7 +178,7 @@ impl Bootstrap {
             }
             self.save(phase.clone(), *log_created).await?;
             self.state.lock().machine.enter(phase.clone());
-            self.phase.send_replace(phase);
+            self.publish(Some(phase));
         }
     }
 
@@ -178,7 +192,7 @@ impl Bootstrap {
         if let Err(failure) = &saved {
             // A failed sync is never retried.
             self.state.lock().failure = Some(failure.clone());
-            self.phase.send_modify(|_| {});
+            self.publish(None);
         }
         saved
     }
