@@ -1,11 +1,14 @@
 //! The simulated cluster: machines, the network between them, the metadata logs, and the time.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use quorate_consensus::{
     NodeId,
     ids::PartitionId,
-    memory::MemoryCluster,
     runtime::{
         Clock, Moment, Rng, TaskScope,
         simulated::{Crash, SimulatedNetwork},
@@ -13,16 +16,18 @@ use quorate_consensus::{
 };
 
 use super::{
-    Aim, Counts, Options,
+    Aim, Choice, Counts, Options, Report, Violation,
     client::{self, SharedHistory},
     expected::ExpectedMetadata,
     invariants::{self, CheckerState},
-    logs::MetadataLogs,
+    logs::{MetadataLogs, Quorum},
     node::{CONTROLLER_PORT, Machine, Shared, WALL_MS, name},
     share_groups::ShareGroup,
     tiering::Tiering,
     topics,
+    topology::Topology,
     witness::Witness,
+    world::FAULTS,
 };
 
 pub(super) struct SimulatedCluster {
@@ -37,28 +42,40 @@ pub(super) struct SimulatedCluster {
     /// Injected faults with their simulated time in milliseconds.
     pub(super) faults: Vec<(u64, String)>,
     pub(super) hits: Vec<Aim>,
+    events: Vec<u64>,
+    /// The faults and the scenario that have occurred.
+    pub(super) met: BTreeSet<Choice>,
 }
 
 impl Shared {
-    /// Returns the surroundings of a cluster of three nodes, of which `first` has the lowest id.
-    pub(super) fn new(options: Options, first: NodeId) -> Self {
-        let Options { seed, has_transactions, .. } = options;
+    /// Returns the surroundings of a cluster in which `first` has the lowest id.
+    pub(super) fn new(options: &Options, first: NodeId) -> Self {
+        let Options { seed, world, events, .. } = options.clone();
         let clock = Clock::simulated(WALL_MS).0;
         let tasks = TaskScope::single_threaded();
         let network = SimulatedNetwork::new(clock.clone(), Rng::seeded(seed ^ 0x0E70), tasks.clone());
         network.set_delay(Duration::ZERO..Duration::from_millis(3));
-        let nodes = (first.0..first.0 + 3).map(NodeId);
-        let voters: BTreeMap<_, _> =
-            nodes.map(|node| (node, format!("{}:{CONTROLLER_PORT}", name(node)))).collect();
-        let logs = Arc::new(MetadataLogs::new(clock.clone(), tasks.clone(), options, voters.clone()));
-        let (share_groups, witness) = (ShareGroup::of_run(options), Witness::default());
-        let tiering = options.is_tiered.then(|| Tiering::new(&clock, &tasks, seed));
+        let topology = Topology::of(&world, first);
+        let voters = BTreeMap::from_iter(
+            topology.voters.iter().map(|&node| (node, format!("{}:{CONTROLLER_PORT}", name(node)))),
+        );
+        let logs = Arc::new(MetadataLogs::new(
+            clock.clone(),
+            tasks.clone(),
+            network.clone(),
+            options,
+            voters.clone(),
+        ));
+        let (share_groups, witness) = (ShareGroup::of_run(seed, &world), Witness::default());
+        let tiering = world.has(Choice::Tiers).then(|| Tiering::new(&clock, &tasks, seed));
         Self {
             clock,
             network,
             logs,
             seed,
-            has_transactions,
+            world,
+            topology,
+            events,
             share_groups,
             witness,
             voters,
@@ -70,15 +87,16 @@ impl Shared {
 }
 
 impl SimulatedCluster {
-    pub(super) fn new(options: Options) -> Self {
+    pub(super) fn new(options: &Options) -> Self {
         let shared = Shared::new(options, NodeId(1));
-        let history = client::start(&shared, options.scenario, &topics::of_run(options));
+        let history = client::start(&shared, &topics::of_run(options.seed, &options.world));
         Self::of(shared, history)
     }
 
     /// Returns a cluster whose clients record their requests in `history`.
     pub(super) fn of(shared: Shared, history: SharedHistory) -> Self {
-        let machines = shared.voters.keys().map(|&node| (node, Machine::new(&shared, node))).collect();
+        let machines =
+            shared.topology.nodes().into_iter().map(|node| (node, Machine::new(&shared, node))).collect();
         let seed = shared.seed;
         Self {
             shared,
@@ -90,18 +108,33 @@ impl SimulatedCluster {
             counts: Counts::default(),
             faults: Vec::new(),
             hits: Vec::new(),
+            events: Vec::new(),
+            met: BTreeSet::new(),
         }
     }
 
     /// Returns the log in which the cluster runs, or continues after a barrier.
-    pub(super) fn consensus(&self) -> MemoryCluster {
+    pub(super) fn consensus(&self) -> Quorum {
         self.shared.logs.of(self.expected.generation())
+    }
+
+    /// Begins the next fault or action, with random choices that no earlier one affects. Returns false if the run omits it.
+    pub(super) fn begin_event(&mut self) -> bool {
+        self.counts.faults += 1;
+        let event =
+            self.counts.faults + self.shared.site.as_ref().map_or(0, |site| site.side.choose([0, 1000]));
+        self.rng = Rng::seeded(self.shared.seed ^ (event << 44));
+        let occurs = self.shared.events.as_ref().is_none_or(|events| events.contains(&event));
+        self.events.extend(occurs.then_some(event));
+        occurs
     }
 
     /// Records a fault and its time.
     pub(super) fn note(&mut self, fault: impl Into<String>) {
         let now = u64::try_from(self.shared.clock.now().since(Moment::default()).as_millis());
-        self.faults.push((now.unwrap_or(0), fault.into()));
+        let fault = fault.into();
+        tracing::debug!("== {fault}");
+        self.faults.push((now.unwrap_or(0), fault));
     }
 
     pub(super) async fn sleep(&self, time: Duration) {
@@ -127,13 +160,30 @@ impl SimulatedCluster {
         self.any_of(&self.nodes()).unwrap_or(NodeId(1))
     }
 
+    pub(super) fn any_broker(&self) -> NodeId {
+        self.any_of(&self.shared.topology.brokers).unwrap_or(NodeId(1))
+    }
+
+    pub(super) fn any_voter(&self) -> NodeId {
+        self.any_of(&self.shared.topology.voters).unwrap_or(NodeId(1))
+    }
+
     pub(super) fn any_of<T: Copy>(&self, choices: &[T]) -> Option<T> {
         choices.get(usize::try_from(self.rng.below(choices.len() as u64)).ok()?).copied()
     }
 
     pub(super) async fn start(&mut self, node: NodeId) -> Result<(), String> {
         match self.machines.get_mut(&node) {
-            Some(machine) if machine.process.is_none() => machine.start(&self.shared).await,
+            Some(machine) if machine.process.is_none() => {
+                // The start may wait for a sync that hangs.
+                let (disk, mut start) = (machine.disk.clone(), Box::pin(machine.start(&self.shared)));
+                loop {
+                    match self.shared.clock.timeout(Duration::from_secs(10), &mut start).await {
+                        Ok(started) => return started,
+                        Err(_) => disk.heal(),
+                    }
+                }
+            }
             _ => Ok(()),
         }
     }
@@ -228,13 +278,28 @@ impl SimulatedCluster {
         }
     }
 
-    pub(super) fn trace(&self) -> u64 {
+    pub(super) fn report(mut self, options: Options, violation: Option<Violation>) -> Report {
+        invariants::records::log_state(&self);
+        let (trace, counts) = (self.trace(), self.counts());
+        let is_lasting = |choice: &Choice| !FAULTS.contains(choice) && !matches!(choice, Choice::Plays(_));
+        self.met.extend(options.world.choices().filter(is_lasting));
+        let paths = counts
+            .named()
+            .into_iter()
+            .filter(|(_, count)| *count > 0)
+            .map(|(name, _)| name.to_owned())
+            .collect();
+        let Self { events, met, faults, hits, .. } = self;
+        Report { options, events, met, trace, violation, counts, faults, hits, paths }
+    }
+
+    fn trace(&self) -> u64 {
         let disks = self.machines.values().map(|machine| machine.disk.digest());
         let bucket = self.shared.tiering.iter().map(|tiering| tiering.store.digest());
         disks.chain(bucket).fold(self.shared.network.digest(), |trace, digest| trace.rotate_left(17) ^ digest)
     }
 
-    pub(super) fn counts(&self) -> Counts {
+    fn counts(&self) -> Counts {
         let history = self.history.lock();
         let acked = history.acked() as u64;
         let logs = self.shared.logs.all();

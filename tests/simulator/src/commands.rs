@@ -61,7 +61,11 @@ impl Terminal {
         let runtime = machine.runtime(&shared);
         let dirs = machine.open_dirs(&shared, &runtime).map_err(CommandError::Refused)?;
         let (config, storage) = (config(node, &shared), machine.storage_state(&dirs));
-        let backends = Arc::new(NodeBackends { logs: shared.logs.clone(), node });
+        let backends = Arc::new(NodeBackends {
+            logs: shared.logs.clone(),
+            node,
+            directory: storage.directories.first().copied().unwrap_or_default(),
+        });
         let store = shared.tiering.as_ref().map(|tiering| tiering.connect_command(node));
         let bucket = store.map(|store| Bucket::standalone(store, &runtime));
         let node = StoppedNode::open(runtime.clone(), config, backends, storage, BACKEND)?;

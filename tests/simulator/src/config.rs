@@ -11,10 +11,12 @@ use quorate_core::{
     metadata::{
         command::SecurityProtocol,
         image::{Configs, DurabilityLevel, ProcessRoles},
+        version::MetadataVersion,
     },
 };
 
 use crate::{
+    Choice, World,
     node::{BACKEND, METADATA, PORTS, Shared, TRANSACTION_AGE_MAX},
     share_groups, tiering,
 };
@@ -25,11 +27,63 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         protocol: SecurityProtocol::Plaintext,
         purpose: *purpose,
     };
+    let topology = &shared.topology;
+    let roles = ProcessRoles {
+        broker: topology.brokers.contains(&node),
+        controller: topology.voters.contains(&node),
+    };
+    BrokerConfig {
+        node,
+        roles,
+        listeners: PORTS
+            .iter()
+            .filter(
+                |(_, purpose, _)| {
+                    if *purpose == ListenerPurpose::Controller { roles.controller } else { roles.broker }
+                },
+            )
+            .map(listener)
+            .collect(),
+        inter_broker_listener: "INTERNAL".to_owned(),
+        has_backend_listeners: false,
+        voters: shared.voters.clone(),
+        rack: topology.rack(node),
+        log_dirs: topology.log_dirs.clone(),
+        metadata_dir: PathBuf::from(METADATA),
+        backend: BACKEND.to_owned(),
+        bootstrap: ClusterDefaults { durability: DurabilityLevel::Synced, defaults: Configs::new() },
+        file: file(shared),
+        timings: Timings::default(),
+    }
+}
+
+/// Returns the metadata version of the earliest release that has the features of a world.
+pub(super) fn held_version(world: &World) -> Option<MetadataVersion> {
+    let is_recent = world.has(Choice::Tiers) || world.has(Choice::ShareGroups) || world.migration().is_some();
+    world.has(Choice::HeldVersion).then_some(if is_recent {
+        MetadataVersion::TieredStorage
+    } else {
+        MetadataVersion::Generations
+    })
+}
+
+fn file(shared: &Shared) -> Configs {
     // A mirror's outage outlasts the shorter time.
     let transaction_timeout_ms = if shared.site.is_some() { 3000 } else { TRANSACTION_AGE_MAX.as_millis() };
+    let Shared { world, topology, .. } = shared;
+    let [factor, min_isr] = [3, 2].map(|most| topology.replication_factor().min(most).to_string());
     let file = [
-        ("min.insync.replicas", "2"),
-        ("default.replication.factor", "3"),
+        ("min.insync.replicas", &*min_isr),
+        ("transaction.state.log.min.isr", &min_isr),
+        ("share.coordinator.state.topic.min.isr", &min_isr),
+        ("default.replication.factor", &factor),
+        ("offsets.topic.replication.factor", &factor),
+        ("transaction.state.log.replication.factor", &factor),
+        ("share.coordinator.state.topic.replication.factor", &factor),
+        (
+            "quorate.metadata.version.auto.upgrade",
+            if world.has(Choice::HeldVersion) { "false" } else { "true" },
+        ),
         ("num.partitions", "2"),
         ("replica.lag.time.max.ms", "1000"),
         ("log.retention.check.interval.ms", "400"),
@@ -73,23 +127,9 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         ("group.min.session.timeout.ms", "500"),
     ];
     let mut file = Vec::from(file);
-    file.extend(shared.logs.voter_disks.as_ref().map(|_| ("controller.quorum.auto.join.enable", "true")));
+    file.extend(shared.logs.replaces_voters().then_some(("controller.quorum.auto.join.enable", "true")));
     shared.site.iter().for_each(|site| file.extend(site.configs()));
     file.extend(shared.tiering.iter().flat_map(|_| tiering::BROKER_CONFIGS));
     let file = file.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
-    BrokerConfig {
-        node,
-        roles: ProcessRoles { broker: true, controller: true },
-        listeners: PORTS.iter().map(listener).collect(),
-        inter_broker_listener: "INTERNAL".to_owned(),
-        has_backend_listeners: false,
-        voters: shared.voters.clone(),
-        rack: None,
-        log_dirs: vec![PathBuf::from("/data/records")],
-        metadata_dir: PathBuf::from(METADATA),
-        backend: BACKEND.to_owned(),
-        bootstrap: ClusterDefaults { durability: DurabilityLevel::Synced, defaults: Configs::new() },
-        file: file.chain(share_groups::broker_configs()).collect(),
-        timings: Timings::default(),
-    }
+    file.chain(share_groups::broker_configs()).collect()
 }

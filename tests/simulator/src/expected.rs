@@ -8,7 +8,7 @@ use std::{
 
 use quorate_consensus::{
     Epoch, LogIndex, NodeId,
-    ids::{LeaderEpoch, PartitionId},
+    ids::{LeaderEpoch, Offset, PartitionId},
 };
 use quorate_core::metadata::{
     ApplyResult, Image,
@@ -23,6 +23,7 @@ use uuid::Uuid;
 use super::{
     Violation,
     logs::{Log, MetadataLogs},
+    losses::Losses,
 };
 
 /// All images since the start.
@@ -39,8 +40,8 @@ pub(super) struct ExpectedMetadata {
     unclean: BTreeSet<PartitionId>,
     /// Partitions of which all replicas were damaged at once. Any unclean election may lose their records.
     damaged: BTreeSet<PartitionId>,
-    /// Partitions of a mirror that a resync has truncated, or that have skipped records which the source has deleted.
-    repositioned: BTreeSet<PartitionId>,
+    skips: BTreeSet<(PartitionId, Offset)>,
+    pub(super) losses: Losses,
 }
 
 /// Two successive images.
@@ -56,28 +57,24 @@ impl ExpectedMetadata {
         self.images.get(&index)
     }
 
-    /// Returns whether the partition may have lost records by an unclean election, or is repositioned.
-    pub(super) fn is_unclean(&self, id: PartitionId) -> bool {
-        self.unclean.contains(&id) || self.is_repositioned(id)
-    }
-
     /// Returns the partitions that may have lost records by an unclean election.
     pub(super) fn lossy(&self) -> &BTreeSet<PartitionId> {
         &self.unclean
     }
 
-    /// Returns whether a mirror has truncated the partition, or has skipped a range of it.
-    pub(super) fn is_repositioned(&self, id: PartitionId) -> bool {
-        self.repositioned.contains(&id)
-    }
-
-    pub(super) fn permit_skips(&mut self, ids: impl IntoIterator<Item = PartitionId>) {
-        self.repositioned.extend(ids);
+    /// Records that a copy has continued beyond its end, because its source has deleted the records below `start`.
+    pub(super) fn permit_skip(&mut self, id: PartitionId, start: Offset) {
+        if self.skips.insert((id, start)) {
+            self.losses.permit(id, LeaderEpoch::NONE, Some(Offset(0)));
+        }
     }
 
     /// Records that all disks are lost.
     pub(super) fn lose_records(&mut self) {
-        self.unclean.extend(partitions(&self.newest()).map(|(id, _)| id));
+        for (id, partition) in partitions(&self.newest()) {
+            self.unclean.insert(id);
+            self.losses.permit(id, partition.leader_epoch, Some(Offset(0)));
+        }
     }
 
     /// Records that all replicas of a partition are damaged.
@@ -108,9 +105,15 @@ impl ExpectedMetadata {
     /// Applies new committed entries, and returns the images before and after each. An adoption is one step.
     pub(super) fn follow(&mut self, logs: &MetadataLogs) -> Result<Vec<Step>, Violation> {
         if self.images.is_empty() {
+            if !logs.of(None).has_id() {
+                return Ok(Vec::new());
+            }
             self.images.insert(LogIndex(0), Arc::new(Image::new(logs.of(None).log_id())));
         }
-        logs.all().iter().filter(|log| !log.record.id.is_nil()).for_each(|log| self.read_copies(log));
+        logs.all()
+            .iter()
+            .filter(|log| !log.record.id.is_nil() && log.consensus.has_id())
+            .for_each(|log| self.read_copies(log));
         let (mut steps, mut image) = (Vec::new(), self.newest());
         while let Some(next) = self.successor(&image, logs)? {
             self.add(&image, &next);
@@ -145,18 +148,16 @@ impl ExpectedMetadata {
         for (id, partition) in partitions(next).filter(|(_, partition)| partition.has_leader()) {
             self.leaders.entry((id, partition.leader_epoch)).or_insert(partition.leader);
             let before = image.partition(id);
-            if is_resync(next, id) {
-                self.repositioned.insert(id);
-            }
             // A restored topic lacks the records that were not in the bucket.
-            if before.is_none() && next.tiered.restores.contains_key(&id.topic) {
-                self.unclean.insert(id);
-            }
-            if before.is_some_and(|before| {
+            let is_unclean = before.map_or(next.tiered.restores.contains_key(&id.topic), |before| {
                 is_unclean_election(before, partition)
                     && (may_lose_records(next, id, before) || self.damaged.contains(&id))
-            }) {
-                self.unclean.insert(id);
+            });
+            self.unclean.extend(is_unclean.then_some(id));
+            if is_unclean || is_resync(next, id) {
+                // The leader epochs in a copy are those of its source, and do not show where it was truncated.
+                let is_copy = next.mirrors.state(id.topic).is_some_and(|state| state.is_copy());
+                self.losses.permit(id, partition.leader_epoch, is_copy.then_some(Offset(0)));
             }
         }
         self.decided.extend(next.barrier().cloned());
@@ -219,7 +220,7 @@ fn may_lose_records(after: &Image, id: PartitionId, before: &Partition) -> bool 
 fn has_only_former_members(partition: &Partition) -> bool {
     partition.isr.is_empty()
         && partition.elr.is_empty()
-        && (partition.is_isr_unknown || !partition.last_known_elr.is_empty())
+        && (partition.is_isr_unknown || partition.replicas.len() == 1 || !partition.last_known_elr.is_empty())
 }
 
 pub(super) fn partitions(image: &Image) -> impl Iterator<Item = (PartitionId, &Partition)> {

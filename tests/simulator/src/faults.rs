@@ -7,7 +7,8 @@ use quorate_consensus::{NodeId, runtime::simulated::Crash};
 use tokio::sync::oneshot::error::TryRecvError;
 
 use super::{
-    Options, Scenario, Violation,
+    Choice::{self, *},
+    Scenario, Violation,
     client::{self, share, streams},
     cluster::SimulatedCluster,
     invariants, machine_faults,
@@ -27,28 +28,31 @@ const CONVERGENCE_TIMEOUT_MS: u64 = 60_000;
 /// One of so many runs with tiered storage ends with each operation on the bucket.
 const SEEDS_PER_OPERATION: u64 = 5;
 
+/// The kinds of faults, each as often as it is drawn.
+const MIX: [Choice; 22] = [
+    Crashes, Crashes, PowerCuts, PowerCuts, PowerCuts, PowerCuts, Partitions, Partitions, Partitions,
+    Elections, Elections, Elections, SlowDisks, SlowDisks, SlowDisks, FullDisks, IoErrors, IoErrors,
+    DataLosses, DataLosses, DataLosses, ClockSteps,
+];
+
 /// Starts the cluster, injects faults, heals them, and waits until the cluster has converged.
-pub(super) async fn run(cluster: &mut SimulatedCluster, options: Options) -> Result<(), Violation> {
+pub(super) async fn run(cluster: &mut SimulatedCluster, faulty_ms: u64) -> Result<(), Violation> {
     for node in cluster.nodes() {
         start_node(cluster, node).await?;
     }
-    if let Some(scenario @ Scenario::TiredOperator(_)) = options.scenario {
+    if !cluster.shared.share_groups.is_empty() {
+        start_groups(cluster).await?;
+    }
+    if let Some(scenario @ Scenario::TiredOperator(_)) = cluster.shared.world.scenario() {
         return scenario.play(cluster).await;
     }
-    if options.has_share_groups {
-        start_groups(cluster, options).await?;
-    }
-    let end = cluster.shared.clock.now().plus(Duration::from_millis(options.faulty_ms));
+    let end = cluster.shared.clock.now().plus(Duration::from_millis(faulty_ms));
     while cluster.shared.clock.now() < end {
-        let pause = cluster.random_duration(20, 800);
-        advance(cluster, pause).await?;
-        cluster.counts.faults += 1;
-        tiering::inject(cluster);
-        match options.scenario.filter(|_| cluster.counts.faults % 2 == 1) {
-            Some(scenario) => scenario.play(cluster).await?,
-            None => inject(cluster).await?,
+        let occurs = cluster.begin_event();
+        advance(cluster, cluster.random_duration(20, 800)).await?;
+        if occurs {
+            inject(cluster, cluster.counts.faults % 2 == 1).await?;
         }
-        restart_nodes(cluster).await?;
     }
     tiering::heal(cluster);
     heal(cluster).await?;
@@ -60,22 +64,26 @@ pub(super) async fn run(cluster: &mut SimulatedCluster, options: Options) -> Res
     invariants::transactions::check_history(cluster)?;
     invariants::share_groups::check_history(cluster)?;
     invariants::convergence::check_history(cluster)?;
-    if options.is_tiered {
-        Box::pin(read_bucket(cluster, options)).await?;
+    if cluster.shared.world.has(Tiers) {
+        Box::pin(read_bucket(cluster)).await?;
     }
     Ok(())
 }
 
 /// Reads all topics again, now that the bucket has their records. Some runs lose the bucket or all disks before, or end
 /// the tiering of a topic.
-async fn read_bucket(cluster: &mut SimulatedCluster, options: Options) -> Result<(), Violation> {
-    match options.seed % SEEDS_PER_OPERATION {
+async fn read_bucket(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+    match cluster.shared.seed % SEEDS_PER_OPERATION {
         1 => bucket_operations::lose_ownership(cluster).await?,
         2 => bucket_operations::switch_off(cluster).await?,
-        3 if !options.has_share_groups => bucket_restore::play(cluster).await?,
+        3 if !cluster.shared.world.has(ShareGroups) => bucket_restore::play(cluster).await?,
         _ => {}
     }
-    client::tiering::start_readers(&cluster.shared, &topics::of_run(options), &cluster.history);
+    client::tiering::start_readers(
+        &cluster.shared,
+        &topics::of_run(cluster.shared.seed, &cluster.shared.world),
+        &cluster.history,
+    );
     converge(cluster).await?;
     invariants::tiering::scan(cluster)
 }
@@ -102,7 +110,7 @@ pub(super) async fn converge(cluster: &mut SimulatedCluster) -> Result<bool, Vio
 }
 
 /// Starts the members when all nodes have the configs of their groups. A node without them would apply the defaults.
-async fn start_groups(cluster: &mut SimulatedCluster, options: Options) -> Result<(), Violation> {
+async fn start_groups(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     share::configure(&cluster.shared);
     let is_configured = |cluster: &SimulatedCluster| {
         let mut processes = cluster.machines.values().filter_map(|machine| machine.process.as_ref());
@@ -111,7 +119,7 @@ async fn start_groups(cluster: &mut SimulatedCluster, options: Options) -> Resul
     if !advance_until(cluster, Duration::from_millis(CONVERGENCE_TIMEOUT_MS), is_configured).await? {
         return Err(Violation::new(40, "the share groups cannot be configured"));
     }
-    share::start(&cluster.shared, &cluster.history, options.scenario != Some(Scenario::Recovery));
+    share::start(&cluster.shared, &cluster.history, !cluster.shared.world.has(Plays(Scenario::Recovery)));
     streams::start(&cluster.shared, &cluster.history);
     Ok(())
 }
@@ -122,11 +130,8 @@ pub(super) async fn start_node(cluster: &mut SimulatedCluster, node: NodeId) -> 
         machine.disk.set_capacity(None);
     }
     let mut started = cluster.start(node).await;
-    // An injected failure of a sync may hit the start, which the supervisor repeats.
-    if let Some(machine) = cluster.machines.get_mut(&node).filter(|_| started.is_err())
-        && machine.disk.failed_syncs() > machine.failed_syncs
-    {
-        (machine.failed_syncs, machine.lost.any_record) = (machine.disk.failed_syncs(), true);
+    // An injected error may hit the start, which the supervisor repeats.
+    if started.is_err() && cluster.machines.get_mut(&node).is_some_and(machine_faults::repair_disk) {
         cluster.crash(node, Crash::Process).await;
         started = cluster.start(node).await;
     }
@@ -165,41 +170,62 @@ pub(super) async fn advance_until(
     Ok(false)
 }
 
-pub(super) async fn inject(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
-    let node = cluster.any_node();
-    match cluster.rng.below(23) {
-        0 => cluster.crash(node, Crash::Process).await,
-        1 => cluster.crash(node, Crash::PowerLossDuringWriteback).await,
-        2 => cluster.crash(node, Crash::PowerLoss).await,
-        3 => {
-            let leader = cluster.consensus().leader().map_or(node, |(leader, _)| leader);
-            cluster.crash(leader, Crash::PowerLossDuringWriteback).await;
+/// Plays the scenario of the run if it `may_play`, or else injects one of its faults. Most nodes that are down restart then.
+pub(super) async fn inject(cluster: &mut SimulatedCluster, may_play: bool) -> Result<(), Violation> {
+    tiering::inject(cluster);
+    let world = &cluster.shared.world;
+    // A fault stays the same if the world loses another kind.
+    let draws = [(); 4].map(|()| MIX.get(cluster.rng.below(MIX.len() as u64 + 2) as usize).copied());
+    let kind = draws.into_iter().find(|kind| kind.is_none_or(|kind| world.has(kind))).flatten();
+    match (world.scenario().filter(|_| may_play), kind) {
+        (Some(scenario), _) => Box::pin(scenario.play(cluster)).await?,
+        (None, Some(kind)) => {
+            let notes = cluster.faults.len();
+            Box::pin(inject_fault(cluster, kind)).await?;
+            cluster.met.extend((cluster.faults.len() > notes).then_some(kind));
         }
-        4 if !cluster.shared.logs.has_cut() => cluster.cut_off(node),
-        5 => {
+        (None, None) => heal(cluster).await?,
+    }
+    restart_nodes(cluster).await
+}
+
+async fn inject_fault(cluster: &mut SimulatedCluster, kind: Choice) -> Result<(), Violation> {
+    let (node, voter) = (cluster.any_node(), cluster.any_voter());
+    let power_cut =
+        if cluster.rng.below(2) == 0 { Crash::PowerLoss } else { Crash::PowerLossDuringWriteback };
+    match (kind, cluster.rng.below(6)) {
+        (Crashes, 0..3) => cluster.crash(node, Crash::Process).await,
+        (Crashes, _) => stop(cluster, node).await?,
+        (PowerCuts, 0) => cluster.crash_all(power_cut).await,
+        (PowerCuts, 1) => {
+            cluster.crash(cluster.consensus().leader().map_or(node, |(leader, _)| leader), power_cut).await
+        }
+        (PowerCuts, 2) => {
+            let (topology, mut nodes) = (&cluster.shared.topology, cluster.nodes());
+            nodes.retain(|other| {
+                *other == node || topology.rack(node).is_some_and(|rack| topology.rack(*other) == Some(rack))
+            });
+            cluster.crash_together(&nodes, power_cut).await;
+        }
+        (PowerCuts, _) => cluster.crash(node, power_cut).await,
+        (Partitions, 0 | 1) if !cluster.shared.logs.has_cut() => cluster.cut_off(node),
+        (Partitions, 2 | 3) => replication_cut::inject(cluster, cluster.any_broker()).await?,
+        (Partitions, _) => {
             let other = cluster.any_node();
             cluster.shared.network.cut(&name(node), &name(other));
             cluster.note(format!("packets from node {node} to node {other} are dropped"));
         }
-        6 => {
+        (Elections, 0 | 1) => {
+            cluster.consensus().hold(voter);
+            cluster.note(format!("node {voter} receives no more entries"));
+        }
+        (Elections, variant) => {
             interrupt_creation(cluster).await?;
-            cluster.consensus().depose();
+            let successor = (variant > 3).then_some(voter);
+            cluster.consensus().depose(successor);
+            cluster.note(format!("the controller is deposed for {successor:?}"));
         }
-        7 => {
-            interrupt_creation(cluster).await?;
-            let elected = cluster.consensus().elect(node);
-            cluster.note(format!("node {node} is elected: {elected:?}"));
-        }
-        8 => {
-            cluster.consensus().hold(node);
-            cluster.note(format!("node {node} receives no more entries"));
-        }
-        9 if cluster.rng.below(4) == 0 => cluster.crash_all(Crash::PowerLossDuringWriteback).await,
-        9 if cluster.rng.below(2) == 0 => cluster.crash_all(Crash::PowerLoss).await,
-        10 => stop(cluster, node).await?,
-        11..=19 => machine_faults::inject(cluster, node).await?,
-        20 => replication_cut::inject(cluster, node).await?,
-        _ => heal(cluster).await?,
+        _ => machine_faults::inject(cluster, kind, node).await?,
     }
     Ok(())
 }
@@ -234,10 +260,22 @@ pub(super) async fn stop(cluster: &mut SimulatedCluster, node: NodeId) -> Result
     Ok(())
 }
 
+/// A disk that has failed in service is repaired while its node is down.
+pub(super) async fn end_for_repair(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
+    if cluster.machines.get(&node).is_some_and(|machine| machine.has_offline_directory()) {
+        stop(cluster, node).await?;
+        cluster.machines.get_mut(&node).map(machine_faults::repair_disk);
+    }
+    Ok(())
+}
+
 /// Restarts most of the nodes that are down.
 pub(super) async fn restart_nodes(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     let finishing = cluster.history.lock().finishing;
     for node in cluster.nodes() {
+        if finishing {
+            end_for_repair(cluster, node).await?;
+        }
         let down = cluster.machines.get(&node).is_some_and(|machine| machine.process.is_none());
         if down && (finishing || cluster.rng.below(3) > 0) {
             start_node(cluster, node).await?;
@@ -255,6 +293,7 @@ pub(super) async fn heal(cluster: &mut SimulatedCluster) -> Result<(), Violation
         machine.reset_wall_clock();
     }
     for node in cluster.nodes() {
+        end_for_repair(cluster, node).await?;
         start_node(cluster, node).await?;
     }
     Ok(())

@@ -8,6 +8,7 @@ use quorate_consensus::{
 };
 
 use super::{
+    Choice::{self, ClockSteps, DataLosses, FullDisks, IoErrors, SlowDisks},
     Violation,
     cluster::SimulatedCluster,
     expected::partitions,
@@ -15,11 +16,8 @@ use super::{
     invariants::{self, ensure},
     log_damage::damage_replica,
     mirrors::Site,
-    node::DataLoss,
+    node::{DataLoss, Machine},
 };
-
-/// Log directory of every node.
-pub(super) const RECORDS: &str = "/data/records";
 
 const WAL_HEADER_BYTES: u64 = 44;
 
@@ -30,46 +28,70 @@ const STEP_MS: u64 = 600_000;
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Injects a fault of a disk or a clock.
-pub(super) async fn inject(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
-    let chosen = cluster.rng.below(10);
+pub(super) async fn inject(
+    cluster: &mut SimulatedCluster,
+    kind: Choice,
+    node: NodeId,
+) -> Result<(), Violation> {
+    let chosen = (kind, cluster.rng.below(4));
     let Some(machine) = cluster.machines.get(&node) else { return Ok(()) };
     let disk = machine.disk.clone();
     let what = match chosen {
-        0 | 1 => {
+        (SlowDisks, 0 | 1) => {
             slow_down_syncs(cluster, node);
             return Ok(());
         }
-        2 => {
+        (SlowDisks, 2) => {
             // Up to more than `replica.lag.time.max.ms`, so that replicas leave the ISR.
             disk.set_sync_delay(Duration::from_millis(500), Duration::from_millis(1500));
             "syncs are very slow".to_owned()
         }
-        3 => {
+        (SlowDisks, _) => {
             disk.inject("/data", Fault::HangSync, 1);
             "a sync hangs".to_owned()
         }
-        4 => {
+        (FullDisks, _) => {
             let left = cluster.rng.below(40_000);
             disk.set_capacity(Some(disk.used_bytes() + left));
             format!("{left} bytes of disk space are left")
         }
-        5 if cluster.shared.site.as_ref().is_none_or(Site::permits_clock_steps) => {
+        (ClockSteps, _) if cluster.shared.site.as_ref().is_none_or(Site::permits_clock_steps) => {
             let by = i64::try_from(cluster.rng.below(STEP_MS)).unwrap_or(0);
             let by = if cluster.rng.below(2) == 0 { by } else { -by };
             machine.step_wall_clock(by);
             format!("the wall clock steps by {by} ms")
         }
-        6 if is_fully_replicated(cluster)? => {
+        (IoErrors, variant) => {
+            let (reads, writes) = match variant {
+                0 => (0, 1),
+                1 => (u32::MAX, u32::MAX),
+                _ => (1 << cluster.rng.below(4), 0),
+            };
+            let dir = any_log_dir(cluster);
+            disk.inject(&dir, Fault::FailRead, reads);
+            disk.inject(&dir, Fault::FailWrite, writes);
+            cluster.machines.entry(node).and_modify(|machine| machine.has_io_errors = true);
+            format!("{reads} reads and {writes} writes fail in {dir}")
+        }
+        (DataLosses, _) if !is_fully_replicated(cluster)? => return Ok(()),
+        (DataLosses, 0) => {
             fail_next_sync(cluster, node);
             return Ok(());
         }
-        7 if is_fully_replicated(cluster)? => return replace_disk(cluster, node).await,
-        8 if is_fully_replicated(cluster)? => return damage_replica(cluster, node).await,
-        9 if is_fully_replicated(cluster)? => return corrupt_wal(cluster, node, &disk).await,
+        (DataLosses, 1) => return replace_disk(cluster, node).await,
+        (DataLosses, 2) => return damage_replica(cluster, node).await,
+        (DataLosses, _) if cluster.shared.topology.brokers.contains(&node) => {
+            return corrupt_wal(cluster, node, &disk).await;
+        }
         _ => return Ok(()),
     };
     cluster.note(format!("node {node}: {what}"));
     Ok(())
+}
+
+fn any_log_dir(cluster: &SimulatedCluster) -> String {
+    let dirs = Vec::from_iter(&cluster.shared.topology.log_dirs);
+    cluster.any_of(&dirs).map(|dir| dir.display().to_string()).unwrap_or_default()
 }
 
 /// The node's replicas stay in the ISR.
@@ -87,6 +109,9 @@ pub(super) fn fail_next_sync(cluster: &mut SimulatedCluster, node: NodeId) {
 }
 
 pub(super) async fn replace_disk(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
+    if !cluster.shared.logs.survives_loss_of(node) {
+        return Ok(());
+    }
     cluster.crash(node, Crash::Process).await;
     cluster.replace_disk(node);
     start_node(cluster, node).await
@@ -108,12 +133,15 @@ pub(super) async fn restore_replication(cluster: &mut SimulatedCluster) -> Resul
 /// Returns whether every replica of every partition is in the ISR, runs, and is readable from start to end.
 fn is_fully_replicated(cluster: &SimulatedCluster) -> Result<bool, Violation> {
     let image = cluster.expected.newest();
-    if cluster.checker.restarts.is_incomplete() || !cluster.shared.logs.has_all_votes() {
+    if cluster.checker.restarts.is_incomplete() || !cluster.shared.logs.has_all_votes(&cluster.consensus()) {
         return Ok(false);
     }
     for machine in cluster.machines.values() {
         let Some(process) = &machine.process else { return Ok(false) };
-        if machine.lost != DataLoss::default() || machine.disk.failed_syncs() != machine.failed_syncs {
+        if machine.lost != DataLoss::default()
+            || machine.disk.failed_syncs() != machine.failed_syncs
+            || machine.has_offline_directory()
+        {
             return Ok(false);
         }
         for (id, partition) in partitions(&image).filter(|(_, partition)| partition.has_replica(machine.node))
@@ -140,11 +168,11 @@ async fn corrupt_wal(
     disk: &SimulatedDisk,
 ) -> Result<(), Violation> {
     cut_power(cluster, node).await;
-    let path = Path::new(RECORDS).join(format!("quorate.{}.wal", cluster.rng.below(2)));
+    let path = Path::new(&any_log_dir(cluster)).join(format!("quorate.{}.wal", cluster.rng.below(2)));
     let position = cluster.rng.below(WAL_HEADER_BYTES);
     flip_bit(cluster, node, disk, (&path, position), cluster.rng.below(8) as u8)?;
     cluster.checker.repairs.forget();
-    cluster.machines.entry(node).and_modify(|machine| machine.lost.any_record = true);
+    cluster.machines.entry(node).and_modify(Machine::lose_log_dir);
     cluster.checker.restarts.forget(node);
     Ok(())
 }
@@ -169,15 +197,24 @@ pub(super) fn flip_bit(
     flipped.map_err(|error| Violation::new(38, format!("{}: {error}", path.display())))
 }
 
-/// Ends processes that have failed. The only reason for that is a failed sync.
+/// Ends the injected errors of a disk. Returns whether it may have had some.
+pub(super) fn repair_disk(machine: &mut Machine) -> bool {
+    let has_failed_sync =
+        std::mem::replace(&mut machine.failed_syncs, machine.disk.failed_syncs()) < machine.failed_syncs;
+    if has_failed_sync {
+        machine.lose_log_dir();
+    }
+    machine.disk.heal();
+    std::mem::take(&mut machine.has_io_errors) || has_failed_sync
+}
+
+/// Ends processes that have failed. The only reason for that is an error of the disk.
 pub(super) async fn kill_failed(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     for node in cluster.nodes() {
         let Some(machine) = cluster.machines.get_mut(&node) else { continue };
         let Some(fatal) = machine.fatal() else { continue };
-        let failed = machine.disk.failed_syncs();
-        machine.lost.any_record |= failed > machine.failed_syncs;
-        ensure!(40, failed > machine.failed_syncs, "node {node} has failed without a failed sync: {fatal}");
-        machine.failed_syncs = failed;
+        let has_cause = repair_disk(machine);
+        ensure!(40, has_cause, "node {node} has failed without an error of its disk: {fatal}");
         cluster.note(format!("node {node} has failed: {fatal}"));
         cluster.crash(node, Crash::Process).await;
     }

@@ -15,7 +15,7 @@ use quorate_consensus::{
     NodeId,
     ids::DirectoryId,
     runtime::{
-        Clock, Listener, Network, Rng, Runtime, TaskScope,
+        Clock, Disk as _, Listener, Network, Rng, Runtime, TaskScope,
         simulated::{Crash, SimulatedDisk, SimulatedNetwork},
     },
 };
@@ -29,17 +29,22 @@ use quorate_core::{
     },
     controller::MissingDirectories,
     handler::{ConnectionContext, Handlers, serve, serve_with_context},
-    metadata::{command::SecurityProtocol, image::Endpoint},
+    metadata::{
+        command::SecurityProtocol,
+        image::{Endpoint, ProcessRoles},
+    },
 };
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use crate::{
+    Choice, World,
     config::config,
-    logs::{Location, MetadataLogs, NodeBackends},
+    logs::{MetadataLogs, NodeBackends},
     mirrors::{Site, network},
     share_groups::ShareGroup,
     tiering::Tiering,
+    topology::Topology,
     witness::Witness,
 };
 
@@ -81,10 +86,12 @@ pub(super) struct Machine {
     wall: Arc<AtomicI64>,
     directory: DirectoryId,
     disk_number: u64,
-    /// The disk before the last replacement, with `directory`, `cluster` and `failed_syncs`.
-    old_disk: Option<(SimulatedDisk, DirectoryId, Option<Uuid>, u64)>,
-    /// The cluster id that the server records in `meta.properties`.
-    cluster: Option<Uuid>,
+    /// All files whose sync may fail are in one log directory.
+    is_single_disk: bool,
+    /// The disk before the last replacement, with `directory` and `failed_syncs`.
+    old_disk: Option<(SimulatedDisk, DirectoryId, u64)>,
+    /// Reads or writes may have failed since the start of the process.
+    pub(super) has_io_errors: bool,
     /// The next process starts with `--recovery`.
     pub(super) starts_for_recovery: bool,
     /// The last process has shut down cleanly.
@@ -106,6 +113,8 @@ pub(super) struct DataLoss {
     pub(super) page_cache: bool,
     /// Possibly any record: a sync has failed, or the disk was replaced.
     pub(super) any_record: bool,
+    /// Possibly any record of one of its log directories.
+    pub(super) some_records: bool,
 }
 
 pub(super) struct Process {
@@ -124,7 +133,10 @@ pub(super) struct Shared {
     pub(super) network: SimulatedNetwork,
     pub(super) logs: Arc<MetadataLogs>,
     pub(super) seed: u64,
-    pub(super) has_transactions: bool,
+    pub(super) world: World,
+    pub(super) topology: Topology,
+    /// See [`crate::Options::events`].
+    pub(super) events: Option<Vec<u64>>,
     /// A run with share groups has a streams group too.
     pub(super) share_groups: Vec<ShareGroup>,
     pub(super) witness: Witness,
@@ -153,16 +165,16 @@ impl Machine {
     pub(super) fn new(shared: &Shared, node: NodeId) -> Self {
         let (clock, wall) = Clock::simulated(WALL_MS);
         let disk = new_disk(shared, node, 0);
-        let directory = directory(node, 0);
         Self {
             node,
             disk,
             clock,
             wall,
-            directory,
+            directory: DirectoryId::default(),
             disk_number: 0,
+            is_single_disk: shared.topology.log_dirs.len() == 1 && !shared.world.has(Choice::Raftrs),
             old_disk: None,
-            cluster: None,
+            has_io_errors: false,
             starts_for_recovery: false,
             clean_shutdown: false,
             lost: DataLoss::default(),
@@ -189,12 +201,10 @@ impl Machine {
 
     /// Replaces the disk with an empty one. The machine must not run.
     pub(super) fn replace_disk(&mut self, shared: &Shared) {
-        self.old_disk = Some((self.disk.clone(), self.directory, self.cluster, self.failed_syncs));
+        self.old_disk = Some((self.disk.clone(), self.directory, self.failed_syncs));
         self.disk_number += 1;
         self.disk = new_disk(shared, self.node, self.disk_number);
-        self.directory = directory(self.node, self.disk_number);
         shared.logs.forget_files(self.node);
-        self.cluster = None;
         self.failed_syncs = 0;
         self.lost.any_record = true;
     }
@@ -203,8 +213,8 @@ impl Machine {
     /// machine must not run.
     pub(super) fn return_old_disk(&mut self, registered: &[DirectoryId]) {
         if let Some(old) = self.old_disk.take() {
-            (self.disk, self.directory, self.cluster, self.failed_syncs) = old;
-            self.lost = DataLoss { page_cache: false, any_record: !registered.contains(&self.directory) };
+            (self.disk, self.directory, self.failed_syncs) = old;
+            self.lost = DataLoss { any_record: !registered.contains(&self.directory), ..DataLoss::default() };
         }
     }
 
@@ -213,6 +223,11 @@ impl Machine {
         self.disk.crash(crash);
         let cut_off = crash != Crash::Process && !self.clean_shutdown && self.process_number > 0;
         self.lost.page_cache |= cut_off;
+    }
+
+    /// Records that one log directory may have lost any record.
+    pub(super) fn lose_log_dir(&mut self) {
+        *if self.is_single_disk { &mut self.lost.any_record } else { &mut self.lost.some_records } = true;
     }
 
     /// Records how the process has stopped.
@@ -232,37 +247,51 @@ impl Machine {
         }
     }
 
-    /// Opens the log directories as the server does. Only runs whose backend has a known location keep `meta.properties`.
+    /// Opens the log directories as the server does.
     pub(super) fn open_dirs(
         &self,
         shared: &Shared,
         runtime: &Runtime,
     ) -> Result<Vec<MetaProperties>, String> {
         self.disk.mount(&PathBuf::from("/data")).map_err(|error| error.to_string())?;
-        if shared.logs.location == Location::Opaque {
-            return Ok(Vec::new());
-        }
-        let config = config(self.node, shared);
-        log_dirs::open_any_backend(runtime, (&config.log_dirs, &config.metadata_dir), self.node, BACKEND)
-            .map_err(|error| error.to_string())
+        log_dirs::open_any_backend(
+            runtime,
+            (&shared.topology.log_dirs, METADATA.as_ref()),
+            self.node,
+            BACKEND,
+        )
+        .map_err(|error| error.to_string())
     }
 
     /// Returns the identity of the log directories.
     pub(super) fn storage_state(&self, dirs: &[MetaProperties]) -> StorageState {
         let mut state = StorageState {
-            cluster: self.cluster,
-            directories: vec![self.directory],
+            cluster: dirs.iter().find_map(|dir| dir.cluster),
+            generation: dirs.first().map_or(1, |dir| dir.generation),
+            directories: dirs.iter().map(|dir| dir.directory).collect(),
             ..StorageState::default()
         };
-        if let Some(dir) = dirs.first() {
-            (state.cluster, state.generation, state.directories) =
-                (dir.cluster, dir.generation, vec![dir.directory]);
-        }
         if self.disk_number > 0 {
             // The operator confirms the loss.
             state.missing_directories = MissingDirectories::Lost { intact: Vec::new() };
         }
         state
+    }
+
+    /// Returns the name and the path of each entry of the log directories.
+    pub(super) fn entries(&self) -> Vec<(String, PathBuf)> {
+        let list = |dir: PathBuf| {
+            self.disk
+                .list(&dir)
+                .unwrap_or_default()
+                .into_iter()
+                .map(move |name| (name.clone(), dir.join(name)))
+        };
+        list("/data".into()).filter(|(_, dir)| dir != METADATA).flat_map(|(_, dir)| list(dir)).collect()
+    }
+
+    pub(super) fn has_offline_directory(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.broker.offline_directories().next().is_some())
     }
 
     /// Returns the reason why the process has failed.
@@ -272,20 +301,25 @@ impl Machine {
 
     /// Starts a process. The error is the one that a server would print before it exits.
     pub(super) async fn start(&mut self, shared: &Shared) -> Result<(), String> {
+        // The end of the last process may have hidden the failure.
+        if self.disk.failed_syncs() > self.failed_syncs {
+            self.failed_syncs = self.disk.failed_syncs();
+            self.lost.some_records = true;
+        }
         self.process_number += 1;
         self.clean_shutdown = false;
         let name = name(self.node);
         let runtime = self.runtime(shared);
         let tasks = runtime.tasks.clone();
         let mut dirs = self.open_dirs(shared, &runtime)?;
-        if !dirs.is_empty()
-            && let Ok(Some(record)) = generation_file::load(&self.disk, METADATA.as_ref())
-        {
+        if let Ok(Some(record)) = generation_file::load(&self.disk, METADATA.as_ref()) {
             log_dirs::repair(&runtime, &mut dirs, METADATA.as_ref(), &record)
                 .map_err(|error| error.to_string())?;
         }
+        self.directory = dirs.first().map(|dir| dir.directory).unwrap_or_default();
         shared.logs.set_running_disk(self.node, Some(self.directory));
-        let backends = Arc::new(NodeBackends { logs: shared.logs.clone(), node: self.node });
+        let backends =
+            Arc::new(NodeBackends { logs: shared.logs.clone(), node: self.node, directory: self.directory });
         let config = config(self.node, shared);
         let security =
             shared.site.as_ref().map_or_else(|| Ok(Security::default()), |site| site.security(&config))?;
@@ -310,12 +344,11 @@ impl Machine {
         }
         shared.site.iter().for_each(|site| site.process_started(&broker));
         shared.witness.process_started(&broker);
-        let started = constructed.bound(listeners(&name)).start(self.storage_state(&dirs)).await;
+        let started =
+            constructed.bound(listeners(&name, broker.config.roles)).start(self.storage_state(&dirs)).await;
         match started {
             Ok(started) => {
-                if !dirs.is_empty() {
-                    tasks.spawn(log_dirs::follow_generations(broker.clone(), dirs));
-                }
+                tasks.spawn(log_dirs::follow_generations(broker.clone(), dirs));
                 let shutdown_tasks = TaskScope::single_threaded();
                 self.process = Some(Process { broker, tasks, shutdown_tasks, started: Some(started) });
                 Ok(())
@@ -323,7 +356,7 @@ impl Machine {
             Err(error) => {
                 shared.site.iter().for_each(|site| site.process_ends(self.node));
                 tasks.kill();
-                shared.logs.set_running_disk(self.node, None);
+                shared.logs.kill(self.node);
                 shared.network.kill(&name);
                 Err(error.to_string())
             }
@@ -333,7 +366,6 @@ impl Machine {
     /// Kills the process.
     pub(super) fn kill(&mut self, shared: &Shared) {
         let Some(process) = self.process.take() else { return };
-        self.cluster = self.cluster.or(process.broker.image().bootstrap.map(|bootstrap| bootstrap.cluster));
         shared.site.iter().for_each(|site| site.process_ends(self.node));
         process.tasks.kill();
         process.shutdown_tasks.kill();
@@ -370,16 +402,11 @@ pub(super) fn reset_sync_delay(disk: &SimulatedDisk, seed: u64) {
     disk.set_sync_delay(least, most);
 }
 
-fn directory(node: NodeId, folder: u64) -> DirectoryId {
-    let number = u64::try_from(node.0).unwrap_or(0);
-    DirectoryId(Uuid::from_u128(0xD1 << 64 | u128::from(folder) << 8 | u128::from(number)))
-}
-
 fn port(purpose: ListenerPurpose) -> u16 {
     PORTS.iter().find(|(_, other, _)| *other == purpose).map_or(0, |(_, _, port)| *port)
 }
 
-fn listeners(host: &str) -> BoundListeners {
+fn listeners(host: &str, roles: ProcessRoles) -> BoundListeners {
     let endpoint = |(listener, _, port): &(&str, ListenerPurpose, u16)| Endpoint {
         listener: (*listener).to_owned(),
         host: host.to_owned(),
@@ -388,8 +415,12 @@ fn listeners(host: &str) -> BoundListeners {
     };
     let controller = PORTS.iter().find(|(_, purpose, _)| *purpose == ListenerPurpose::Controller);
     BoundListeners {
-        endpoints: PORTS.iter().filter(|port| Some(*port) != controller).map(endpoint).collect(),
-        controller: controller.map(|(_, _, port)| (host.to_owned(), *port)),
+        endpoints: PORTS
+            .iter()
+            .filter(|port| roles.broker && Some(*port) != controller)
+            .map(endpoint)
+            .collect(),
+        controller: controller.filter(|_| roles.controller).map(|(_, _, port)| (host.to_owned(), *port)),
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_consensus::runtime::Rng;
 
 use crate::{
-    Options,
+    Choice, World,
     topics::{self, DEAD_LETTERS, JOBS, ORDERS, Topic},
 };
 
@@ -31,22 +31,22 @@ pub(super) struct ShareGroup {
 
 impl ShareGroup {
     /// One group reads all topics of the run and keeps its history. The other one reads two, and starts again repeatedly.
-    pub(super) fn of_run(options: Options) -> Vec<Self> {
-        if !options.has_share_groups {
+    pub(super) fn of_run(seed: u64, world: &World) -> Vec<Self> {
+        if !world.has(Choice::ShareGroups) || world.migration().is_some() {
             return Vec::new();
         }
-        let rng = Rng::seeded(options.seed ^ 0x5A_4E);
+        let rng = Rng::seeded(seed ^ 0x5A_4E);
         let group = |name, members, topics, is_operated| Self {
             name,
             members,
             topics,
             is_latest: rng.below(if is_operated { 2 } else { 4 }) == 0,
-            is_read_committed: options.has_transactions && rng.below(4) > 0,
+            is_read_committed: world.has(Choice::Transactions) && rng.below(4) > 0,
             has_dead_letters: rng.below(2) == 0,
             is_operated,
         };
         vec![
-            group("workers", 4, topics::of_run(options), false),
+            group("workers", 4, topics::of_run(seed, world), false),
             group("trials", 2, vec![ORDERS, JOBS], true),
         ]
     }

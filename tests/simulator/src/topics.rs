@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_consensus::{ids::TopicId, runtime::Rng};
 
-use crate::{Options, Scenario};
+use crate::{Choice, Scenario, World};
 
 /// A topic, which is created again after a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,9 +99,8 @@ pub(super) fn record<'a>(topic: &Topic, value: &'a str) -> (Option<String>, Opti
     (Some(key), (!number.is_multiple_of(4)).then_some(value))
 }
 
-pub(super) fn of_run(
-    Options { seed, has_transactions, has_share_groups, is_tiered, scenario, .. }: Options,
-) -> Vec<Topic> {
+pub(super) fn of_run(seed: u64, world: &World) -> Vec<Topic> {
+    let (scenario, has_share_groups) = (world.scenario(), world.has(Choice::ShareGroups));
     let rng = Rng::seeded(seed ^ 0x70_91C5);
     let others = [FAST, LOOSE, BRIEF, AGAIN, LATEST, SPARSE];
     let mut topics = vec![ORDERS];
@@ -111,11 +110,11 @@ pub(super) fn of_run(
         Some(Scenario::StalledReplication) => topics.extend([BRIEF, LATEST]),
         Some(Scenario::AbsentFollower) => topics.push(LATEST),
         Some(Scenario::LostHeartbeats) => topics.push(SPARSE),
-        Some(Scenario::TiredOperator(_)) => return vec![ORDERS, BRIEF],
+        Some(Scenario::TiredOperator(_)) => topics.push(BRIEF),
         Some(Scenario::ReplicationCut | Scenario::UncleanElection) => topics.push(LOOSE),
         _ => topics.extend(others.into_iter().filter(|_| rng.below(5) < 2)),
     }
-    if is_tiered {
+    if world.has(Choice::Tiers) && !world.has_tired_operator() {
         // A restore returns the offsets of a share group to their last backup.
         let has_restores = seed % 5 < 2 && !has_share_groups;
         topics.extend(
@@ -125,7 +124,7 @@ pub(super) fn of_run(
     // A recovery may undo a deletion.
     topics
         .retain(|topic| ![AGAIN, RESTORED, TRIMMED].contains(topic) || scenario != Some(Scenario::Recovery));
-    topics.extend(has_transactions.then_some(LEDGER));
+    topics.extend(world.has(Choice::Transactions).then_some(LEDGER));
     topics.extend(has_share_groups.then_some(JOBS));
     topics
 }

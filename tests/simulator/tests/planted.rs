@@ -31,10 +31,10 @@ fn wanted(bug: Bug) -> bool {
 
 /// Returns the first run in which a bug violates its invariant.
 fn find(bug: Bug, invariant: u32, known: Option<u64>) -> Option<Options> {
-    let count = if Options::with(0, bug).migration.is_some() { MIRROR_SEEDS } else { SEEDS };
+    let count = if Options::with(0, bug).world.migration().is_some() { MIRROR_SEEDS } else { SEEDS };
     let seeds = known.into_iter().chain((0..count).filter(|seed| Some(*seed) != known));
     let found = seeds.map(|seed| Options::with(seed, bug)).find(|options| {
-        let violation = run(Options { only: Some(invariant), ..*options }).violation;
+        let violation = run(Options { only: Some(invariant), ..options.clone() }).violation;
         violation.is_some_and(|violation| violation.invariant == invariant)
     })?;
     println!("{bug:?} violates invariant {invariant} in seed {}", found.seed);
@@ -48,7 +48,7 @@ fn each_planted_bug_is_found_by_its_own_invariant() {
     let mut seeds = known_seeds();
     let search = |(bug, invariant)| (bug, find(bug, invariant, seeds.get(&format!("{bug:?}")).copied()));
     for (bug, found) in parallel::map(bugs, search) {
-        seeds.extend(found.map(|options| (format!("{bug:?}"), options.seed)));
+        seeds.extend(found.as_ref().map(|options| (format!("{bug:?}"), options.seed)));
         match found.map(|options| Options { planted: None, ..options }) {
             None => missed.push(bug),
             Some(control) if controls.contains(&control) => {}
@@ -62,7 +62,7 @@ fn each_planted_bug_is_found_by_its_own_invariant() {
     assert!(missed.is_empty(), "not found in {SEEDS} seeds, or {MIRROR_SEEDS} with a mirror: {missed:?}");
 
     // A violation that the same run has without the bug proves nothing.
-    for (control, report) in parallel::map(controls.into_iter(), |control| (control, run(control))) {
+    for (control, report) in parallel::map(controls.into_iter(), |control| (control.clone(), run(control))) {
         assert!(report.violation.is_none(), "{control:?}: {report}");
     }
 }

@@ -18,9 +18,9 @@ use quorate_core::{
 use super::{ClusterClient, REQUEST_TIMEOUT, SharedHistory};
 
 pub(super) async fn run(mut client: ClusterClient, history: SharedHistory) {
-    while !history.lock().finishing {
+    while !history.lock().is_calm() {
         // Short pauses make some requests meet a barrier.
-        client.clock.sleep(Duration::from_millis(1 + client.rng.below(40))).await;
+        client.clock.sleep(Duration::from_millis(1 + client.rng.below(40 * client.slowness.pow(2)))).await;
         let group = client.rng.uuid().to_string();
         match configure(&mut client, &group).await {
             Some(ErrorCode::NONE) => history.lock().configured_groups.push(group),

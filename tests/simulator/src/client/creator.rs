@@ -44,7 +44,7 @@ impl Creator {
         let topic = CreatableTopic::default()
             .with_name(topic_name(name.to_owned()))
             .with_num_partitions(1)
-            .with_replication_factor(3);
+            .with_replication_factor(-1);
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
         let response = client.call(&request, REQUEST_TIMEOUT * 2).await.ok()?;
         let code = response.topics.first().map(|topic| ErrorCode(topic.error_code));

@@ -30,6 +30,8 @@ pub(crate) struct History {
     pub(crate) suspected: Vec<SuspectedViolation>,
     /// Clients send no more records.
     pub(crate) finishing: bool,
+    /// A run with a mirror has no faults for now.
+    pub(crate) is_between_faults: bool,
     /// Topics with a partition that no complete replica can lead, and for which the admin client enables unclean
     /// elections.
     pub(crate) unclean_topics: Vec<String>,
@@ -109,6 +111,8 @@ pub(crate) struct SuspectedViolation {
     pub(crate) id: PartitionId,
     /// Leader epoch in the client's metadata.
     pub(crate) epoch: LeaderEpoch,
+    /// The record whose loss would explain it; `None` for any.
+    pub(crate) offset: Option<i64>,
     pub(crate) violation: Violation,
 }
 
@@ -120,9 +124,24 @@ impl History {
     }
 
     /// Reports a violation for [`History::suspected`].
-    pub(crate) fn suspect(&mut self, (id, epoch): (PartitionId, LeaderEpoch), invariant: u32, what: String) {
+    pub(crate) fn suspect(&mut self, leader: (PartitionId, LeaderEpoch), invariant: u32, what: String) {
+        self.suspect_at(leader, None, invariant, what);
+    }
+
+    pub(crate) fn suspect_at(
+        &mut self,
+        (id, epoch): (PartitionId, LeaderEpoch),
+        offset: Option<i64>,
+        invariant: u32,
+        what: String,
+    ) {
         if asserts(invariant) {
-            self.suspected.push(SuspectedViolation { id, epoch, violation: Violation::new(invariant, what) });
+            self.suspected.push(SuspectedViolation {
+                id,
+                epoch,
+                offset,
+                violation: Violation::new(invariant, what),
+            });
         }
     }
 
@@ -150,12 +169,21 @@ impl History {
         let first = self.reads.entry((id, offset)).or_insert_with(|| value.clone()).clone();
         if first != value {
             // The record was visible before, so that even an old leader must not return another.
-            self.suspect((id, LATEST), 7, format!("offset {offset} of {id} is '{value}', and was '{first}'"));
+            self.suspect_at(
+                (id, LATEST),
+                Some(offset),
+                7,
+                format!("offset {offset} of {id} is '{value}', and was '{first}'"),
+            );
         }
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &ProduceResult> {
         self.outcomes.values().flatten()
+    }
+
+    pub(crate) fn is_calm(&self) -> bool {
+        self.finishing || self.is_between_faults
     }
 
     /// Returns whether producers can stop.

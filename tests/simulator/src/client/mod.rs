@@ -7,6 +7,7 @@ mod consumer;
 mod creator;
 mod group_member;
 mod history;
+mod maintenance;
 pub(super) mod mirrors;
 mod operator;
 mod producer;
@@ -39,12 +40,13 @@ use quorate_core::protocol::{
 
 use self::{consumer::Mode, operator::Operator, transactional::TransactionalProducer};
 use super::{
-    Scenario,
-    node::{Shared, name},
+    Choice,
+    node::Shared,
     topics::{
         JOBS, JOBS_PARTITIONS_MAX, OFFSETS, RESTORED, SHARE_STATE, SPARSE, SPARSE_INTERVAL, TRANSACTIONS,
         Topic,
     },
+    topology::Topology,
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -55,15 +57,7 @@ const WHOLE_RUN: Duration = Duration::from_secs(120);
 /// The member epoch with which a member leaves its group.
 const LEAVE_EPOCH: i32 = -1;
 
-/// One of so many seeds creates and deletes topics continuously.
-const SEEDS_PER_CREATOR: u64 = 4;
-
-/// One of so many seeds has a classic group, and half as many have a consumer group (KIP-848).
-const SEEDS_PER_GROUP: u64 = 3;
 const GROUP_MEMBERS: u64 = 3;
-
-/// One of so many seeds reassigns partitions.
-const SEEDS_PER_REASSIGNER: u64 = 5;
 
 const TRANSACTIONAL_PRODUCERS: [TransactionVersion; 3] =
     [TransactionVersion::V0, TransactionVersion::V2, TransactionVersion::V2];
@@ -74,22 +68,19 @@ type Identity = (ProducerId, i16);
 pub(super) type SharedHistory = Arc<Mutex<History>>;
 
 /// Starts the clients, each on its own machine.
-pub(super) fn start(shared: &Shared, scenario: Option<Scenario>, topics: &[Topic]) -> SharedHistory {
+pub(super) fn start(shared: &Shared, topics: &[Topic]) -> SharedHistory {
     let history = SharedHistory::default();
     for number in 0..3 {
         let client = ClusterClient::new(shared, &format!("producer{number}"), u64::from(number));
         let producer = producer::Producer::new(number, topics.to_vec(), client, history.clone());
         shared.tasks.spawn(producer.run());
     }
-    // The other clients rely on a single history.
-    if matches!(scenario, Some(Scenario::TiredOperator(_))) {
-        return history;
-    }
     let mut number = 100;
-    for topic in topics {
+    // The consumers rely on a single history.
+    for topic in topics.iter().filter(|_| !shared.world.has_tired_operator()) {
         for index in 0..if *topic == JOBS { JOBS_PARTITIONS_MAX } else { topic.partitions } {
             let rereading = (*topic != SPARSE).then_some(Mode::Rereading);
-            let committed = shared.has_transactions.then_some(Mode::Committed);
+            let committed = shared.world.has(Choice::Transactions).then_some(Mode::Committed);
             for mode in [Some(Mode::Once), rereading, committed].into_iter().flatten() {
                 number += 1;
                 let client = ClusterClient::new(shared, &format!("consumer{number}"), number);
@@ -103,7 +94,7 @@ pub(super) fn start(shared: &Shared, scenario: Option<Scenario>, topics: &[Topic
     }
     let mut administered = topics.to_vec();
     administered.extend(topics.contains(&JOBS).then_some(SHARE_STATE));
-    if shared.has_transactions {
+    if shared.world.has(Choice::Transactions) {
         administered.extend([TRANSACTIONS, OFFSETS]);
         for (number, version) in (0..).zip(TRANSACTIONAL_PRODUCERS) {
             let client = ClusterClient::new(shared, &format!("transactional{number}"), 80 + number);
@@ -112,37 +103,58 @@ pub(super) fn start(shared: &Shared, scenario: Option<Scenario>, topics: &[Topic
             shared.tasks.spawn(producer.run());
         }
     }
-    let client = ClusterClient::new(shared, "admin", 99);
-    shared.tasks.spawn(admin::Admin::new(administered.clone(), client, history.clone()).run());
-    // A recovery may undo the changes of these two clients.
-    let has_losses = scenario == Some(Scenario::Recovery);
-    if !has_losses && shared.seed.is_multiple_of(SEEDS_PER_CREATOR) {
-        let client = ClusterClient::new(shared, "creator", 98);
-        shared.tasks.spawn(creator::Creator::new(client, history.clone()).run());
+    if !shared.world.has_tired_operator() {
+        shared.tasks.spawn(
+            admin::Admin::new(administered.clone(), ClusterClient::new(shared, "admin", 99), history.clone())
+                .run(),
+        );
     }
-    let reassigns =
-        scenario == Some(Scenario::SlowReassignments) || shared.seed.is_multiple_of(SEEDS_PER_REASSIGNER);
-    if !has_losses && reassigns {
-        let client = ClusterClient::new(shared, "reassigner", 97);
-        shared.tasks.spawn(reassigner::run(administered, client, history.clone()));
-    }
-    let is_classic = shared.seed.is_multiple_of(SEEDS_PER_GROUP);
-    if is_classic || shared.seed % (2 * SEEDS_PER_GROUP) == 1 {
-        for number in 0..GROUP_MEMBERS {
-            let client = ClusterClient::new(shared, &format!("member{number}"), 90 + number);
-            let member = group_member::GroupMember::new(number, client, history.clone());
-            match is_classic {
-                true => shared.tasks.spawn(member.run_classic()),
-                false => shared.tasks.spawn(member.run_consumer_protocol()),
-            }
+    start_group(shared, &history);
+    start_commands(shared, &administered, &history);
+    history
+}
+
+/// Starts the members of the classic group or of the consumer group (KIP-848).
+fn start_group(shared: &Shared, history: &SharedHistory) {
+    for number in 0..GROUP_MEMBERS {
+        let client = ClusterClient::new(shared, &format!("member{number}"), 90 + number);
+        let member = group_member::GroupMember::new(number, client, history.clone());
+        if shared.world.has(Choice::ClassicGroup) {
+            shared.tasks.spawn(member.run_classic());
+        } else if shared.world.has(Choice::ConsumerGroup) {
+            shared.tasks.spawn(member.run_consumer_protocol());
         }
     }
-    if matches!(scenario, Some(Scenario::Switch(_))) || (has_losses && shared.seed % 2 == 1) {
-        history.lock().switches.is_running = true;
-        shared.tasks.spawn(operator(shared, &history, 96).run());
-        shared.tasks.spawn(configurer::run(ClusterClient::new(shared, "configurer", 95), history.clone()));
+}
+
+/// Starts the operator's commands. Each runs while there are faults, and then completes its work.
+fn start_commands(shared: &Shared, topics: &[Topic], history: &SharedHistory) {
+    for (number, command) in (300..).zip(Choice::all()).filter(|(_, choice)| shared.world.has(*choice)) {
+        let (shared, topics, history) = (shared.clone(), topics.to_vec(), history.clone());
+        shared.tasks.clone().spawn(async move {
+            for round in (number..).step_by(1000).take_while(|_| !history.lock().finishing) {
+                let (client, own) = (ClusterClient::new(&shared, "operator", round), history.clone());
+                match command {
+                    Choice::TopicChurn => creator::Creator::new(client, own).run().await,
+                    Choice::Reassignments => reassigner::run(topics.clone(), client, own).await,
+                    Choice::Cordons => maintenance::cordon(client, own).await,
+                    Choice::DirectoryMoves => maintenance::move_replicas(&topics, client, own).await,
+                    Choice::HeldVersion => maintenance::upgrade(client).await,
+                    Choice::Switches => {
+                        shared.tasks.spawn(configurer::run(
+                            ClusterClient::new(&shared, "configurer", round),
+                            own.clone(),
+                        ));
+                        Operator { client, history: own }.run().await;
+                    }
+                    _ => return,
+                }
+                while history.lock().is_calm() {
+                    shared.clock.sleep(REQUEST_TIMEOUT).await;
+                }
+            }
+        });
     }
-    history
 }
 
 /// Changes a config of a topic. The request is repeated, because a broker may be down.
@@ -167,6 +179,7 @@ pub(super) struct ClusterClient {
     pub(super) rng: Rng,
     runtime: Runtime,
     bootstrap: Vec<String>,
+    topology: Topology,
     /// Multiplies the pauses. A run with a mirror is long, and its checks read whole logs.
     slowness: u64,
     /// The topics that it creates are tiered.
@@ -194,12 +207,12 @@ impl ClusterClient {
             network: shared.client_network(machine),
             tasks: shared.tasks.clone(),
         };
-        let bootstrap = shared.voters.keys().map(|&node| format!("{}:9092", name(node))).collect();
+        let (bootstrap, topology) = (shared.topology.bootstrap_servers(), shared.topology.clone());
         let clock = shared.clock.clone();
         let slowness = if shared.site.is_some() { 4 } else { 1 };
         let (connections, topics) = Default::default();
         let is_tiered = shared.tiering.is_some();
-        Self { clock, rng, runtime, bootstrap, slowness, is_tiered, connections, topics }
+        Self { clock, rng, runtime, bootstrap, topology, slowness, is_tiered, connections, topics }
     }
 
     pub(super) async fn pause(&self) {
@@ -213,6 +226,10 @@ impl ClusterClient {
             clock.sleep(Duration::from_millis(delay_ms)).await;
             send.await;
         });
+    }
+
+    fn any_of<'a, T>(&self, choices: &'a [T]) -> Option<&'a T> {
+        choices.get(self.rng.below(choices.len() as u64) as usize)
     }
 
     fn any_partition(&self, topic: &Topic) -> i32 {
@@ -238,8 +255,7 @@ impl ClusterClient {
     }
 
     pub(super) async fn any_broker(&mut self) -> Option<Client> {
-        let chosen = usize::try_from(self.rng.below(self.bootstrap.len() as u64)).ok()?;
-        let endpoint = self.bootstrap.get(chosen)?.clone();
+        let endpoint = self.any_of(&self.bootstrap)?.clone();
         self.connection(&endpoint).await
     }
 
@@ -296,7 +312,7 @@ impl ClusterClient {
         let topic = CreatableTopic::default()
             .with_name(topic_name(topic.name))
             .with_num_partitions(topic.partitions)
-            .with_replication_factor(3)
+            .with_replication_factor(-1)
             .with_configs(topic.configs.iter().chain(tiered.iter().flatten()).map(config).collect());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(2000);
         // The next Metadata response shows whether the topic exists.

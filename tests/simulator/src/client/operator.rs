@@ -18,8 +18,9 @@ pub(crate) struct Operator {
 impl Operator {
     /// Runs until a switch that began after the end of all faults is finalized.
     pub(super) async fn run(mut self) {
-        for attempt in 0.. {
-            let is_last = self.history.lock().finishing;
+        self.history.lock().switches.is_running = true;
+        for attempt in self.client.rng.below(1 << 20).. {
+            let is_last = self.history.lock().is_calm();
             let begun = self.switch(&format!("memory{attempt}"), is_last).await;
             let finalized = self.finalize().await;
             if is_last && begun == Some(finalized) {

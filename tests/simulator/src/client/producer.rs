@@ -113,7 +113,9 @@ impl Producer {
     fn any_topic(&self) -> Topic {
         let chosen = self.client.rng.below(2 * self.topics.len() as u64);
         let chosen = usize::try_from(chosen).unwrap_or(0);
-        self.history.lock().hot_topic.or(self.topics.get(chosen).copied()).unwrap_or(ORDERS)
+        let hot =
+            self.history.lock().hot_topic.and_then(|hot| self.topics.iter().find(|own| own.name == hot.name));
+        hot.or(self.topics.get(chosen)).copied().unwrap_or(ORDERS)
     }
 
     async fn identity(&mut self) -> Option<Identity> {

@@ -13,27 +13,26 @@ use quorate_core::protocol::bodies::{
 use super::{ClusterClient, REQUEST_TIMEOUT, SharedHistory};
 use crate::topics::{OFFSETS, Topic};
 
-/// Faults destroy one replica at a time, so a target has at least two. The empty one cancels.
-const TARGETS: [&[i32]; 10] =
-    [&[1, 2], &[2, 1], &[1, 3], &[3, 1], &[2, 3], &[3, 2], &[1, 2, 3], &[3, 2, 1], &[], &[]];
-
 const UNTHROTTLED_BYTES_PER_SECOND: u64 = 1 << 30;
 
 pub(super) async fn run(mut topics: Vec<Topic>, mut client: ClusterClient, history: SharedHistory) {
     if !topics.contains(&OFFSETS) {
         topics.push(OFFSETS);
     }
-    let rng = client.rng.clone();
+    let (rng, brokers) = (client.rng.clone(), client.topology.brokers.clone());
     let partition = |index| {
-        let target = TARGETS.get(rng.below(TARGETS.len() as u64) as usize).filter(|nodes| !nodes.is_empty());
-        let replicas = target.map(|nodes| nodes.iter().copied().map(BrokerId).collect());
+        let mut target = Vec::from_iter(brokers.iter().map(|node| BrokerId(node.0)));
+        target.sort_by_cached_key(|_| rng.next_u64());
+        // Faults destroy one replica at a time, so a target has at least two. No target cancels.
+        target.truncate(rng.below(5).max(2) as usize);
+        let replicas = (rng.below(5) > 0).then_some(target);
         ReassignablePartition::default().with_partition_index(index).with_replicas(replicas)
     };
     let reassignable = |topic: &Topic| {
         let partitions = (0..topic.partitions).filter(|_| rng.below(2) == 0).map(partition);
         ReassignableTopic::default().with_name(topic_name(topic.name)).with_partitions(partitions.collect())
     };
-    while !history.lock().finishing {
+    while !history.lock().is_calm() {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_topics(topics.iter().map(reassignable).collect())
             .with_timeout_ms(1000);

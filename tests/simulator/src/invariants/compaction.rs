@@ -64,7 +64,7 @@ pub(super) fn check(
     for (_, scan) in scans {
         observed.add_visible(id, scan, now);
     }
-    if cluster.expected.is_unclean(id) {
+    if cluster.expected.losses.has_any(id) {
         return Ok(());
     }
     // The log cleaner uses the wall clock.

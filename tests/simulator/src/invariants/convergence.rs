@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_checker::{Anomaly, ConsumedRecord, ProduceResult, anomalies};
-use quorate_consensus::{
-    ids::{NodeId, PartitionId, TopicId},
-    runtime::Disk as _,
-};
+use quorate_consensus::ids::{NodeId, Offset, PartitionId, TopicId};
 use quorate_core::{
     broker::BrokerState,
     metadata::{image::DurabilityLevel, settings},
@@ -14,14 +11,13 @@ use quorate_core::{
 
 use super::{
     Violation, ensure, generations,
-    records::{leader_of, running},
+    records::{leader_of, running, visible_end},
     share_groups, streams_groups, tiering,
 };
 use crate::{
     client::History,
     cluster::SimulatedCluster,
     expected::{partitions, topic_of},
-    machine_faults::RECORDS,
     topics::{LATEST, ORDERS, is_internal},
 };
 
@@ -32,6 +28,7 @@ pub(crate) fn not_converged(cluster: &SimulatedCluster) -> Option<Violation> {
         .or_else(|| partitions_not_converged(cluster))
         .or_else(|| clients_not_converged(cluster))
         .map(|reason| Violation::new(40, reason))
+        .or_else(|| surplus_directory(cluster).map(|reason| Violation::new(26, reason)))
         .or_else(|| transactions_not_converged(cluster).map(|reason| Violation::new(30, reason)))
         .or_else(|| share_groups::not_converged(cluster))
         .or_else(|| streams_groups::not_converged(cluster))
@@ -42,7 +39,7 @@ fn nodes_not_converged(cluster: &SimulatedCluster) -> Option<String> {
     let Some((leader, epoch)) = cluster.consensus().leader() else {
         return Some("no active controller".to_owned());
     };
-    if !cluster.shared.logs.has_all_votes() {
+    if !cluster.shared.logs.has_all_votes(&cluster.consensus()) {
         return Some("a node is not a voter with its current disk".to_owned());
     }
     let newest = cluster.expected.newest();
@@ -64,8 +61,7 @@ fn nodes_not_converged(cluster: &SimulatedCluster) -> Option<String> {
             ));
         }
         let state = *process.broker.state().borrow();
-        if state != BrokerState::Running || image.brokers.get(&node).is_none_or(|broker| !broker.is_active())
-        {
+        if process.broker.config.roles.broker && (state != BrokerState::Running || !image.is_active(node)) {
             return Some(format!("broker {node} is {state:?}"));
         }
     }
@@ -94,18 +90,21 @@ fn partitions_not_converged(cluster: &SimulatedCluster) -> Option<String> {
             }
             let replica = machine.process.as_ref().and_then(|process| process.broker.partitions.get(id));
             if !partition.has_replica(node) {
-                let dir = format!("{RECORDS}/{}-{}", topic_of(&image, id)?.name, id.index);
-                if replica.is_some() || machine.disk.exists(dir.as_ref()).unwrap_or(true) {
-                    return Some(format!("node {node} has not removed {dir}"));
+                if replica.is_some() {
+                    return Some(format!("node {node} has not removed {id}"));
                 }
                 continue;
             }
             let Some(replica) = replica else { return Some(format!("node {node} has no replica of {id}")) };
             let now = replica.progress();
-            let max_high_watermark = cluster.checker.records.max_high_watermark(id);
-            let short = now.log_end < max_high_watermark && !cluster.expected.is_unclean(id);
+            let max_high_watermark = visible_end(cluster, id);
+            let short = now.log_end < max_high_watermark;
             let unsynced = synced && now.synced_end != now.log_end;
-            if now.high_watermark != now.log_end || unsynced || short {
+            if now.high_watermark != now.log_end
+                || unsynced
+                || short
+                || now.leads != (node == partition.leader)
+            {
                 return Some(format!(
                     "{id} on node {node}: {now:?}, the high watermark was {max_high_watermark}"
                 ));
@@ -113,6 +112,23 @@ fn partitions_not_converged(cluster: &SimulatedCluster) -> Option<String> {
         }
     }
     None
+}
+
+fn surplus_directory(cluster: &SimulatedCluster) -> Option<String> {
+    let image = cluster.expected.newest();
+    // A directory that a removal could not read stays until the next start.
+    cluster.machines.values().filter(|machine| !machine.has_io_errors).find_map(|machine| {
+        let entries = machine.entries();
+        partitions(&image).find_map(|(id, partition)| {
+            let own = format!("{}-{}", topic_of(&image, id)?.name, id.index);
+            let is_copy = |name: &str| {
+                name == own || (name.starts_with(&format!("{own}.")) && name.ends_with("-future"))
+            };
+            let dirs = Vec::from_iter(entries.iter().filter(|(name, _)| is_copy(name)));
+            (dirs.len() > usize::from(partition.has_replica(machine.node)))
+                .then(|| format!("node {} has {dirs:?}", machine.node))
+        })
+    })
 }
 
 /// Makes the admin client enable unclean elections for partitions whose last complete replica has lost its disk, or is damaged
@@ -162,11 +178,9 @@ fn clients_not_converged(cluster: &SimulatedCluster) -> Option<String> {
     if history.acked() == 0 {
         return Some("no record was acknowledged in the whole run".to_owned());
     }
-    let is_comparable =
-        |id: &PartitionId| image.partition(*id).is_some() && !cluster.expected.is_unclean(*id);
-    for (id, end) in history.visible.iter().filter(|(id, _)| is_comparable(id)) {
+    for (id, end) in history.visible.iter().filter(|(id, _)| image.partition(**id).is_some()) {
         let read = history.consumed.get(id).copied().unwrap_or(0);
-        if read < *end {
+        if read < cluster.expected.losses.surviving_end(*id, Offset(*end)).0 {
             return Some(format!("the consumer of {id} has read up to {read} of {end}"));
         }
     }
@@ -194,11 +208,15 @@ fn transactions_not_converged(cluster: &SimulatedCluster) -> Option<String> {
 pub(crate) fn check_history(cluster: &SimulatedCluster) -> Result<(), Violation> {
     let history = cluster.history.lock();
     for (&topic, outcomes) in &history.outcomes {
-        let clean = |index: i32| !cluster.expected.is_unclean(PartitionId { topic, index });
-        let outcomes: Vec<ProduceResult> =
-            outcomes.iter().filter(|outcome| clean(outcome.partition)).cloned().collect();
-        let written = |((id, _), value): &(&(PartitionId, i64), &String)| {
-            id.topic == topic && clean(id.index) && !history.transactions.sent.contains_key(*value)
+        let is_lost = |index, offset| cluster.expected.losses.contains(PartitionId { topic, index }, offset);
+        let mut outcomes = outcomes.clone();
+        for outcome in outcomes.iter_mut().filter(|outcome| is_lost(outcome.partition, outcome.offset)) {
+            (outcome.offset, outcome.error) = (-1, Some("lost".to_owned()));
+        }
+        let written = |((id, offset), value): &(&(PartitionId, i64), &String)| {
+            id.topic == topic
+                && !is_lost(id.index, *offset)
+                && !history.transactions.sent.contains_key(*value)
         };
         // A replica that never had a producer's batches, or has deleted them and lost its snapshot, does not know that producer.
         // A retry appends them once more, and that copy may be deleted too before a consumer reads it.

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use quorate_consensus::{NodeId, runtime::Disk as _};
+use quorate_consensus::NodeId;
 use quorate_core::{
     log::Unusable,
     metadata::{ApplyResult, Image, adoption::LogState, switch::SwitchStep},
@@ -17,7 +17,6 @@ use crate::{
     cluster::SimulatedCluster,
     expected::{apply_entry, partitions, topic_of},
     logs::{Files, Log},
-    machine_faults::RECORDS,
 };
 
 /// State of the checks.
@@ -166,7 +165,7 @@ pub(super) fn forget_stray_logs(cluster: &mut SimulatedCluster) {
     }
     let image = cluster.expected.newest();
     for (&node, machine) in &cluster.machines {
-        let names = machine.disk.list(RECORDS.as_ref()).unwrap_or_default();
+        let names = Vec::from_iter(machine.entries().into_iter().map(|(name, _)| name));
         let strays = names.iter().filter(|name| name.ends_with("-stray"));
         for name in strays.filter(|name| cluster.checker.generations.strays.insert((node, (*name).clone()))) {
             let mut ids = partitions(&image).map(|(id, _)| id);

@@ -1,8 +1,7 @@
 //! Invariants of replication and consensus, one file per group.
 //!
-//! After an unclean election that the topic permits, records that clients know of may be lost: invariants 1, 2, 6, 7,
-//! 15, 17, 18, 19, 27, 28 and 39 are not asserted for that partition any more. After one in `__transaction_state`,
-//! transactions need not be atomic, but they must still end.
+//! An unclean election that the topic permits excuses the offsets that it has [lost](crate::losses). A loss in
+//! `__transaction_state` also excuses the atomicity of transactions, but they must still end.
 //!
 //! The history may fork in a run of [`Scenario::TiredOperator`](crate::Scenario), which asserts only 47 to 49, 51 and 52 after its first fault.
 //!
@@ -40,7 +39,7 @@
 //! | 23 | unclean elections happen only where permitted, and are counted | `metadata` | `ElectsUncleanly` |
 //! | 24 | a reassignment removes replicas only when its target has caught up, or is cancelled | `reassignment` | `CompletesEarly` |
 //! | 25 | topics are identified by id, not by name | `scan`, consumers | `FindsByName` |
-//! | 26 | assignment of replicas to log directories | not applicable: nodes have one log directory here; 12 and 14 cover its loss | |
+//! | 26 | after faults end, a node has one directory of each of its replicas, and none of another | `convergence` | |
 //! | 27 | batches of a producer are in sequence; a duplicate gets the offset of the first | `scan`, producers, `convergence` | `ForgetsProducers`, `TrustsNewProducers` |
 //! | 28 | batches of an old producer epoch are rejected | producers, `scan` | `TakesOldEpochs` |
 //! | 29 | `read_committed` returns all records of a committed transaction, and none of an aborted one | `transactions`, `transaction_scan` | `TakesLateMarkers`, `TakesLateEnds`, `ListsEarlierAborts` |
@@ -117,19 +116,23 @@ pub(super) mod transactions;
 
 use std::{cell::Cell, fmt, ops::RangeInclusive};
 
-use super::{client::SuspectedViolation, cluster::SimulatedCluster};
-
-/// The invariants that only runs with transactions can violate.
-pub(super) const OF_TRANSACTIONS: [u32; 5] = [29, 30, 31, 32, 65];
-
-/// The invariants that only runs with share groups can violate.
-pub(super) const OF_SHARE_GROUPS: RangeInclusive<u32> = 62..=68;
+use super::{Choice, client::SuspectedViolation, cluster::SimulatedCluster};
 
 /// The invariants that only runs with a mirror can violate.
 pub(super) const OF_MIRRORS: RangeInclusive<u32> = 53..=60;
 
-/// The invariants that only runs with tiered storage can violate.
-pub(super) const OF_TIERING: [RangeInclusive<u32>; 2] = [69..=75, 77..=80];
+/// Returns the features without which a run cannot violate an invariant.
+pub(super) fn needs(invariant: u32) -> &'static [Choice] {
+    match invariant {
+        24 => &[Choice::Reassignments],
+        29..=32 => &[Choice::Transactions],
+        33 => &[Choice::ClassicGroup],
+        65 => &[Choice::Transactions, Choice::ShareGroups],
+        62..=68 => &[Choice::ShareGroups],
+        69..=75 | 77..=80 => &[Choice::Transactions, Choice::Tiers],
+        _ => &[],
+    }
+}
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -207,6 +210,7 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     generations::forget_stray_logs(cluster);
     metadata::follow(cluster)?;
     mirrors::exchange(cluster);
+    records::observe(cluster);
     generations::check(cluster)?;
     let removed = cluster.shared.logs.removed_intact_voter();
     ensure!(61, removed.is_none(), "voter {removed:?} was removed, and has not returned with another disk");
@@ -233,12 +237,16 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     history.map_or(Ok(()), Err)
 }
 
-/// Returns whether the client's broker was the current leader, of a partition without an unclean election.
+/// Returns whether the client's broker was the current leader, and no permitted loss explains the violation.
 fn is_confirmed(cluster: &SimulatedCluster, suspected: &SuspectedViolation) -> bool {
     let image = cluster.expected.newest();
     let present =
         image.partition(suspected.id).is_some_and(|partition| suspected.epoch >= partition.leader_epoch);
-    present && !cluster.expected.is_unclean(suspected.id)
+    let losses = &cluster.expected.losses;
+    present
+        && !suspected
+            .offset
+            .map_or_else(|| losses.has_any(suspected.id), |offset| losses.contains(suspected.id, offset))
 }
 
 /// Returns whether a replica's log is readable from start to end.

@@ -1,7 +1,10 @@
 //! Invariants of the records: visible records are kept, members of the ISR are complete, and logs with a common batch
 //! are equal before it.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
 
 use quorate_consensus::{
     NodeId,
@@ -23,8 +26,10 @@ use super::{
     transactions,
 };
 use crate::{
+    Choice,
     cluster::SimulatedCluster,
     expected::{partitions, topic_of},
+    losses::{Losses, Sighting},
 };
 
 /// State of the checks.
@@ -37,6 +42,7 @@ pub(crate) struct Observed {
     visible: BTreeMap<(PartitionId, i64), (LeaderEpoch, String)>,
     /// Process number, progress, and whether the log was in service, at the last check.
     last: BTreeMap<(NodeId, PartitionId), (u64, Progress, bool)>,
+    replicas: BTreeMap<(NodeId, PartitionId), Weak<Replica>>,
     scans: BTreeMap<(NodeId, PartitionId), (u64, LogScan)>,
     /// Offset up to which each replica has been synced and not been truncated since. A reopened log knows less.
     durable: BTreeMap<(NodeId, PartitionId), Offset>,
@@ -107,7 +113,6 @@ pub(super) fn check_progress(cluster: &mut SimulatedCluster) -> Result<(), Viola
             transactions::check_age(cluster, one)?;
         }
     }
-    merge_client_history(cluster);
     let image = cluster.expected.newest();
     for (id, partition) in partitions(&image) {
         check_partition(cluster, &image, (id, partition), &running)?;
@@ -128,7 +133,7 @@ fn check_replica(cluster: &mut SimulatedCluster, one: &RunningReplica) -> Result
     let known = latest.is_none_or(|latest| latest.start <= end);
     ensure!(9, known, "{name}: epoch {latest:?} begins after the log end {end}");
     // After a restart or an unclean election, the high watermark may be lower than at the last cleaning.
-    if one.process_number == 1 && !cluster.expected.is_unclean(id) {
+    if one.process_number == 1 && !cluster.expected.losses.has_any(id) {
         let cleaned = one.replica.with_log(|log, _| log.first_dirty_offset());
         ensure!(34, cleaned <= now.high_watermark, "{name} is cleaned up to {cleaned}, beyond {now:?}");
     }
@@ -141,6 +146,14 @@ fn check_replica(cluster: &mut SimulatedCluster, one: &RunningReplica) -> Result
             .is_some_and(|partition| !restarts::counts(partition, node));
     let seen = &mut cluster.checker.records;
     if may_repair && seen.last.get(&(node, id)).is_some_and(|(_, last, _)| last.truncations < now.truncations)
+    {
+        seen.out_of_service(node, id);
+    }
+    // An empty replica replaces one that the disk cannot read, or that a restore has ended.
+    let earlier = seen.replicas.insert((node, id), Arc::downgrade(&one.replica));
+    if earlier.is_some_and(|earlier| earlier.as_ptr() != Arc::as_ptr(&one.replica))
+        && (cluster.machines.get(&node).is_some_and(|machine| machine.has_io_errors)
+            || cluster.expected.lossy().contains(&id))
     {
         seen.out_of_service(node, id);
     }
@@ -157,12 +170,13 @@ fn check_replica(cluster: &mut SimulatedCluster, one: &RunningReplica) -> Result
     let (old, new) = (last.high_watermark, now.high_watermark);
     // A follower that lacks tombstones copies the log from its start.
     let copies = one.replica.settings().compacted && !now.leads;
-    let may_fall = cluster.expected.is_unclean(id) || !was_usable || !one.usable || copies;
-    ensure!(15, new >= old || may_fall, "{name}: the high watermark decreased from {old} to {new}");
+    let may_fall =
+        new >= cluster.expected.losses.surviving_end(id, old) || !was_usable || !one.usable || copies;
+    ensure!(15, may_fall, "{name}: the high watermark decreased from {old} to {new}");
     let same = last.leads && now.leads && last.leader_epoch == now.leader_epoch;
     ensure!(
         18,
-        !same || now.log_end >= last.log_end,
+        !same || !one.usable || now.log_end >= last.log_end,
         "{name}: a leader truncated its log: {last:?}, {now:?}"
     );
     Ok(())
@@ -190,18 +204,49 @@ fn check_leadership(
         "{name} leads in epoch {}, whose leader is {leader:?}",
         now.leader_epoch
     );
-    let end = cluster.checker.records.max_high_watermark.entry(id).or_default();
-    *end = now.high_watermark.max(*end);
     Ok(())
 }
 
-/// Raises high watermarks to offsets that clients know to be visible.
-fn merge_client_history(cluster: &mut SimulatedCluster) {
-    let history = cluster.history.lock();
-    for (&id, &end) in &history.visible {
+/// Raises the high watermarks to those of the leaders and the clients, and finds the offsets of permitted losses.
+pub(super) fn observe(cluster: &mut SimulatedCluster) {
+    let (mut leaders, image, history) = (running(cluster), cluster.expected.newest(), cluster.history.lock());
+    leaders.retain(|one| one.progress.leads);
+    let led = leaders.iter().map(|one| (one.replica.partition, one.progress.high_watermark));
+    for (id, end) in led.chain(history.visible.iter().map(|(id, end)| (*id, Offset(*end)))) {
         let known = cluster.checker.records.max_high_watermark.entry(id).or_default();
-        *known = Offset(end).max(*known);
+        *known = end.max(*known);
     }
+    for (id, partition) in partitions(&image) {
+        let leader = leaders.iter().find(|one| leads(one, id, partition));
+        let seen = Sighting {
+            leader: leader.map(|one| one.replica.with_log(|log, _| (log.epochs().clone(), log.end_offset()))),
+            oldest_epoch: leaders
+                .iter()
+                .filter(|one| one.replica.partition == id)
+                .map(|one| one.progress.leader_epoch)
+                .min(),
+            high_watermark: cluster.checker.records.max_high_watermark(id),
+        };
+        cluster.expected.losses.observe(id, seen, cluster.shared.clock.now());
+    }
+}
+
+/// Writes the state of all partitions to the log of the run.
+pub(crate) fn log_state(cluster: &SimulatedCluster) {
+    let image = cluster.expected.newest();
+    for RunningReplica { node, replica, progress, .. } in running(cluster) {
+        let (topic, id) = (&replica.topic, replica.partition);
+        tracing::debug!(
+            "{topic}-{} ({id}) on node {node}: {progress:?} of {:?}",
+            id.index,
+            image.partition(id)
+        );
+    }
+}
+
+/// Returns the end of the visible records that a partition must still have.
+pub(super) fn visible_end(cluster: &SimulatedCluster, id: PartitionId) -> Offset {
+    cluster.expected.losses.surviving_end(id, cluster.checker.records.max_high_watermark(id))
 }
 
 /// Compares the metadata, the leader and the followers of a partition. Logs that are out of service serve nothing and
@@ -215,18 +260,15 @@ fn check_partition(
     let find = |node: NodeId| running.iter().find(|one| one.is(node, id) && one.usable);
     let leader = find(partition.leader).filter(|one| leads(one, id, partition));
     let Some(topic) = topic_of(image, id) else { return Ok(()) };
-    if !cluster.expected.is_unclean(id) {
-        check_completeness(cluster, (id, partition), leader, &find)?;
-    }
+    check_completeness(cluster, (id, partition), leader, &find)?;
     let Some(leader) = leader else { return Ok(()) };
-    let is_complete =
-        |one: &&RunningReplica| !one.replica.may_lack_records() && !cluster.expected.is_unclean(id);
+    let is_complete = |one: &&RunningReplica| !one.replica.may_lack_records();
     let eligible = partition.elr.iter().filter_map(|node| find(*node)).filter(is_complete);
     for one in partition.isr.iter().filter_map(|node| find(*node)).chain(eligible) {
         let (start, end) = (leader.progress.log_start, one.progress.log_end);
         ensure!(
             34,
-            start <= end || cluster.expected.is_repositioned(id),
+            cluster.expected.losses.surviving_end(id, start) <= end,
             "{id}: the log of leader {} starts at {start}, and that of {}, in ISR or ELR, ends at {end}: deleted records were not visible",
             leader.node,
             one.node
@@ -237,14 +279,19 @@ fn check_partition(
         let missing = partition.isr.iter().chain(&partition.elr).find(|node| !maximal.contains(node));
         ensure!(3, missing.is_none(), "{id}: the maximal ISR {maximal:?} lacks {missing:?} of the metadata");
     }
-    if cluster.expected.is_unclean(id) || settings::durability(image, topic) != DurabilityLevel::Synced {
+    if settings::durability(image, topic) != DurabilityLevel::Synced {
         return Ok(());
     }
-    let visible = leader.progress.high_watermark;
+    let visible = cluster.expected.losses.surviving_end(id, leader.progress.high_watermark);
     // A replica that has lost its data stays in the ISR until the broker has registered again.
     let has_disk = |node: &&NodeId| {
         let knows = !cluster.checker.restarts.is_incomplete_at(**node, id);
-        knows && cluster.machines.get(node).is_some_and(|machine| !machine.lost.any_record)
+        knows
+            && cluster.machines.get(node).is_some_and(|machine| {
+                !(machine.lost.any_record
+                    || machine.lost.some_records
+                    || (machine.has_offline_directory() && find(**node).is_none()))
+            })
     };
     let counts = |node: &NodeId| partition.isr.contains(node) || partition.elr.contains(node);
     // A damaged replica withdraws from ISR and ELR before it is truncated, and counts until the metadata has that
@@ -253,7 +300,9 @@ fn check_partition(
         cluster.checker.restarts.is_corrupted(**node, id) && (!counts(node) || find(**node).is_none())
     };
     let members = maximal.iter().chain(&partition.isr).filter(has_disk);
-    for member in members.filter(|node| !is_damaged(node)) {
+    // A move to another log directory closes the replica between two checks.
+    let is_moving = |node: &NodeId| cluster.shared.world.has(Choice::DirectoryMoves) && find(*node).is_none();
+    for member in members.filter(|node| !is_damaged(node) && !is_moving(node)) {
         let synced = cluster.checker.records.durable.get(&(*member, id)).copied();
         let invariant = if maximal.contains(member) { 17 } else { 21 };
         let complete = synced.unwrap_or_default() >= visible;
@@ -275,7 +324,7 @@ fn check_completeness<'a>(
     leader: Option<&RunningReplica>,
     find: &impl Fn(NodeId) -> Option<&'a RunningReplica>,
 ) -> Result<(), Violation> {
-    let max_high_watermark = cluster.checker.records.max_high_watermark(id);
+    let max_high_watermark = visible_end(cluster, id);
     if let Some(leader) = leader {
         let end = leader.progress.log_end;
         ensure!(
@@ -311,14 +360,13 @@ pub(super) fn scan(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
             cluster.checker.records.out_of_service(one.node, id);
             continue;
         };
-        let unclean = cluster.expected.is_unclean(id);
-        if !unclean {
-            cluster
-                .checker
-                .records
-                .compare_with_last(one, &scan, |committed| kept_end(cluster, id, committed))?;
-        }
-        let from_first = !unclean && scan.start == Offset(0);
+        cluster.checker.records.compare_with_last(one, &scan, &cluster.expected.losses, |committed| {
+            kept_end(cluster, id, committed)
+        })?;
+        // The source of a copy may have lost records.
+        let from_first = cluster.expected.newest().mirrors.state(id.topic).is_none()
+            && !cluster.expected.losses.has_any(id)
+            && scan.start == Offset(0);
         scan.check_sequences(&format!("{id} on node {}", one.node), from_first)?;
         scans.entry(id).or_default().push((one.node, scan));
     }
@@ -347,12 +395,10 @@ fn compare(
     id: PartitionId,
     scans: &[(NodeId, LogScan)],
 ) -> Result<(), Violation> {
-    if !cluster.expected.is_unclean(id) {
-        // Leaders first, because their visible records are the reference.
-        for leads in [true, false] {
-            for (node, scan) in scans.iter().filter(|(_, scan)| scan.progress.leads == leads) {
-                cluster.checker.records.compare_with_visible(id, *node, scan)?;
-            }
+    // Leaders first, because their visible records are the reference.
+    for leads in [true, false] {
+        for (node, scan) in scans.iter().filter(|(_, scan)| scan.progress.leads == leads) {
+            cluster.checker.records.compare_with_visible(id, *node, scan, &cluster.expected.losses)?;
         }
     }
     for (at, (node, one)) in scans.iter().enumerate() {
@@ -390,7 +436,7 @@ pub(crate) fn record_final_logs(cluster: &mut SimulatedCluster, node: NodeId, cr
         if let Ok(Some(scan)) = LogScan::of(&one.replica) {
             let id = one.replica.partition;
             cluster.shared.tiering.iter().for_each(|tiering| tiering.visible.lock().observe(&one.replica));
-            logs.push((id, scan, kept_end(cluster, id, cluster.checker.records.max_high_watermark(id))));
+            logs.push((id, scan, kept_end(cluster, id, one.progress.high_watermark)));
         }
     }
     cluster.checker.restarts.process_ended(node, crash, logs);
@@ -409,9 +455,12 @@ impl Observed {
         id: PartitionId,
         node: NodeId,
         scan: &LogScan,
+        losses: &Losses,
     ) -> Result<(), Violation> {
         let end = scan.progress.high_watermark.0;
-        for (offset, epoch, value) in scan.records.iter().filter(|(offset, ..)| *offset < end) {
+        for (offset, epoch, value) in
+            scan.records.iter().filter(|(offset, ..)| *offset < end && !losses.contains(id, *offset))
+        {
             if scan.progress.leads {
                 self.visible.entry((id, *offset)).or_insert_with(|| (*epoch, value.clone()));
             }
@@ -431,6 +480,7 @@ impl Observed {
         &self,
         one: &RunningReplica,
         scan: &LogScan,
+        losses: &Losses,
         kept_end: impl Fn(Offset) -> i64,
     ) -> Result<(), Violation> {
         let id = one.replica.partition;
@@ -453,7 +503,7 @@ impl Observed {
             "{id}: leader {} truncated its log: {changed:?}",
             one.node
         );
-        let lost = self.lost(id, last, now.log_end, kept_end(then.high_watermark));
+        let lost = self.lost(id, last, now.log_end, kept_end(then.high_watermark), losses);
         let (node, end) = (one.node, now.log_end);
         ensure!(
             18,
@@ -471,11 +521,13 @@ impl Observed {
         last: &'a LogScan,
         end: Offset,
         kept: i64,
+        losses: &Losses,
     ) -> Option<&'a Recorded> {
         let below = self.max_high_watermark(id).0.min(kept);
         let mut late = last.records.iter().filter(|(offset, ..)| *offset >= end.0 && *offset < below);
         late.find(|(offset, epoch, value)| {
-            self.visible.get(&(id, *offset)).is_some_and(|(of, first)| of == epoch && first == value)
+            !losses.contains(id, *offset)
+                && self.visible.get(&(id, *offset)).is_some_and(|(of, first)| of == epoch && first == value)
         })
     }
 

@@ -1,10 +1,7 @@
 //! The invariant of repairs: an acknowledged batch that has an intact copy on some disk after damage keeps one, also if an unclean
 //! election takes it out of the log.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::Path,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_consensus::{
     NodeId,
@@ -17,7 +14,8 @@ use super::{Violation, ensure, records::leader_of, scan::LogScan};
 use crate::{
     cluster::SimulatedCluster,
     expected::topic_of,
-    machine_faults::RECORDS,
+    mirrors::topics::GROWING,
+    node::Machine,
     topics::{BRIEF, LOOSE, SHARE_STATE},
 };
 
@@ -45,7 +43,7 @@ pub(crate) fn acknowledged(
     if !settings.is_synced()
         || settings.compacted
         || cluster.shared.tiering.is_some()
-        || [BRIEF.name, LOOSE.name, SHARE_STATE.name].contains(&topic)
+        || [BRIEF.name, GROWING.name, LOOSE.name, SHARE_STATE.name].contains(&topic)
     {
         return Ok(Vec::new());
     }
@@ -74,7 +72,7 @@ pub(super) fn forget_removed(cluster: &mut SimulatedCluster) {
 
 pub(super) fn check(cluster: &SimulatedCluster) -> Result<(), Violation> {
     // The batches of a node that is down may be only in its WAL.
-    if cluster.machines.values().any(|machine| machine.process.is_none()) {
+    if cluster.machines.values().any(|machine| machine.process.is_none() || machine.has_io_errors) {
         return Ok(());
     }
     for (id, (batches, _)) in
@@ -102,9 +100,8 @@ fn intact_checksums(cluster: &SimulatedCluster, id: PartitionId) -> BTreeSet<u32
     };
     let is_own =
         |dir: &String| *dir == name || (dir.starts_with(&format!("{name}.")) && dir.ends_with("-stray"));
-    for disk in cluster.machines.values().map(|machine| &machine.disk) {
-        for dir in disk.list(Path::new(RECORDS)).unwrap_or_default().into_iter().filter(is_own) {
-            let dir = Path::new(RECORDS).join(dir);
+    for machine @ Machine { disk, .. } in cluster.machines.values() {
+        for (_, dir) in machine.entries().into_iter().filter(|(name, _)| is_own(name)) {
             for file in disk.list(&dir).unwrap_or_default().into_iter().filter(|file| file.ends_with(".log"))
             {
                 add_checksums(

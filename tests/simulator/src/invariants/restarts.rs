@@ -12,10 +12,11 @@ use quorate_core::metadata::{
 
 use super::{
     Violation, ensure,
-    records::{RunningReplica, leader_of, running},
+    records::{RunningReplica, leader_of, running, visible_end},
     scan::{LogScan, Recorded},
 };
 use crate::{
+    Choice,
     cluster::SimulatedCluster,
     expected::{is_leader_reassigned, is_unclean_election, partitions, topic_of},
 };
@@ -102,6 +103,8 @@ pub(super) fn step(cluster: &mut SimulatedCluster, before: &Image, after: &Image
             check_registration(cluster, (new.node, new.incarnation), is_other_disk, after)?;
         }
     }
+    // A restored topic has the id of the deleted one.
+    cluster.checker.restarts.stopped.retain(|(_, id), _| before.partition(*id).is_some());
     // A replica may find its damage, withdraw and be truncated between two checks. Its withdrawal begins a leader epoch.
     for &(node, id) in &cluster.checker.restarts.corrupted {
         let (Some(old), Some(new)) = (before.partition(id), after.partition(id)) else { continue };
@@ -139,7 +142,7 @@ fn check_rejoin(
     }
     let joined =
         new.isr.contains(&node) && (new.leader != node || is_leader_reassigned(old, new)) && old.has_leader();
-    let max_high_watermark = cluster.checker.records.max_high_watermark(id);
+    let max_high_watermark = visible_end(cluster, id);
     let end = running(cluster).iter().find(|one| one.is(node, id)).map(|one| one.progress.log_end);
     // A replica that has stopped since had what its leader saw. A later process is checked when it registers.
     let registered = image.brokers.get(&node).map(|broker| broker.incarnation);
@@ -147,7 +150,7 @@ fn check_rejoin(
     // A later entry may have removed the replica and added an empty one.
     let is_replaced = cluster.expected.newest().partition(id).is_some_and(|now| now.has_lost_log(node));
     let end = end.filter(|_| !is_replaced);
-    let complete = end.is_none_or(|end| end >= max_high_watermark) || cluster.expected.is_unclean(id);
+    let complete = end.is_none_or(|end| end >= max_high_watermark);
     ensure!(
         12,
         joined && complete,
@@ -173,9 +176,17 @@ fn check_registration(
     }
     let lost = std::mem::take(&mut machine.lost);
     for (id, partition) in partitions(after).filter(|(_, partition)| partition.has_replica(node)) {
+        // The operator of a restore has accepted the loss, and a sole replica has no rival.
+        if partition.replicas.len() == 1 && cluster.expected.lossy().contains(&id) {
+            continue;
+        }
         let replicated = topic_of(after, id)
             .is_some_and(|topic| settings::durability(after, topic) == DurabilityLevel::Replicated);
-        if is_other_disk || lost.any_record || (lost.page_cache && replicated) {
+        if is_other_disk
+            || lost.any_record
+            || (lost.some_records && !counts(partition, node))
+            || (lost.page_cache && replicated)
+        {
             ensure!(
                 12,
                 !counts(partition, node),
@@ -195,6 +206,10 @@ pub(super) fn check_reopened(cluster: &mut SimulatedCluster, one: &RunningReplic
     ensure!(
         39,
         one.usable
+            || cluster
+                .machines
+                .get(&one.node)
+                .is_some_and(|machine| machine.has_io_errors || machine.has_offline_directory())
             || cluster.checker.restarts.is_corrupted(one.node, id)
             || cluster.checker.restarts.is_incomplete_at(one.node, id),
         "{id} on node {} was reopened and is damaged, although its disk has kept all synced bytes",
@@ -202,11 +217,20 @@ pub(super) fn check_reopened(cluster: &mut SimulatedCluster, one: &RunningReplic
     );
     // A follower that lacks tombstones may have begun to copy the log since it was opened.
     let copies = one.replica.settings().compacted && one.replica.full_truncations() > 0;
-    if cluster.expected.is_unclean(id) || !one.usable || copies {
+    // An empty replica replaces one that the disk cannot read, whose files stay.
+    let is_kept = |(name, _): &(String, _)| {
+        name.starts_with(&format!("{}-{}.", one.replica.topic, id.index)) && name.ends_with("-stray")
+    };
+    let is_replaced = cluster.met.contains(&Choice::IoErrors)
+        && cluster
+            .machines
+            .get(&one.node)
+            .is_some_and(|machine| machine.has_offline_directory() || machine.entries().iter().any(is_kept));
+    if !one.usable || copies || is_replaced {
         return Ok(());
     }
     let (node, end, start) = (one.node, one.progress.log_end, one.progress.log_start);
-    let lost = cluster.checker.records.lost(id, &stopped.scan, end, stopped.kept);
+    let lost = cluster.checker.records.lost(id, &stopped.scan, end, stopped.kept, &cluster.expected.losses);
     ensure!(
         39,
         lost.is_none(),
@@ -218,7 +242,7 @@ pub(super) fn check_reopened(cluster: &mut SimulatedCluster, one: &RunningReplic
     let Some(scan) = LogScan::of(&leader.replica)? else { return Ok(()) };
     ensure!(
         19,
-        !scan.records.contains(first),
+        !scan.records.contains(first) || cluster.expected.losses.contains(id, first.0),
         "{id} on node {node} was reopened, ends at {end} and has lost {first:?}, which its leader {} has",
         leader.node
     );

@@ -99,7 +99,10 @@ impl LogScan {
         if remote.is_empty() {
             scan.transactions.check_index(&name, &aborted)?;
         }
-        scan.transactions.check_epochs(&name)?;
+        // A copy halts if its source has compacted a marker away.
+        if scan.keyed.is_none() || !HAS_MIRRORS.get() {
+            scan.transactions.check_epochs(&name)?;
+        }
         Ok(Some(scan))
     }
 

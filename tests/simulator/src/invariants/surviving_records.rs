@@ -1,5 +1,5 @@
-//! No acknowledged record that has survived on a disk is destroyed, whatever commands an operator runs. It may be in a replica or
-//! in a stray directory, so the check reads the disks and not the logs.
+//! No acknowledged record that has survived on a disk is destroyed, whatever commands an operator runs. It may be in a replica, in
+//! a stray directory or in the bucket, so the check reads the disks and not the logs.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -16,7 +16,6 @@ use quorate_core::{
 use super::{Violation, ensure};
 use crate::{
     cluster::SimulatedCluster,
-    machine_faults::RECORDS,
     node::Machine,
     topics::{BRIEF, ORDERS},
 };
@@ -79,7 +78,13 @@ impl SurvivingRecords {
     }
 
     pub(crate) fn check(&self, cluster: &SimulatedCluster) -> Result<(), Violation> {
-        let stored: BTreeSet<String> = cluster.machines.values().flat_map(values).collect();
+        let mut stored: BTreeSet<String> = cluster.machines.values().flat_map(values).collect();
+        for store in cluster.shared.tiering.iter().map(|tiering| &tiering.store) {
+            let segments = store.changes(0).into_iter().filter(|change| change.key.ends_with(".log"));
+            stored.extend(
+                segments.filter_map(|change| store.object(&change.key)).flat_map(|bytes| find_values(&bytes)),
+            );
+        }
         let history = cluster.history.lock();
         for (topic, since) in &self.kept {
             let outcomes = history.outcomes.get(topic).into_iter().flatten();
@@ -111,7 +116,9 @@ fn values(machine: &Machine) -> Vec<String> {
         names.iter().filter(|name| !name.ends_with("-delete")).map(|name| dir.join(name)).collect::<Vec<_>>()
     };
     let has_extension = |path: &Path, extension: &str| path.extension().is_some_and(|own| own == extension);
-    let entries = list(Path::new(RECORDS));
+    let entries = Vec::from_iter(
+        machine.entries().into_iter().filter(|(name, _)| !name.ends_with("-delete")).map(|(_, path)| path),
+    );
     let wals = entries.iter().filter(|path| has_extension(path, "wal") && machine.process.is_none()).cloned();
     let segments = entries.iter().flat_map(|dir| list(dir)).filter(|path| has_extension(path, "log"));
     let files = segments.chain(wals).filter_map(|path| read_file(&machine.disk, &path, u64::MAX).ok());

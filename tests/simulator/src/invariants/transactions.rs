@@ -48,7 +48,7 @@ pub(super) fn check_age(cluster: &SimulatedCluster, leader: &RunningReplica) -> 
     ensure!(
         30,
         hanging.is_none()
-            || cluster.expected.is_unclean(id)
+            || cluster.expected.losses.has_any(id)
             || cluster.expected.newest().mirrors.state(id.topic).is_some_and(|state| state.is_copy())
             || intact_partition(cluster, &TRANSACTIONS).is_none(),
         "{topic}-{} has the hanging transaction {hanging:?}",
@@ -69,7 +69,7 @@ pub(crate) fn check_history(cluster: &SimulatedCluster) -> Result<(), Violation>
         "fenced producers have committed {:?}",
         history.zombie_commits
     );
-    let is_intact = |id: &PartitionId| !cluster.expected.is_unclean(*id);
+    let is_intact = |id: &PartitionId| !cluster.expected.losses.has_any(*id);
     let observation = |(id, offset, value): &(PartitionId, i64, String)| Observation {
         topic: id.topic.to_string(),
         partition: id.index,
@@ -120,5 +120,5 @@ pub(crate) fn check_history(cluster: &SimulatedCluster) -> Result<(), Violation>
 /// Returns partition 0 of a topic, unless an unclean election may have lost records of it.
 pub(super) fn intact_partition(cluster: &SimulatedCluster, topic: &Topic) -> Option<PartitionId> {
     let id = PartitionId { topic: cluster.expected.newest().topic(topic.name)?.id, index: 0 };
-    (!cluster.expected.is_unclean(id)).then_some(id)
+    (!cluster.expected.losses.has_any(id)).then_some(id)
 }

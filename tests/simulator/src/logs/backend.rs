@@ -14,11 +14,11 @@ use quorate_consensus::{
 };
 use quorate_core::{broker::storage::backend_dirs, metadata::generation::Generation};
 
-use super::{Files, Location, MetadataLogs};
+use super::{Location, MetadataLogs, raft::RaftCluster};
 use crate::node::{BACKEND, METADATA};
 
 /// The ids from here on are those of members that no machine has as its node id.
-pub(super) const FIRST_HIDDEN_MEMBER: i32 = 10;
+pub(super) const FIRST_HIDDEN_MEMBER: i32 = 30;
 
 /// Returns the id under which an emptied voter reads a log without a vote.
 pub(super) fn observer(node: NodeId) -> NodeId {
@@ -35,18 +35,18 @@ pub(super) struct Backend {
 impl Backend {
     pub(super) fn new(
         logs: &Arc<MetadataLogs>,
+        consensus: MemoryCluster,
         node: NodeId,
         generation: Option<&Generation>,
         runtime: &Runtime,
     ) -> Result<Self, String> {
         let stores_votes = logs.location == Location::Voters;
-        let (consensus, is_emptied) = logs.with_log(generation, |log| {
+        let is_emptied = logs.with_log(generation, |log| {
             // With a leader, the operator replaces the voter.
             if log.consensus.leader().is_some() {
                 log.emptied.remove(&node);
             }
-            log.files.insert(node, Files::Present);
-            (log.consensus.clone(), stores_votes && log.emptied.contains(&node))
+            stores_votes && log.emptied.contains(&node)
         });
         if stores_votes && !is_emptied {
             let (disk, dir) = (&*runtime.disk, backend_dirs::path(Path::new(METADATA), BACKEND, generation));
@@ -80,16 +80,17 @@ impl Consensus for Backend {
             true => consensus.cut(member),
             false => consensus.heal(member),
         }
-        Ok(Arc::new(Handle { inner, logs, node, lacks_votes: member != node }))
+        Ok(Arc::new(Handle { inner, logs, node, lacks_votes: member != node, raft: None }))
     }
 }
 
-/// Leaves the hidden members out of the status.
-struct Handle {
-    inner: Arc<dyn ConsensusHandle>,
-    logs: Arc<MetadataLogs>,
-    node: NodeId,
-    lacks_votes: bool,
+/// Leaves the hidden members out of the status, and shows the entries of a real backend to the checks.
+pub(super) struct Handle {
+    pub(super) inner: Arc<dyn ConsensusHandle>,
+    pub(super) logs: Arc<MetadataLogs>,
+    pub(super) node: NodeId,
+    pub(super) lacks_votes: bool,
+    pub(super) raft: Option<Arc<RaftCluster>>,
 }
 
 #[async_trait]
@@ -99,7 +100,9 @@ impl ConsensusHandle for Handle {
     }
 
     fn committed(&self, after: LogIndex) -> BoxStream<'static, Committed> {
-        self.inner.committed(after)
+        self.raft
+            .clone()
+            .map_or_else(|| self.inner.committed(after), |raft| raft.observe(self.inner.clone(), after))
     }
 
     async fn propose(&self, epoch: Epoch, entry: Bytes) -> Result<LogIndex, ProposeError> {
@@ -120,7 +123,7 @@ impl ConsensusHandle for Handle {
     }
 
     fn emptied_voters(&self) -> Option<BTreeSet<NodeId>> {
-        self.logs.emptied_voters(&self.status())
+        self.logs.emptied_voters(&self.status()).or_else(|| self.inner.emptied_voters())
     }
 
     async fn resign(&self, epoch: Epoch) {

@@ -1,6 +1,8 @@
-//! The metadata logs of a run: one memory cluster for each generation, also for the target of a cancelled switch.
+//! The metadata logs of a run: one for each generation, also for the target of a cancelled switch.
 
 mod backend;
+mod quorum;
+mod raft;
 mod store;
 mod voter_disks;
 
@@ -17,7 +19,7 @@ use quorate_consensus::{
     Consensus, LogId, NodeId, Resume,
     ids::DirectoryId,
     memory::{Memory, MemoryCluster, MemoryConfig},
-    runtime::{Clock, Moment, Rng, Runtime, TaskScope},
+    runtime::{Clock, Moment, Rng, Runtime, TaskScope, simulated::SimulatedNetwork},
 };
 use quorate_core::{
     broker::metadata_log::{
@@ -28,13 +30,14 @@ use quorate_core::{
 };
 use uuid::Uuid;
 
-pub(super) use self::store::StoreBackup;
 use self::{
     backend::{Backend, observer},
+    raft::RaftCluster,
     store::{Records, StoreRegistry},
     voter_disks::VoterDisks,
 };
-use crate::{Options, Scenario, node::METADATA};
+pub(super) use self::{quorum::Quorum, store::StoreBackup};
+use crate::{Choice, Options, Scenario, World, node::METADATA};
 
 /// The largest entry after the first generation: enough for any command, but not for most images.
 pub(super) const ENTRY_BYTES_MAX: usize = 2048;
@@ -54,21 +57,24 @@ pub(super) enum Location {
 }
 
 impl Location {
-    fn of_run(Options { seed, scenario, .. }: Options) -> Self {
-        match scenario {
-            Some(Scenario::TiredOperator(_)) if seed.is_multiple_of(2) => Self::Voters,
-            Some(Scenario::TiredOperator(_)) => Self::Store,
-            _ => Self::Opaque,
+    fn of(world: &World) -> Self {
+        match (world.has(Choice::Store), world.has(Choice::Raftrs) || world.has_tired_operator()) {
+            (true, _) => Self::Store,
+            (false, true) => Self::Voters,
+            (false, false) => Self::Opaque,
         }
     }
 }
 
 pub(super) struct MetadataLogs {
     pub(super) location: Location,
-    /// Set in a run in which voters are replaced automatically.
-    pub(super) voter_disks: Option<Mutex<VoterDisks>>,
+    /// Set in a run in which voters of a model are replaced automatically.
+    voter_disks: Option<Mutex<VoterDisks>>,
     clock: Clock,
     tasks: TaskScope,
+    network: SimulatedNetwork,
+    /// The backend is `raftrs`, and no model.
+    is_real: bool,
     seed: u64,
     /// Stands in for the record that the first generation lacks.
     first: Generation,
@@ -85,7 +91,7 @@ pub(super) struct MetadataLogs {
 pub(super) struct Log {
     /// The record with which the log was created, which may be undecided.
     pub(super) record: Arc<Generation>,
-    pub(super) consensus: MemoryCluster,
+    pub(super) consensus: Quorum,
     /// The state of each node that has started the backend on its current disk.
     pub(super) files: BTreeMap<NodeId, Files>,
     /// No node reaches the log any more.
@@ -107,19 +113,35 @@ impl MetadataLogs {
     pub(super) fn new(
         clock: Clock,
         tasks: TaskScope,
-        options: Options,
+        network: SimulatedNetwork,
+        options: &Options,
         voters: BTreeMap<NodeId, String>,
     ) -> Self {
         let first = Generation { number: 1, voters, ..Generation::default() };
-        let (location, seed) = (Location::of_run(options), options.seed);
+        let (location, is_real, seed) =
+            (Location::of(&options.world), options.world.has(Choice::Raftrs), options.seed);
         let (logs, cut_off, records, erasures, begun) = Default::default();
-        let joins = options.scenario == Some(Scenario::EmptiedVoters) && options.migration.is_none();
+        let joins = options.world.scenario() == Some(Scenario::EmptiedVoters) && !is_real;
         let voter_disks = joins.then(Mutex::default);
-        Self { location, voter_disks, clock, tasks, seed, first, logs, cut_off, records, erasures, begun }
+        Self {
+            location,
+            voter_disks,
+            clock,
+            tasks,
+            network,
+            is_real,
+            seed,
+            first,
+            logs,
+            cut_off,
+            records,
+            erasures,
+            begun,
+        }
     }
 
     /// Returns the log of a generation, and creates it at the first call.
-    pub(super) fn of(&self, generation: Option<&Generation>) -> MemoryCluster {
+    pub(super) fn of(&self, generation: Option<&Generation>) -> Quorum {
         self.with_log(generation, |log| log.consensus.clone())
     }
 
@@ -158,6 +180,7 @@ impl MetadataLogs {
             log.is_lost = true;
             self.first.voters.keys().for_each(|node| log.consensus.cut(*node));
         }
+        *self.records.lock() = Records::default();
     }
 
     pub(super) fn has_cut(&self) -> bool {
@@ -182,7 +205,7 @@ impl MetadataLogs {
                 log.emptied.insert(node);
             }
         }
-        if self.location == Location::Voters {
+        if self.location == Location::Voters && !self.is_real {
             logs.retain(|_, log| log.record.voters.keys().any(|voter| !log.emptied.contains(voter)));
             *self.erasures.lock() += 1;
         }
@@ -199,7 +222,7 @@ impl MetadataLogs {
 
     /// Restores of one backup have the same id. Different sets of voters bootstrap different logs for it.
     fn key(&self, record: &Generation) -> Uuid {
-        let voters = record.voters.keys().filter(|_| self.location == Location::Voters);
+        let voters = record.voters.keys().filter(|_| self.location == Location::Voters && !self.is_real);
         Uuid::from_u128(voters.fold(record.id.as_u128(), |key, voter| key ^ (1 << voter.0)))
     }
 
@@ -209,6 +232,17 @@ impl MetadataLogs {
     }
 
     fn create(&self, record: &Generation) -> Log {
+        let voters = self.first.voters.keys().copied().collect();
+        let consensus = match self.is_real {
+            true => Quorum::Raft(RaftCluster::new(record, self.network.clone(), self.tasks.clone(), voters)),
+            false => Quorum::Memory(self.create_model(record)),
+        };
+        self.cut_off.lock().iter().for_each(|node| consensus.cut(*node));
+        let (files, emptied) = Default::default();
+        Log { record: Arc::new(record.clone()), consensus, files, is_lost: false, emptied }
+    }
+
+    fn create_model(&self, record: &Generation) -> MemoryCluster {
         let ((high, low), erasures) = (self.key(record).as_u64_pair(), self.erasures());
         let voters = low ^ record.id.as_u64_pair().1;
         let rng = Rng::seeded(self.seed ^ 0x3E3 ^ high ^ (voters << 32) ^ (erasures << 48));
@@ -234,16 +268,16 @@ impl MetadataLogs {
             Location::Store => self.create_in_store(config, rng, record),
             Location::Opaque | Location::Voters => MemoryCluster::new(config, self.clock.clone(), rng),
         };
-        self.cut_off.lock().iter().for_each(|node| consensus.cut(*node));
         let archive = Box::new(Memory::new(&consensus, ARCHIVE));
         self.tasks.spawn(async move { drop(archive.start(Resume::default()).await) });
-        let (files, emptied) = Default::default();
-        Log { record: Arc::new(record.clone()), consensus, files, is_lost: false, emptied }
+        consensus
     }
 }
 
 /// The backends of one node. Every name is a kind of its own.
+#[derive(Clone)]
 pub(super) struct NodeBackends {
+    pub(super) directory: DirectoryId,
     pub(super) logs: Arc<MetadataLogs>,
     pub(super) node: NodeId,
 }
@@ -255,23 +289,36 @@ impl Backends for NodeBackends {
         runtime: Runtime,
     ) -> Result<Box<dyn Consensus>, String> {
         generation.into_iter().for_each(|record| self.logs.begin(record));
-        if self.logs.voter_disks.is_some() {
-            let backend = Box::new(Backend::new(&self.logs, self.node, generation, &runtime)?);
-            let voters = self.logs.first.voters.clone();
-            let observer =
-                Observer::new(runtime.clone(), self.node, DirectoryId::default(), voters, METADATA.into());
-            return Ok(Box::new(QuorumNode::new(runtime, self.node, backend, observer)));
+        let Self { logs, node, directory } = self;
+        let mut observer =
+            Observer::new(runtime.clone(), *node, *directory, logs.first.voters.clone(), METADATA.into());
+        if let Some(record) = generation {
+            observer = observer.of_generation(record);
         }
-        if self.logs.location != Location::Opaque {
-            return Ok(Box::new(Backend::new(&self.logs, self.node, generation, &runtime)?));
+        if !logs.first.voters.contains_key(node) {
+            return Ok(Box::new(observer));
         }
-        Ok(self.logs.with_log(generation, |log| {
-            let files = log.files.entry(self.node).or_insert(Files::Present);
+        let quorum = logs.with_log(generation, |log| {
+            let files = log.files.entry(*node).or_insert(Files::Present);
             if *files == Files::Removed {
                 *files = Files::Recreated;
             }
-            Box::new(Memory::new(&log.consensus, self.node))
-        }))
+            log.consensus.clone()
+        });
+        let backend: Box<dyn Consensus> = match quorum {
+            Quorum::Raft(raft) => {
+                Box::new(raft.construct(self, generation, &runtime).map_err(|error| error.to_string())?)
+            }
+            Quorum::Memory(model) if logs.location == Location::Opaque && !logs.replaces_voters() => {
+                Box::new(Memory::new(&model, *node))
+            }
+            Quorum::Memory(model) => Box::new(Backend::new(logs, model, *node, generation, &runtime)?),
+        };
+        Ok(if logs.replaces_voters() {
+            Box::new(QuorumNode::new(runtime, *node, backend, observer))
+        } else {
+            backend
+        })
     }
 
     fn kind(&self, name: &str) -> Result<String, String> {

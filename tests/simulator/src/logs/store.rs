@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::{Log, MetadataLogs, backend::FIRST_HIDDEN_MEMBER};
 
 /// Voters of each log that always run and never lead. They are a majority without any node.
-const SERVERS: i32 = 4;
+const SERVERS: i32 = 6;
 const LEASE: Duration = Duration::from_millis(300);
 const ROUND_TRIP: Duration = Duration::from_millis(4);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -48,11 +48,11 @@ impl MetadataLogs {
     /// Replaces the content of the store with its latest backup, or with nothing. The running backends fail.
     pub(crate) fn restore_store(&self, backup: &StoreBackup) {
         let mut logs = self.logs.lock();
-        for log in std::mem::take(&mut *logs).into_values() {
-            self.first.voters.keys().for_each(|node| log.consensus.fail(*node, "the store has lost entries"));
+        for log in std::mem::take(&mut *logs).values().filter_map(|log| log.consensus.model()) {
+            self.first.voters.keys().for_each(|node| log.fail(*node, "the store has lost entries"));
         }
         for (key, (log, committed)) in &backup.logs {
-            log.consensus.forget(log.consensus.committed().0.saturating_sub(committed.0));
+            log.consensus.model().inspect(|log| log.forget(log.committed().0.saturating_sub(committed.0)));
             logs.insert(*key, log.clone());
         }
         self.records.lock().clone_from(&backup.records);
@@ -108,7 +108,13 @@ impl MetadataLogs {
     }
 
     fn find(&self, generation: Option<&Generation>) -> Option<MemoryCluster> {
-        Some(self.logs.lock().get(&self.key(generation.unwrap_or(&self.first)))?.consensus.clone())
+        self.logs
+            .lock()
+            .get(&self.key(generation.unwrap_or(&self.first)))
+            .filter(|log| !log.is_lost)?
+            .consensus
+            .model()
+            .cloned()
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_consensus::{MembershipChange, MembershipError, NodeId, Status, ids::DirectoryId};
 
-use super::MetadataLogs;
+use super::{MetadataLogs, Quorum};
 
 #[derive(Default)]
 pub(crate) struct VoterDisks {
@@ -20,7 +20,7 @@ impl MetadataLogs {
     pub(crate) fn set_running_disk(&self, node: NodeId, disk: Option<DirectoryId>) {
         let Some(mut disks) = self.voter_disks.as_ref().map(|disks| disks.lock()) else { return };
         disks.running.remove(&node);
-        if let Some(disk) = disk {
+        if let Some(disk) = disk.filter(|_| self.first.voters.contains_key(&node)) {
             disks.running.insert(node, disk);
             disks.voted.entry(node).or_insert(disk);
         }
@@ -36,10 +36,22 @@ impl MetadataLogs {
         self.of(None).is_voter(node)
     }
 
-    /// Returns whether no replacement of a voter is due or in progress.
-    pub(crate) fn has_all_votes(&self) -> bool {
-        self.voter_disks.is_none()
-            || self.first.voters.keys().all(|node| self.is_voter(*node) && !self.lacks_votes(*node))
+    /// Returns whether the nodes have `controller.quorum.auto.join.enable`.
+    pub(crate) fn replaces_voters(&self) -> bool {
+        self.voter_disks.is_some() || self.is_real
+    }
+
+    /// Returns whether the other voters can replace a node that loses its disk.
+    pub(crate) fn survives_loss_of(&self, node: NodeId) -> bool {
+        !self.is_real || self.first.voters.len() > 2 || !self.first.voters.contains_key(&node)
+    }
+
+    /// Returns whether no replacement of a voter is due or in progress in a log.
+    pub(crate) fn has_all_votes(&self, log: &Quorum) -> bool {
+        let is_empty =
+            |node| self.lacks_votes(node) || matches!(log, Quorum::Raft(raft) if raft.is_empty(node));
+        !self.replaces_voters()
+            || self.first.voters.keys().all(|node| log.is_voter(*node) && !is_empty(*node))
     }
 
     pub(crate) fn removed_intact_voter(&self) -> Option<NodeId> {

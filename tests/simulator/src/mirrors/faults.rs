@@ -14,11 +14,12 @@ use super::{
 use crate::{
     Scenario, Violation, client,
     cluster::SimulatedCluster,
-    faults::{self, STEP, advance, heal, restart_nodes, start_node},
+    faults::{self, STEP, advance, end_for_repair, heal, start_node},
     invariants::convergence::allow_unclean_elections,
     machine_faults::{restore_replication, slow_down_syncs},
     node::{INTER_BROKER_PORT, name},
     scenarios::replication_cut::cut_followers,
+    tiering,
     topics::{LOOSE, OFFSETS, Topic},
 };
 
@@ -37,10 +38,10 @@ pub(crate) enum AimedFault {
     NewLeader(Topic),
     /// The leader of `loose` continues alone, and is replaced by a follower.
     UncleanElection,
-    Recovery,
+    Play(Scenario),
 }
 
-/// Runs until an invariant of the cluster is violated.
+/// Runs until an invariant of the cluster is violated, or until it is restored after a tired operator.
 pub(super) async fn run(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     let Some(site) = cluster.shared.site.clone() else { return Ok(()) };
     heal(cluster).await?;
@@ -52,14 +53,20 @@ pub(super) async fn run(cluster: &mut SimulatedCluster) -> Result<(), Violation>
             let state = site.sites.lock();
             (state.clusters.of(site.side).aimed_faults.front().copied(), now >= state.calm_at)
         };
+        cluster.history.lock().is_between_faults = is_calm;
         if let Some(fault) = aimed {
             inject_aimed(cluster, &site, fault).await?;
+            if let AimedFault::Play(Scenario::TiredOperator(_)) = fault {
+                return Ok(());
+            }
             site.sites.lock().clusters.of_mut(site.side).aimed_faults.pop_front();
             is_healed = false;
         } else if is_calm && !std::mem::replace(&mut is_healed, true) {
+            tiering::heal(cluster);
             heal(cluster).await?;
         } else if now >= next && is_calm {
             for node in cluster.nodes() {
+                end_for_repair(cluster, node).await?;
                 start_node(cluster, node).await?;
             }
             allow_unclean_elections(cluster);
@@ -73,14 +80,18 @@ pub(super) async fn run(cluster: &mut SimulatedCluster) -> Result<(), Violation>
 }
 
 async fn inject(cluster: &mut SimulatedCluster, site: &Site) -> Result<(), Violation> {
-    cluster.counts.faults += 1;
-    if cluster.rng.below(5) > 0 {
-        Box::pin(faults::inject(cluster)).await?;
-        return restart_nodes(cluster).await;
+    if !cluster.begin_event() {
+        return Ok(());
+    } else if cluster.rng.below(5) > 0 {
+        let may_play = cluster.counts.faults % 8 == 4 && !cluster.shared.world.has_tired_operator();
+        return faults::inject(cluster, may_play).await;
     }
-    let peers = site.side.other().nodes().map(Interface::of_mirror);
-    let peer = peers.get(cluster.rng.below(4) as usize).map_or(OPERATOR_MACHINE, String::as_str);
-    let node = name(cluster.any_node());
+    let peers =
+        Vec::from_iter(site.sites.topology(site.side.other()).nodes().into_iter().map(Interface::of_mirror));
+    let peer = peers
+        .get(cluster.rng.below(peers.len() as u64 + 1) as usize)
+        .map_or(OPERATOR_MACHINE, String::as_str);
+    let node = name(cluster.any_broker());
     let (from, to) = if cluster.rng.below(2) == 0 { (peer, &*node) } else { (&*node, peer) };
     cluster.shared.network.cut(from, to);
     cluster.note(format!("packets from {from} to {to} are dropped"));
@@ -92,8 +103,7 @@ async fn inject_aimed(
     site: &Site,
     fault: AimedFault,
 ) -> Result<(), Violation> {
-    cluster.counts.faults += 1;
-    let node = cluster.any_node();
+    let node = cluster.any_broker();
     match (fault, cluster.rng.below(6)) {
         (AimedFault::Node, 0) => cluster.crash(node, Crash::Process).await,
         (AimedFault::Node, 1) if !cluster.shared.logs.has_cut() => cluster.cut_off(node),
@@ -113,7 +123,7 @@ async fn inject_aimed(
             advance(cluster, STEP * 10).await?;
         }
         (AimedFault::UncleanElection, _) => elect_uncleanly(cluster, site).await?,
-        (AimedFault::Recovery, _) => Box::pin(Scenario::Recovery.play(cluster)).await?,
+        (AimedFault::Play(scenario), _) => Box::pin(scenario.play(cluster)).await?,
     }
     Ok(())
 }
@@ -128,7 +138,8 @@ async fn stall_replica(cluster: &mut SimulatedCluster) -> Result<(), Violation> 
     client::configure(&cluster.shared, GROWING, ("min.insync.replicas", "3"));
     advance(cluster, STEP * 10).await?;
     // The coordinator must reach all leaders to import offsets.
-    let (nodes, spared) = (cluster.nodes(), [OFFSETS, GROWING].map(|topic| leader_of(cluster, topic)));
+    let (nodes, spared) =
+        (cluster.shared.topology.brokers.clone(), [OFFSETS, GROWING].map(|topic| leader_of(cluster, topic)));
     let Some(&node) = nodes.iter().find(|node| !spared.contains(&Some(**node))) else { return Ok(()) };
     for leader in nodes.into_iter().filter(|leader| *leader != node) {
         cluster.shared.network.cut_port(&name(node), &name(leader), INTER_BROKER_PORT);

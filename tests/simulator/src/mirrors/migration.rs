@@ -18,7 +18,7 @@ use super::{
     topics::{self, ADDED, DOOMED_KEY},
 };
 use crate::{
-    Violation,
+    Scenario, Violation,
     invariants::mirrors::{self, content, halts, share_groups},
     topics::{AGAIN, ORDERS, is_internal},
 };
@@ -39,6 +39,13 @@ pub(super) async fn play(mut operator: Operator, migration: Migration) -> Result
         Migration::EpochJump => raise_epochs(operator).await.map(|()| West),
         Migration::BadSource => misroute(operator).await.map(|()| West),
     }?;
+    if let Some(scenario @ Scenario::TiredOperator(_)) = operator.sites.scenario {
+        operator.sites.lock().observed.may_fork = true;
+        // The run ends with the runbook of that cluster.
+        operator
+            .inject(if operator.rng.below(2) == 0 { East } else { West }, AimedFault::Play(scenario))
+            .await;
+    }
     promote(operator, side).await?;
     run_application(operator, side).await?;
     if migration == Migration::Planned {
@@ -79,6 +86,15 @@ async fn begin(operator: &mut Operator, migration: Migration) -> Result<(), Viol
         operator.clients(West, User::Administrator).move_group_early();
     }
     operator.linger(2000, 6000).await;
+    if operator.sites.is_held {
+        // Such a mirror does not record the default access of its source, so it holds a later topic back.
+        operator
+            .until("the topic is added", &|state| {
+                Ok(state.clusters.of(East).image.topic(ADDED.name).is_some())
+            })
+            .await?;
+        operator.perform(West, Procedure::Create).await?;
+    }
     let copies_access = operator.sites.copies_access;
     let has_access =
         |state: &State| !copies_access || !state.clusters.of(West).image.security.acls.is_empty();
@@ -220,7 +236,7 @@ async fn raise_epochs(operator: &Operator) -> Result<(), Violation> {
         partition.is_some_and(|partition| partition.leader_epoch.0 > 2 * EPOCH_DISTANCE)
     };
     for _ in 0..ATTEMPTS_MAX {
-        operator.inject(East, AimedFault::Recovery).await;
+        operator.inject(East, AimedFault::Play(Scenario::Recovery)).await;
         if has_jumped(&operator.sites.observe(), East) {
             operator.linger(1000, 4000).await;
             operator.until("the west has raised its epoch", &|state| Ok(has_jumped(state, West))).await?;

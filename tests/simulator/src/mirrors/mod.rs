@@ -11,7 +11,7 @@ pub(crate) mod topics;
 
 use quorate_consensus::runtime::Rng;
 
-pub(crate) use self::sites::{Side, Site, Sites, State};
+pub(crate) use self::sites::{ClusterState, Side, Site, Sites, State};
 use crate::{
     BUGS, Bug, Counts, Options, Report,
     cluster::SimulatedCluster,
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The course of a run. Each begins with a mirror of the first cluster in the second, and ends with a promotion.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Migration {
     /// A promotion, in some runs after one that was aborted.
     Planned,
@@ -52,10 +52,6 @@ impl Migration {
         Self::BadSource,
     ];
 
-    pub(crate) fn of_seed(seed: u64) -> Self {
-        Self::ALL.get((seed % Self::ALL.len() as u64) as usize).copied().unwrap_or(Self::Planned)
-    }
-
     /// Returns `None` for a bug that needs no mirror.
     pub(crate) fn revealing(bug: Bug) -> Option<Self> {
         Some(match bug {
@@ -73,14 +69,12 @@ impl Migration {
     }
 }
 
-pub(crate) async fn run(Options { seed, has_share_groups, .. }: Options, migration: Migration) -> Report {
-    // The choices of a cluster that depend on its seed are independent of the migration.
-    let rng = Rng::seeded(seed ^ 0x0031_7707);
+pub(crate) async fn run(options: Options, migration: Migration) -> Report {
+    let rng = Rng::seeded(options.seed ^ 0x0031_7707);
     let shared = Side::BOTH.map(|side| {
-        let options = Options { has_transactions: true, scenario: None, ..Options::of(rng.next_u64() >> 40) };
-        Shared::new(options, side.first_node())
+        Shared::new(&Options { seed: rng.next_u64() >> 40, ..options.clone() }, side.first_node())
     });
-    let sites = Sites::new(migration, rng.below(2) == 0, has_share_groups, &shared);
+    let sites = Sites::new(migration, rng.below(2) == 0, &shared);
     let [east, west] = shared;
     let [mut east, mut west] = [(Side::East, east), (Side::West, west)].map(|(side, shared)| {
         SimulatedCluster::of(Shared { site: Some(sites.site(side)), ..shared }, sites.history(side))
@@ -92,13 +86,23 @@ pub(crate) async fn run(Options { seed, has_share_groups, .. }: Options, migrati
         result = Box::pin(invariants::mirrors::run(&sites)) => result,
         result = Box::pin(migration::play(operator, migration)) => result,
     };
-    let (mut faults, mirror_events) = sites.finish();
-    let (trace, counts) = (east.trace().rotate_left(29) ^ west.trace(), sum(east.counts(), west.counts()));
-    for (side, cluster) in [(Side::East, east), (Side::West, west)] {
-        faults.extend(cluster.faults.into_iter().map(|(at, fault)| (at, format!("{side}: {fault}"))));
+    let (mut faults, mut paths) = sites.finish();
+    let [east, west] = [east, west].map(|cluster| cluster.report(options.clone(), result.clone().err()));
+    for (side, report) in [(Side::East, &east), (Side::West, &west)] {
+        faults.extend(report.faults.iter().map(|(at, fault)| (*at, format!("{side}: {fault}"))));
+        paths.extend(report.paths.iter().cloned());
     }
     faults.sort_by_key(|(at, _)| *at);
-    Report { seed, trace, violation: result.err(), counts, faults, hits: Vec::new(), mirror_events }
+    let (trace, counts) = (east.trace.rotate_left(29) ^ west.trace, sum(east.counts, west.counts));
+    Report {
+        trace,
+        counts,
+        faults,
+        paths,
+        events: [east.events, west.events].concat(),
+        met: &east.met | &west.met,
+        ..east
+    }
 }
 
 fn sum(one: Counts, other: Counts) -> Counts {

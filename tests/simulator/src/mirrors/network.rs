@@ -73,7 +73,10 @@ impl Interface {
 impl Network for Interface {
     async fn connect(&self, endpoint: &str) -> io::Result<Connection> {
         let place = Side::BOTH.into_iter().find_map(|side| {
-            Some((side, side.bootstrap_servers().iter().position(|server| server == endpoint)?))
+            Some((
+                side,
+                self.sites.topology(side).bootstrap_servers().iter().position(|server| server == endpoint)?,
+            ))
         });
         let (side, at) = place.ok_or(io::ErrorKind::HostUnreachable)?;
         let route = || match self.user {
@@ -85,7 +88,7 @@ impl Network for Interface {
             Route::OtherCluster => (Route::Intact, side.other()),
             route => (route, side),
         };
-        let endpoint = side.bootstrap_servers().get(at).cloned().unwrap_or_default();
+        let endpoint = self.sites.topology(side).bootstrap_servers().get(at).cloned().unwrap_or_default();
         let mut connection = self.sites.network(side).machine(&self.machine).connect(&endpoint).await?;
         connection.write_u8(self.user as u8).await?;
         if route == Route::Intact {
@@ -150,6 +153,6 @@ impl MirrorSources for SimulatedSources {
             return Err("the source is not defined".to_owned());
         }
         let network = Interface { sites, machine: Interface::of_mirror(self.node), user: User::Mirror };
-        Ok(MirrorSource::new(source.bootstrap_servers().into(), Arc::new(network)))
+        Ok(MirrorSource::new(self.site.sites.topology(source).bootstrap_servers(), Arc::new(network)))
     }
 }

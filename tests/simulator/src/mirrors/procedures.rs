@@ -77,15 +77,17 @@ pub(super) async fn run(shared: &Shared, site: Site, procedure: Procedure) -> Re
     let rng = Rng::seeded(shared.seed ^ clock.now().0);
     let disk = Arc::new(SimulatedDisk::new(clock.clone(), rng.clone()));
     let runtime = Runtime { clock, rng, disk, network: site.network(OPERATOR_MACHINE), tasks };
-    let mut cluster = ClusterClient::new(&site.side.bootstrap_servers().join(","), RETRY_TIMEOUT, runtime);
+    let mut cluster =
+        ClusterClient::new(&shared.topology.bootstrap_servers().join(","), RETRY_TIMEOUT, runtime);
     let session = &mut Session::new(&mut cluster, site.side.other().name(), &mut terminal);
     // The administrators of both clusters keep changing `min.insync.replicas`, ACLs, the retention and the log start offsets.
-    session.accepted.insert(DifferenceKind::Replication);
+    session.accepted.extend([DifferenceKind::Replication, DifferenceKind::Records]);
     if matches!(site.sites.migration, Migration::Failback | Migration::Return) {
-        session.accepted.extend([DifferenceKind::Access, DifferenceKind::Configs, DifferenceKind::Records]);
+        session.accepted.extend([DifferenceKind::Access, DifferenceKind::Configs]);
     }
     match procedure {
         Procedure::Create => {
+            session.allows_everyone = site.sites.is_held.then_some(!site.sites.copies_access);
             let mut changes = create::Changes::default();
             changes.copies_access = Some(site.sites.copies_access);
             Box::pin(create::run(session, &changes)).await

@@ -25,9 +25,11 @@ use super::{
     network::{Interface, Route, SimulatedSources, User},
 };
 use crate::{
+    Choice, Scenario,
     client::SharedHistory,
     invariants::{self, mirrors::Observed},
-    node::{Shared, name},
+    node::Shared,
+    topology::Topology,
 };
 
 /// One of the two clusters. The applications begin in the east.
@@ -50,15 +52,7 @@ impl Side {
     }
 
     pub(crate) fn first_node(self) -> NodeId {
-        NodeId(self.choose([1, 4]))
-    }
-
-    pub(crate) fn nodes(self) -> [NodeId; 3] {
-        [0, 1, 2].map(|at| NodeId(self.first_node().0 + at))
-    }
-
-    pub(crate) fn bootstrap_servers(self) -> [String; 3] {
-        self.nodes().map(|node| format!("{}:9092", name(node)))
+        NodeId(self.choose([1, 11]))
     }
 
     pub(crate) fn choose<T>(self, [east, west]: [T; 2]) -> T {
@@ -80,6 +74,9 @@ pub(crate) struct Sites {
     pub(crate) has_share_group: bool,
     pub(crate) clock: Clock,
     pub(super) tasks: TaskScope,
+    pub(super) is_held: bool,
+    pub(super) scenario: Option<Scenario>,
+    topologies: [Topology; 2],
     networks: [SimulatedNetwork; 2],
     state: Mutex<State>,
 }
@@ -126,18 +123,16 @@ pub(crate) struct Site {
 }
 
 impl Sites {
-    pub(super) fn new(
-        migration: Migration,
-        copies_access: bool,
-        has_share_group: bool,
-        [east, west]: &[Shared; 2],
-    ) -> Arc<Self> {
+    pub(super) fn new(migration: Migration, copies_access: bool, [east, west]: &[Shared; 2]) -> Arc<Self> {
         let (clock, tasks) = (east.clock.clone(), east.tasks.clone());
         let networks = [east.network.clone(), west.network.clone()];
         Arc::new(Self {
             migration,
             copies_access,
-            has_share_group,
+            has_share_group: east.world.has(Choice::ShareGroups),
+            is_held: east.world.has(Choice::HeldVersion),
+            scenario: east.world.scenario(),
+            topologies: [east.topology.clone(), west.topology.clone()],
             clock,
             tasks,
             networks,
@@ -164,6 +159,10 @@ impl Sites {
         self.lock().clusters.of(side).history.clone()
     }
 
+    pub(super) fn topology(&self, side: Side) -> &Topology {
+        side.choose(self.topologies.each_ref())
+    }
+
     pub(super) fn network(&self, side: Side) -> &SimulatedNetwork {
         side.choose(self.networks.each_ref())
     }
@@ -173,13 +172,14 @@ impl Sites {
         self.note(format!("the route to {to} is {route:?}"));
         self.lock().clusters.of_mut(to).route = route;
         self.lock().clusters.of_mut(to).route_since_ms = self.clock.wall_ms();
-        for node in to.other().nodes() {
+        for node in self.topology(to.other()).nodes() {
             Side::BOTH.iter().for_each(|side| self.network(*side).kill(&Interface::of_mirror(node)));
         }
     }
 
     pub(super) fn note(&self, text: String) {
         let now = u64::try_from(self.clock.now().since(Moment::default()).as_millis());
+        tracing::debug!("== {text}");
         self.lock().notes.push((now.unwrap_or(0), text));
     }
 

@@ -48,7 +48,7 @@ pub(crate) async fn play(cluster: &mut SimulatedCluster) -> Result<(), Violation
     }
     let failed = |error: String| Violation::new(40, format!("the restore from the bucket fails: {error}"));
     let mut generation = None;
-    for node in cluster.nodes() {
+    for node in cluster.shared.topology.voters.clone() {
         let terminal = Terminal::open(cluster, node).map_err(|error| failed(error.to_string()))?;
         let outcome =
             terminal.run(&Command::RestoreFromBucket).await.map_err(|error| failed(error.to_string()))?;

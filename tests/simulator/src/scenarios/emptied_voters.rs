@@ -27,8 +27,9 @@ pub(super) async fn play(cluster: &mut SimulatedCluster, node: NodeId) -> Result
     heal(cluster).await?;
     let is_complete = advance_until(cluster, REPLACEMENT_TIMEOUT, |cluster| {
         let image = cluster.expected.newest();
-        let mut machines = cluster.machines.values();
-        cluster.shared.logs.has_all_votes()
+        let mut machines =
+            cluster.machines.values().filter(|one| cluster.shared.topology.brokers.contains(&one.node));
+        cluster.shared.logs.has_all_votes(&cluster.consensus())
             && machines.all(|one| {
                 image.brokers.get(&one.node).is_some_and(|broker| broker.incarnation == one.incarnation)
             })
@@ -44,8 +45,10 @@ async fn interrupt_replacement(cluster: &mut SimulatedCluster, node: NodeId) -> 
     match cluster.rng.below(3) {
         0 => cluster.sleep(cluster.random_duration(1, 30)).await,
         1 => drop(
-            advance_until(cluster, REPLACEMENT_TIMEOUT, |_| !logs.is_voter(node) || logs.has_all_votes())
-                .await?,
+            advance_until(cluster, REPLACEMENT_TIMEOUT, |cluster| {
+                !logs.is_voter(node) || logs.has_all_votes(&cluster.consensus())
+            })
+            .await?,
         ),
         _ => advance(cluster, cluster.random_duration(300, 2500)).await?,
     }
@@ -72,7 +75,8 @@ async fn interrupt_replacement(cluster: &mut SimulatedCluster, node: NodeId) -> 
 
 /// Nothing may change until the old disks return.
 async fn empty_majority(cluster: &mut SimulatedCluster, survivor: NodeId) -> Result<(), Violation> {
-    let emptied: Vec<NodeId> = cluster.nodes().into_iter().filter(|node| *node != survivor).collect();
+    let emptied: Vec<NodeId> =
+        cluster.shared.voters.keys().copied().filter(|node| *node != survivor).collect();
     cluster.crash_together(&emptied, Crash::Process).await;
     let committed = cluster.consensus().committed();
     for &node in &emptied {

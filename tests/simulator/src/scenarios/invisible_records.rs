@@ -29,9 +29,9 @@ pub(super) async fn depose_leader(cluster: &mut SimulatedCluster) -> Result<(), 
     restore_replication(cluster).await?;
     let leader = first_leader(cluster, ORDERS);
     if cluster.consensus().leader().is_some_and(|(controller, _)| controller == leader) {
-        let other = cluster.nodes().into_iter().find(|node| *node != leader);
-        let elected = other.map(|other| cluster.consensus().elect(other));
-        cluster.note(format!("node {other:?} is elected: {elected:?}"));
+        let other = cluster.shared.voters.keys().copied().find(|node| *node != leader);
+        cluster.consensus().depose(other);
+        cluster.note(format!("the controller is deposed for {other:?}"));
         advance(cluster, cluster.random_duration(100, 300)).await?;
     }
     cluster.consensus().hold(leader);
@@ -77,5 +77,7 @@ pub(super) async fn stall_replication(cluster: &mut SimulatedCluster) -> Result<
 pub(super) fn first_leader(cluster: &SimulatedCluster, topic: Topic) -> NodeId {
     let image = cluster.expected.newest();
     let partition = image.topic(topic.name).and_then(|topic| topic.partitions.iter().next());
-    partition.filter(|partition| partition.has_leader()).map_or_else(|| cluster.any_node(), |led| led.leader)
+    partition
+        .filter(|partition| partition.has_leader())
+        .map_or_else(|| cluster.any_broker(), |led| led.leader)
 }

@@ -13,14 +13,15 @@ mod switch;
 mod tiering;
 mod tired_operator;
 
-use quorate_consensus::runtime::Rng;
 pub use switch::Aim;
 pub use tired_operator::Mistake;
 
-use crate::{Bug, Violation, cluster::SimulatedCluster, faults::heal, machine_faults::slow_down_syncs};
+use crate::{
+    Bug, Choice, Violation, cluster::SimulatedCluster, faults::heal, machine_faults::slow_down_syncs,
+};
 
 /// A sequence of faults that a run repeats.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scenario {
     /// A leader is cut off until it is replaced. It returns, truncates its logs, and loses power.
     IsolatedLeader,
@@ -48,7 +49,7 @@ pub enum Scenario {
     SlowReassignments,
     /// An operator switches the consensus backend repeatedly, with this fault or with any.
     Switch(Option<Aim>),
-    /// The metadata log is lost and recovered, in every other seed amid switches.
+    /// The metadata log is lost and recovered.
     Recovery,
     /// An operator runs the commands for a loss of the metadata log at random, after this mistake or any. This takes the
     /// whole run.
@@ -61,57 +62,27 @@ pub enum Scenario {
     DeposedWriter,
 }
 
-/// The scenarios that share an eighth of the seeds.
-const OTHERS: [Scenario; 7] = [
-    Scenario::IsolatedLeader,
-    Scenario::StalledReplication,
-    Scenario::AbsentFollower,
-    Scenario::LostHeartbeats,
-    Scenario::FailedSync,
-    Scenario::ReplacedDisk,
-    Scenario::SlowReassignments,
-];
-
-/// The scenarios of runs with tiered storage. No other choice has their number as its modulus.
-const TIERED: [Option<Scenario>; 19] = [
-    None,
-    Some(Scenario::UncleanElection),
-    Some(Scenario::ReplacedDisk),
-    Some(Scenario::DeposedWriter),
-    None,
-    Some(Scenario::StoreOutage),
-    Some(Scenario::ConsensusOutage),
-    Some(Scenario::SlowReassignments),
-    None,
-    Some(Scenario::DamagedLogs),
-    Some(Scenario::UncleanElection),
-    Some(Scenario::StalledReplication),
-    None,
-    Some(Scenario::Recovery),
-    Some(Scenario::IsolatedLeader),
-    Some(Scenario::Switch(None)),
-    None,
-    Some(Scenario::DeposedLeader),
-    Some(Scenario::FailedSync),
-];
-
 impl Scenario {
-    pub(crate) fn of_tiered_seed(seed: u64) -> Option<Self> {
-        TIERED.get((seed % TIERED.len() as u64) as usize).copied().flatten()
-    }
-
-    pub(crate) fn of_seed(seed: u64) -> Option<Self> {
-        // No other choice has this modulus, so each scenario meets all of them.
-        match seed % 17 {
-            1 | 4 | 8 | 12 => Some(Self::Switch(None)),
-            3 => Some(Self::DamagedLogs),
-            5 | 13 => Some(Self::Recovery),
-            7 => Some(Self::TiredOperator(None)),
-            15 => Some(Self::EmptiedVoters),
-            2 | 10 => OTHERS.get(Rng::seeded(seed ^ 0x5CE7).below(OTHERS.len() as u64) as usize).copied(),
-            _ => None,
-        }
-    }
+    pub(crate) const WEIGHTED: [(Self, u64); 18] = [
+        (Self::IsolatedLeader, 1),
+        (Self::StalledReplication, 1),
+        (Self::ReplicationCut, 1),
+        (Self::AbsentFollower, 1),
+        (Self::LostHeartbeats, 1),
+        (Self::DeposedLeader, 1),
+        (Self::UncleanElection, 1),
+        (Self::FailedSync, 1),
+        (Self::ReplacedDisk, 1),
+        (Self::EmptiedVoters, 1),
+        (Self::SlowReassignments, 1),
+        (Self::StoreOutage, 1),
+        (Self::ConsensusOutage, 1),
+        (Self::DeposedWriter, 1),
+        (Self::DamagedLogs, 2),
+        (Self::Switch(None), 2),
+        (Self::Recovery, 2),
+        (Self::TiredOperator(None), 2),
+    ];
 
     /// Returns the scenario of a bug that random faults take many seeds to reveal.
     pub(crate) fn revealing(bug: Bug) -> Option<Self> {
@@ -155,7 +126,12 @@ impl Scenario {
     }
 
     pub(crate) async fn play(self, cluster: &mut SimulatedCluster) -> Result<(), Violation> {
-        let node = cluster.any_node();
+        cluster.met.insert(Choice::Plays(self));
+        let node = if matches!(self, Self::Recovery | Self::EmptiedVoters) {
+            cluster.any_voter()
+        } else {
+            cluster.any_broker()
+        };
         match self {
             Self::IsolatedLeader => invisible_records::isolate_leader(cluster).await,
             Self::StalledReplication => invisible_records::stall_replication(cluster).await,

@@ -22,6 +22,7 @@ use crate::{
     invariants::ensure,
     machine_faults::restore_replication,
     node::{METADATA, Machine},
+    topology::Topology,
 };
 
 /// Time for the nodes to detect the loss, to elect a controller, or to reject an old voter.
@@ -54,7 +55,13 @@ pub(super) async fn play(cluster: &mut SimulatedCluster, local: NodeId) -> Resul
         fates = vec![Fate::Restarted];
     }
     let others = cluster.nodes().into_iter().filter(|node| *node != local);
-    let fates: Vec<_> = others.filter_map(|node| Some((node, cluster.any_of(&fates)?))).collect();
+    let mut fates: Vec<_> = others.filter_map(|node| Some((node, cluster.any_of(&fates)?))).collect();
+    let Topology { voters, brokers, .. } = &cluster.shared.topology;
+    let emptied = fates.iter_mut().filter(|(node, fate)| *fate == Fate::Emptied && brokers.contains(node));
+    emptied.skip(brokers.len().min(3) - 1).for_each(|(_, fate)| *fate = Fate::Restarted);
+    // A broker that is no voter follows a recovery without a command.
+    let absent = fates.iter_mut().filter(|(node, fate)| *fate == Fate::Absent && !voters.contains(node));
+    absent.for_each(|(_, fate)| *fate = Fate::Restarted);
     lose_log(cluster, local, &fates).await?;
     advance(cluster, cluster.random_duration(0, 1 << cluster.rng.below(11))).await?;
     recover(cluster, local).await?;

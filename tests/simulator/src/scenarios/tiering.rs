@@ -32,7 +32,7 @@ pub(super) async fn lose_store(cluster: &mut SimulatedCluster) -> Result<(), Vio
         !cluster.expected.lossy().is_empty() || !cluster.expected.newest().tiered.retired.is_empty();
     ensure!(
         40,
-        after > before || !is_replicated || is_waiting,
+        after > before || cluster.shared.site.is_some() || !is_replicated || is_waiting,
         "no record is acknowledged without the store"
     );
     Ok(())

@@ -92,7 +92,7 @@ impl Tiering {
 
 /// Returns the configs that a topic has in addition to its own.
 pub(crate) fn topic_configs(topic: &Topic, rng: &Rng) -> Vec<(&'static str, &'static str)> {
-    if *topic == LATEST || is_internal(topic.name) {
+    if topic.name == LATEST.name || is_internal(topic.name) {
         return Vec::new();
     }
     let mut configs = vec![("remote.storage.enable", "true")];

@@ -57,6 +57,7 @@ impl Clients {
         let (inspector, repairer) = (self.client(), self.client());
         self.shared.tasks.spawn(groups::inspect(inspector, self.site.clone()));
         self.shared.tasks.spawn(repair(repairer, self.history.clone()));
+        super::start_commands(&self.shared, &topics::of_producers(self.site.sites.migration), &self.history);
         if self.site.sites.copies_access && self.site.side == Side::East {
             let client = self.client();
             self.shared.tasks.spawn(access::run(client, self.site.sites.has_share_group));

@@ -74,7 +74,7 @@ fn is_settled(scan: &LogScan) -> bool {
 }
 
 fn compare(invariant: u32, name: &str, own: &LogScan, other: &LogScan) -> Result<(), Violation> {
-    let start = own.progress.log_start.max(other.progress.log_start);
+    let start = own.start.max(other.start);
     let (own, other) = (returned(own, start), returned(other, start));
     let offset = own.keys().chain(other.keys()).find(|offset| own.get(*offset) != other.get(*offset));
     let values = offset.map(|offset| (offset, own.get(offset), other.get(offset)));

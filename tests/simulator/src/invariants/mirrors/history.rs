@@ -25,7 +25,7 @@ use super::{content, epochs};
 use crate::{
     Violation,
     invariants::{ensure, scan::read_from},
-    mirrors::{Side, State},
+    mirrors::{ClusterState, Side, State},
     topics::is_internal,
 };
 
@@ -43,7 +43,7 @@ pub(super) struct Observed {
     own_epochs: BTreeMap<(Side, PartitionId), LeaderEpoch>,
     pub(super) high_watermarks: BTreeMap<(Side, PartitionId), Offset>,
     /// Copies whose log has started again beyond their high watermark.
-    pub(super) skipped: BTreeSet<(Side, PartitionId)>,
+    pub(super) skipped: BTreeSet<(Side, PartitionId, Offset)>,
 }
 
 /// All batches that the clusters have written to a partition.
@@ -82,6 +82,8 @@ struct Subject<'a> {
     image: &'a Image,
     /// By the image of its own node.
     is_copy: bool,
+    /// The other cluster.
+    source: &'a ClusterState,
 }
 
 /// Checks what the replicas have appended since the last call.
@@ -94,7 +96,14 @@ pub(super) fn follow(State { clusters, observed, .. }: &mut State) -> Result<(),
             let own = broker.image_arc();
             for replica in broker.partitions.all().into_iter().filter(|one| !is_internal(&one.topic)) {
                 let is_copy = own.mirrors.state(replica.partition.topic).is_some_and(MirrorState::is_copy);
-                subjects.push(Subject { side, node, replica, image, is_copy });
+                subjects.push(Subject {
+                    side,
+                    node,
+                    replica,
+                    image,
+                    is_copy,
+                    source: clusters.of(side.other()),
+                });
             }
         }
     }
@@ -129,7 +138,10 @@ impl Observed {
         let name = format!("{}-{} on node {}", replica.topic, id.index, subject.node);
         let last = std::mem::replace(&mut cursor.progress, now);
         let is_truncated = last.truncations != now.truncations || now.log_end < cursor.end;
-        if !is_same || is_truncated || now.log_start >= cursor.end {
+        if !is_same
+            || is_truncated
+            || now.log_start.max(replica.with_log(|log, _| log.start_offset())) >= cursor.end
+        {
             *cursor = Cursor { replica: identity, progress: now, end: now.log_start, last: None };
         }
         let is_following = self.following.contains(&(subject.side, id.topic));
@@ -141,7 +153,7 @@ impl Observed {
         );
         let high_watermark = self.high_watermarks.entry((subject.side, id)).or_default();
         if is_following && now.log_start > *high_watermark {
-            self.skipped.insert((subject.side, id));
+            self.skipped.insert((subject.side, id, now.log_start));
         }
         *high_watermark = now.high_watermark.max(*high_watermark);
 
@@ -157,6 +169,11 @@ impl Observed {
             } else {
                 let is_own =
                     !is_following || Some(&header.leader_epoch) <= self.own_epochs.get(&(subject.side, id));
+                // A move to another log directory closes the source's leader before this check has seen its last batches.
+                let original = subject.source.partition_id(&replica.topic, id.index);
+                if !is_own && original.is_some_and(|id| subject.source.leader(id).is_none()) {
+                    break;
+                }
                 // A marker changes what `read_committed` returns.
                 ensure!(
                     55,

@@ -42,6 +42,8 @@ pub(crate) struct Observed {
     /// The reasons for which the run has given a cause.
     pub(crate) caused_halts: BTreeSet<HaltReason>,
     pub(crate) events: BTreeSet<String>,
+    /// The history of one cluster may fork from now on, so the two are no longer compared.
+    pub(crate) may_fork: bool,
     violation: Option<Violation>,
 }
 
@@ -65,6 +67,9 @@ pub(crate) async fn run(sites: &Sites) -> Result<(), Violation> {
         sites.clock.sleep(STEP).await;
         steps += 1;
         let mut state = sites.observe();
+        if state.observed.may_fork {
+            continue;
+        }
         state.observed.violation.take().map_or(Ok(()), Err)?;
         check_halts(&mut state)?;
         promotion::check_committed(&state)?;
@@ -96,8 +101,8 @@ pub(super) fn exchange(cluster: &mut SimulatedCluster) {
     let Some(site) = &cluster.shared.site else { return };
     let mut state = site.sites.observe();
     state.clusters.of_mut(site.side).lossy.clone_from(cluster.expected.lossy());
-    let skipped = state.observed.history.skipped.iter().filter(|(side, _)| *side == site.side);
-    cluster.expected.permit_skips(skipped.map(|(_, id)| *id));
+    let skipped = state.observed.history.skipped.iter().filter(|(side, ..)| *side == site.side);
+    skipped.for_each(|(_, id, start)| cluster.expected.permit_skip(*id, *start));
 }
 
 /// The leader of a partition of a mirror, and that of the same partition in the other cluster.

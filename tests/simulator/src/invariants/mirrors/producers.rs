@@ -73,7 +73,7 @@ pub(super) fn check(
             Some(stored) => stored == value,
             // A new leader's high watermark may lag.
             None => {
-                offset < now.log_start.0
+                offset < scan.start.0
                     || scan.keyed.is_some()
                     || (now.high_watermark.0..now.log_end.0).contains(&offset)
             }

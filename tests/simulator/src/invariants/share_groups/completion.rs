@@ -135,7 +135,7 @@ fn check_aborted(cluster: &SimulatedCluster) -> Result<(), Violation> {
     let aborted = history.transactions.ended.iter().filter(|one| one.outcome == Outcome::Aborted);
     let aborted: BTreeSet<&String> = aborted.flat_map(|one| &one.writes).collect();
     let found = history.shares.delivered.iter().find(|(group, id, _, value)| {
-        is_read_committed(cluster, group) && aborted.contains(value) && !cluster.expected.is_unclean(*id)
+        is_read_committed(cluster, group) && aborted.contains(value) && !cluster.expected.losses.has_any(*id)
     });
     ensure!(
         65,

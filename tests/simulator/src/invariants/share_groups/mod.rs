@@ -53,7 +53,7 @@ fn is_asserted(cluster: &SimulatedCluster) -> bool {
 }
 
 fn is_lossy(cluster: &SimulatedCluster, topic: &Topic) -> bool {
-    partitions_of(cluster, topic).into_iter().any(|id| cluster.expected.is_unclean(id))
+    partitions_of(cluster, topic).into_iter().any(|id| cluster.expected.losses.has_any(id))
 }
 
 fn is_read_committed(cluster: &SimulatedCluster, group: &str) -> bool {
@@ -86,7 +86,7 @@ fn observe_logs(cluster: &mut SimulatedCluster) {
         if observed.log_ends.get(&id).is_none_or(|(end, _)| *end != progress.log_end.0) {
             observed.log_ends.insert(id, (progress.log_end.0, now));
         }
-        if cluster.expected.is_unclean(id) {
+        if cluster.expected.losses.has_any(id) {
             let epochs = one.replica.with_log(|log, _| log.epochs().clone());
             let epoch_at =
                 |offset| epochs.epoch_for_offset(Offset(offset)).filter(|_| offset < progress.log_end.0);
@@ -140,7 +140,7 @@ fn check_fetch(
     let (id, served, image) = (exchange.id, exchange.served, cluster.expected.newest());
     let (name, is_current) = (name_of(cluster, group, id), served.is_current(&image, id));
     let is_committed = is_read_committed(cluster, group);
-    let is_clean = !cluster.expected.is_unclean(id);
+    let is_clean = !cluster.expected.losses.has_any(id);
     let observed = &mut cluster.checker.shares;
     let partition = observed.deliveries.entry((group, id)).or_default();
     let first = deliveries.first().map(|delivery| delivery.record.0);

@@ -235,7 +235,13 @@ pub(super) fn garbage(cluster: &SimulatedCluster, tiering: &Tiering) -> Option<S
     if tiering.store.has_late_requests() {
         return Some("a request has yet to take effect".to_owned());
     }
-    if let Some(retired) = image.tiered.retired.get_min().filter(|_| !is_cleanup_paused(&image)) {
+    // The delay counts from the time of the controller, whose clock may have been ahead.
+    let due = image
+        .tiered
+        .retired
+        .iter()
+        .find(|(_, prefix)| prefix.since_ms <= Some(cluster.shared.clock.wall_ms()));
+    if let Some(retired) = due.filter(|_| !is_cleanup_paused(&image)) {
         return Some(format!("{retired:?} is not removed"));
     }
     observed.objects.iter().find_map(|(key, (_, written))| {

@@ -11,6 +11,7 @@ use crate::{
     Violation,
     cluster::SimulatedCluster,
     invariants::{ensure, records::RunningReplica},
+    mirrors::topics::GROWING,
     topics::BRIEF,
 };
 
@@ -18,7 +19,7 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Observed {
     /// The highest log start offset of any replica.
-    log_starts: BTreeMap<PartitionId, Offset>,
+    pub(super) log_starts: BTreeMap<PartitionId, Offset>,
     /// The latest time of any machine.
     wall_ms: i64,
     /// The least `retention.ms` and `retention.bytes` that [`BRIEF`] has had. A leader may have an old image.
@@ -76,6 +77,10 @@ fn tiered_end(cluster: &SimulatedCluster, id: PartitionId, tiered_epoch: u32) ->
 
 fn is_permitted(cluster: &SimulatedCluster, one: &RunningReplica) -> bool {
     let (id, start) = (one.replica.partition, one.progress.log_start);
+    // Invariant 55 compares the log start of a copy with that of its source.
+    if cluster.expected.newest().mirrors.state(id.topic).is_some() || *one.replica.topic == *GROWING.name {
+        return true;
+    }
     if *one.replica.topic == *BRIEF.name {
         return has_expired(cluster, id, start);
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use quorate_core::{
     log::producer_states::ProducerState,
+    metadata::mirror::EPOCH_DISTANCE_MIN,
     protocol::batch::{BatchHeader, Batches},
 };
 
@@ -61,14 +62,26 @@ pub(super) fn check_member(
     // The end of tiering drops the epochs below the local log. If the leader has uploaded those records again, a replica gets
     // their epochs from the manifest when it leads.
     let retired = retired_end(cluster, log.id()).min(local_start);
-    for header in headers.iter().filter(|header| header.last_offset() >= retired) {
+    // A crash before the checkpoint lowers the log start offset, and the epochs and producers below it stay deleted.
+    let deleted = cluster.checker.tiering.log_starts.log_starts.get(&log.id()).copied().unwrap_or_default();
+    for header in headers.iter().filter(|header| header.last_offset() >= retired.max(deleted)) {
         let epoch = epochs.epoch_for_offset(header.last_offset());
         ensure!(74, epoch == Some(header.leader_epoch), "{name} has the epoch {epoch:?} for {header:?}");
     }
-    let last_batches = headers.iter().filter(|one| one.has_producer()).map(|one| (one.producer_id, one));
+    // A promotion drops the producers of the source.
+    let is_recent = |one: &BatchHeader| {
+        cluster.shared.site.is_none() || now.leader_epoch.0 - one.leader_epoch.0 < EPOCH_DISTANCE_MIN / 2
+    };
+    let last_batches = headers
+        .iter()
+        .filter(|one| one.has_producer() && is_recent(one) && one.last_offset() >= deleted)
+        .map(|one| (one.producer_id, one));
     for (producer, last) in last_batches.collect::<BTreeMap<_, _>>() {
         let state = producers.get(producer);
-        let is_current = state.is_some_and(|state| follows(state, last));
+        let is_current = state
+            .map_or(cluster.shared.site.is_some() && last.attributes.is_control(), |state| {
+                follows(state, last)
+            });
         ensure!(74, is_current, "{name} starts at {local_start}, and has {state:?} after {last:?}");
     }
     let has_copied_tail = member.replica.full_truncations() > 0 && local_start > now.log_start;

@@ -21,16 +21,15 @@ pub(crate) struct VisibleBatches {
 impl VisibleBatches {
     pub(crate) fn observe(&mut self, replica: &Arc<Replica>) {
         let (id, now) = (replica.partition, replica.progress());
-        let mut end = Offset(0);
-        if now.leads {
-            let observed = self.ends.entry((id, now.leader_epoch, now.truncations)).or_default();
-            end = std::mem::replace(observed, now.high_watermark);
-        }
+        let leadership = now.leads.then_some((id, now.leader_epoch, now.truncations));
+        let end = leadership.and_then(|key| self.ends.get(&key).copied()).unwrap_or_default();
         if end >= now.high_watermark {
             return;
         }
-        let bytes =
-            replica.with_log(|log, _| read_from(log, end.max(log.start_offset()))).unwrap_or_default();
+        let Some(bytes) = replica.with_log(|log, _| read_from(log, end.max(log.start_offset()))) else {
+            return;
+        };
+        self.ends.extend(leadership.map(|key| (key, now.high_watermark)));
         for batch in Batches::of(&bytes).map_while(Result::ok) {
             let (next, epoch) = (batch.header().next_offset(), batch.header().leader_epoch);
             if next <= now.high_watermark {

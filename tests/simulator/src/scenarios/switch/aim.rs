@@ -1,14 +1,14 @@
 //! The steps of a switch, and the faults that are aimed at them.
 
 /// A fault at a step of a switch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Aim {
     pub(super) step: Step,
     pub(super) fault: Fault,
 }
 
 /// The progress of a switch, according to the committed entries of both logs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Step {
     /// The target is empty.
     Starting,
@@ -26,7 +26,7 @@ pub(super) enum Step {
     Cancelled,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fault {
     Kill(Role),
     PowerCut(Role),
@@ -44,7 +44,7 @@ pub(super) enum Fault {
     },
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
     /// The source's last active controller.
     SourceLeader,

@@ -89,7 +89,7 @@ async fn inject(cluster: &mut SimulatedCluster, switch: &Switch, fault: Fault) -
             nodes.iter().filter(|other| **other != node).for_each(|other| target.cut(*other))
         }
         Fault::TargetFails => {
-            target.fail(node, "the target has failed");
+            target.model().inspect(|target| target.fail(node, "the target has failed"));
             return Ok(outcome(cluster).await? == Some(SwitchStep::Cancelled));
         }
         Fault::Absence(_) => return stay_absent(cluster, node).await,

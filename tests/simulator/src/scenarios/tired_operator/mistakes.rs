@@ -6,11 +6,11 @@ use super::TiredOperator;
 use crate::{Violation, commands::Command};
 
 /// A sequence of commands and faults.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mistake {
     /// The only image that survives is that of a node which was down when the retention was raised.
     OutdatedImage,
-    /// A node that is cut off recovers alone. The others are rejected, and are restarted while that node is down.
+    /// A node recovers alone, while the others are down or cut off. They are rejected, and are restarted while that node is down.
     IgnoredMajority,
     /// A recovery is prepared, and its node is started after the others have resumed the old log.
     UnusedRecovery,
@@ -41,13 +41,18 @@ impl TiredOperator<'_> {
                 self.run_commands(&recover, vec![local]).await
             }
             Mistake::IgnoredMajority => {
-                self.nodes.cut_off(local, false)?;
+                if self.below(2) == 0 {
+                    self.crash_all().await?
+                } else {
+                    self.nodes.cut_off(local, false)?
+                }
                 self.nodes.stop(local).await?;
                 let without = others.iter().map(|node| node.0).collect();
                 self.run_command(&Command::Recover { without }, local).await?;
                 self.nodes.start(local, false).await?;
                 self.wait(3000, 5000).await?;
                 self.nodes.heal_links()?;
+                self.start(others).await?;
                 self.wait(2000, 8000).await?;
                 self.nodes.crash(local, self.any_crash()).await?;
                 self.wait(1000, 4000).await

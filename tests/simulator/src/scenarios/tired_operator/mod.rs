@@ -39,7 +39,7 @@ struct TiredOperator<'a> {
 }
 
 pub(super) async fn play(cluster: &mut SimulatedCluster, first: Option<Mistake>) -> Result<(), Violation> {
-    let (survivor, store_backup) = (cluster.any_node(), StoreBackup::default());
+    let (survivor, store_backup) = (cluster.any_voter(), StoreBackup::default());
     let mut operator =
         TiredOperator { nodes: Supervisor::new(cluster), backups: Vec::new(), store_backup, survivor };
     let first = first.or_else(|| Mistake::ALL.get(operator.below(6) as usize).copied());
@@ -49,7 +49,9 @@ pub(super) async fn play(cluster: &mut SimulatedCluster, first: Option<Mistake>)
         None => operator.lose_log().await?,
     }
     for _ in 0..ACTIONS {
-        operator.nodes.cluster.counts.faults += 1;
+        if !operator.nodes.cluster.begin_event() {
+            continue;
+        }
         operator.act().await?;
         operator.pause().await?;
         operator.nodes.observe_disks();
@@ -63,13 +65,21 @@ pub(super) async fn play(cluster: &mut SimulatedCluster, first: Option<Mistake>)
 impl TiredOperator<'_> {
     /// Takes backups before the topics exist and before a retention is raised. The survivor may miss that change too.
     async fn set_up(&mut self, is_survivor_down: bool) -> Result<(), Violation> {
+        // The applications of a migration change the retention themselves.
+        if self.nodes.cluster.shared.site.is_some() {
+            crate::tiering::heal(self.nodes.cluster);
+            crate::machine_faults::restore_replication(self.nodes.cluster).await?;
+            self.back_up();
+            return Ok(());
+        }
         self.wait_for_images(|image| image.controller.is_some()).await?;
         self.back_up();
         self.wait_for_images(|image| [ORDERS, BRIEF].iter().all(|topic| image.topic(topic.name).is_some()))
             .await?;
         advance(self.nodes.cluster, Duration::from_secs(1)).await?;
         self.back_up();
-        if is_survivor_down {
+        let topology = &self.nodes.cluster.shared.topology;
+        if is_survivor_down && topology.voters.len() > 2 && topology.brokers.len() > 1 {
             self.nodes.cluster.crash(self.survivor, Crash::Process).await;
             self.nodes.crash(self.survivor, Crash::Process).await?;
             advance(self.nodes.cluster, FAILOVER_DURATION).await?;

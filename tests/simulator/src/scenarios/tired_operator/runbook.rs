@@ -36,7 +36,7 @@ pub(super) async fn repair(nodes: &mut Supervisor<'_>, backups: &[Arc<Image>]) -
     nodes.cluster.note("the operator follows the runbook");
     nodes.heal_links()?;
     let all = nodes.cluster.nodes();
-    for local in all.iter().copied().cycle().take(ATTEMPTS) {
+    for local in nodes.cluster.shared.topology.voters.clone().into_iter().cycle().take(ATTEMPTS) {
         for node in all.iter().copied() {
             if has_founded_cluster(nodes.cluster, node) {
                 nodes.replace_disk(node).await?;
@@ -177,7 +177,8 @@ async fn wait_for_replication(nodes: &mut Supervisor<'_>) -> Result<(), Violatio
 
 fn not_replicated(cluster: &SimulatedCluster) -> Option<String> {
     let Some(image) = latest(cluster) else { return Some("no controller is active".to_owned()) };
-    for machine in cluster.machines.values() {
+    for machine in cluster.machines.values().filter(|one| cluster.shared.topology.brokers.contains(&one.node))
+    {
         let state = machine.process.as_ref().map(|process| *process.broker.state().borrow());
         if state != Some(BrokerState::Running) || !image.is_active(machine.node) {
             return Some(format!("broker {} is {state:?}", machine.node));

@@ -1,0 +1,146 @@
+//! The result of a run.
+
+use std::{collections::BTreeSet, fmt};
+
+use crate::{Aim, Choice, Options, Violation};
+
+/// Result of a run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    pub options: Options,
+    /// The numbers of the events that have occurred.
+    pub events: Vec<u64>,
+    /// The choices of the world, without the faults that have not occurred.
+    pub met: BTreeSet<Choice>,
+    /// Digest of all disk writes, network packets and changes of the bucket with their times.
+    pub trace: u64,
+    /// The first violation.
+    pub violation: Option<Violation>,
+    pub counts: Counts,
+    /// Injected faults with their simulated time in milliseconds.
+    pub faults: Vec<(u64, String)>,
+    /// The faults that have occurred at their steps of a switch.
+    pub hits: Vec<Aim>,
+    /// The recovery paths that the run has reached, and the states and halts of its mirror.
+    pub paths: BTreeSet<String>,
+}
+
+/// Number of events in a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub faults: u64,
+    pub crashes: u64,
+    pub controllers: u64,
+    /// Entries of the metadata log.
+    pub entries: u64,
+    /// Acknowledged records.
+    pub acked: u64,
+    /// Records whose outcome the producer does not know.
+    pub unknown: u64,
+    /// Acknowledged commits of the consumer group.
+    pub commits: u64,
+    /// Transactions whose commit was acknowledged.
+    pub transactions: u64,
+    /// Replicas that reassignments have removed.
+    pub removed_replicas: u64,
+    /// Metadata logs that have adopted an image.
+    pub generations: u64,
+    /// Acknowledged changes of configs in a run with switches.
+    pub changes: u64,
+    /// Commands that were committed after a barrier.
+    pub late_commands: u64,
+    /// Recoveries from a loss of the metadata log.
+    pub recoveries: u64,
+    /// Nodes that have rejoined after one.
+    pub rejoins: u64,
+    /// Generations that have served with the image of a backup.
+    pub restores: u64,
+    /// Runs of `accept-restore` that have prepared a generation.
+    pub acceptances: u64,
+    /// Commands that have failed, or were interrupted.
+    pub failed_commands: u64,
+    /// Nodes that a later generation has rejected.
+    pub rejections: u64,
+    /// Confirmed ACCEPTs of share groups.
+    pub accepted: u64,
+    /// Records in the dead-letter topic, without duplicates.
+    pub dead_letters: u64,
+    /// Start offsets of share groups that the operator has altered.
+    pub share_resets: u64,
+    /// Deletions of a share group, or of its offsets in a topic.
+    pub share_deletions: u64,
+    /// The highest log start offset of a share coordinator.
+    pub pruned_states: u64,
+    /// Active tasks that members of the streams group have got.
+    pub assigned_tasks: u64,
+    /// Segments that manifests have committed.
+    pub segments: u64,
+    /// Objects that leaders have deleted.
+    pub deleted_objects: u64,
+    /// Objects that controllers have deleted with their prefix.
+    pub removed_objects: u64,
+    /// Checked responses with batches that are only in the bucket.
+    pub remote_reads: u64,
+    /// Checked searches by time that have found such a batch.
+    pub remote_searches: u64,
+    /// Checks of a replica that has copied only the end of its log.
+    pub copied_tails: u64,
+    /// Partitions that have returned from the bucket after the deletion of their topic.
+    pub restored_partitions: u64,
+}
+
+impl Counts {
+    /// The rare ones, which count as paths.
+    pub(crate) fn named(&self) -> [(&'static str, u64); 16] {
+        [
+            ("accepted", self.accepted),
+            ("dead letters", self.dead_letters),
+            ("share resets", self.share_resets),
+            ("share deletions", self.share_deletions),
+            ("pruned states", self.pruned_states),
+            ("assigned tasks", self.assigned_tasks),
+            ("segments", self.segments),
+            ("deleted objects", self.deleted_objects),
+            ("removed objects", self.removed_objects),
+            ("remote reads", self.remote_reads),
+            ("remote searches", self.remote_searches),
+            ("copied tails", self.copied_tails),
+            ("restored partitions", self.restored_partitions),
+            ("restores", self.restores),
+            ("recoveries", self.recoveries),
+            ("rejoins", self.rejoins),
+        ]
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Counts {
+            faults,
+            crashes,
+            controllers,
+            entries,
+            acked,
+            unknown,
+            commits,
+            transactions,
+            removed_replicas,
+            generations,
+            ..
+        } = self.counts;
+        write!(f, "{}: {faults} faults, {crashes} crashes, {controllers} controllers, ", self.options)?;
+        write!(
+            f,
+            "{entries} entries, {acked} acked, {unknown} unknown, {commits} commits, {transactions} transactions, \
+             {removed_replicas} replicas removed, {generations} new generations, trace {:016x}",
+            self.trace
+        )?;
+        if let Some(violation) = &self.violation {
+            for (at_ms, fault) in &self.faults {
+                write!(f, "\n  {at_ms} ms: {fault}")?;
+            }
+            write!(f, "\n{violation}\nREPRODUCE: SIMULATION='{}'", self.options)?;
+        }
+        Ok(())
+    }
+}
