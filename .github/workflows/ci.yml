@@ -4,12 +4,14 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -19,7 +21,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [.ci/run, make test-rest]
+        # Each night, fresh seeds and the longer suites.
+        command: >-
+          ${{ fromJSON(github.event_name == 'schedule'
+          && '["make simulate", "make test-long", "make conformance", "make compare", "make tools queues", "make console-test"]'
+          || '[".ci/run", "make test-rest"]') }}
     container:
       # Debian, because tests/install.sh installs its packages. The toolchain is the `rust-version` of Cargo.toml.
       image: rust:1.95-bookworm
