@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_metadata::configs::resource_type::BROKER;
 use quorate_protocol::{
-    bodies::{
-        BrokerId, DescribeConfigsRequest, UnregisterBrokerRequest,
-        describe_configs_request::DescribeConfigsResource, text,
-    },
+    bodies::{BrokerId, UnregisterBrokerRequest},
     client::{Client, ClientError},
     errors::ErrorCode,
 };
@@ -15,7 +12,7 @@ use quorate_protocol::{
 pub use crate::released::brokers::*;
 use crate::{
     Error,
-    cluster::{Change, ClusterClient, REQUEST_TIMEOUT},
+    cluster::{Change, ClusterClient, REQUEST_TIMEOUT, configs_request},
 };
 
 /// Returns the values of `keys` on broker `node`, to which `client` is connected.
@@ -36,11 +33,7 @@ pub(crate) async fn describe_configs(
     node: i32,
     keys: impl IntoIterator<Item = &'static str>,
 ) -> Result<Result<BTreeMap<String, String>, ErrorCode>, ClientError> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(BROKER)
-        .with_resource_name(text(node.to_string()))
-        .with_configuration_keys(Some(keys.into_iter().map(text).collect()));
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let request = configs_request(BROKER, [node], Some(&Vec::from_iter(keys)));
     let result = client.call(&request, REQUEST_TIMEOUT).await?.results.pop();
     Ok(result.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR).and_then(|result| {
         let values = result

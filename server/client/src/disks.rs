@@ -4,14 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_metadata::configs::{keys, resource_type::BROKER};
 use quorate_protocol::{
-    bodies::{
-        DescribeConfigsRequest, DescribeLogDirsRequest, describe_configs_request::DescribeConfigsResource,
-        describe_log_dirs_response::DescribeLogDirsResult, text,
-    },
+    bodies::{DescribeLogDirsRequest, describe_log_dirs_response::DescribeLogDirsResult},
     client::{Client, ClientError},
 };
 
-use crate::cluster::{ClusterClient, REQUEST_TIMEOUT};
+use crate::cluster::{ClusterClient, REQUEST_TIMEOUT, configs_request};
 
 pub(crate) const MIB: i64 = 1 << 20;
 pub(crate) const FREE_SPACE: &str = "enlarge the disk, delete topics, or reduce their retention";
@@ -29,11 +26,7 @@ pub struct Disks {
 impl Disks {
     /// `client` is connected to `broker`.
     pub async fn describe(client: &Client, broker: i32) -> Result<Self, ClientError> {
-        let resource = DescribeConfigsResource::default()
-            .with_resource_type(BROKER)
-            .with_resource_name(text(broker.to_string()))
-            .with_configuration_keys(Some(vec![text(keys::QUORATE_LOG_RESERVE_BYTES.name)]));
-        let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+        let request = configs_request(BROKER, [broker], Some(&[keys::QUORATE_LOG_RESERVE_BYTES.name]));
         let results = client.call(&request, REQUEST_TIMEOUT).await?.results;
         let mut configs = results.iter().flat_map(|result| &result.configs);
         let reserve = configs.find_map(|config| config.value.as_ref()?.parse().ok()).unwrap_or(0);

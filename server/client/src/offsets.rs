@@ -6,8 +6,10 @@ use chrono::{DateTime, NaiveDateTime};
 use quorate_protocol::{
     apis::ApiKey,
     bodies::{
-        self, ListOffsetsRequest, ListOffsetsResponse, list_offsets_request,
-        list_offsets_response::ListOffsetsTopicResponse, topic_name,
+        self, ListOffsetsRequest, ListOffsetsResponse,
+        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+        list_offsets_response::ListOffsetsTopicResponse,
+        topic_name,
     },
     errors::ErrorCode,
     header::InternalFields,
@@ -209,17 +211,18 @@ fn requests(partitions: &[(&str, i32)], timestamp: i64) -> impl Iterator<Item = 
 }
 
 fn request(partitions: &[(&str, i32)], timestamp: i64) -> ListOffsetsRequest {
+    let requested = ListOffsetsPartition::default().with_current_leader_epoch(-1).with_timestamp(timestamp);
+    let partitions =
+        partitions.iter().map(|(name, index)| (*name, requested.clone().with_partition_index(*index)));
+    list_request(&Vec::from_iter(partitions))
+}
+
+/// The partitions of a topic must be adjacent.
+pub(crate) fn list_request(partitions: &[(&str, ListOffsetsPartition)]) -> ListOffsetsRequest {
     let topics = partitions.chunk_by(|one, next| one.0 == next.0).map(|partitions| {
-        let name = partitions.first().map_or("", |first| first.0);
-        let partitions = partitions.iter().map(|(_, index)| {
-            list_offsets_request::ListOffsetsPartition::default()
-                .with_partition_index(*index)
-                .with_current_leader_epoch(-1)
-                .with_timestamp(timestamp)
-        });
-        list_offsets_request::ListOffsetsTopic::default()
-            .with_name(topic_name(name))
-            .with_partitions(partitions.collect())
+        ListOffsetsTopic::default()
+            .with_name(topic_name(partitions.first().map_or("", |first| first.0)))
+            .with_partitions(partitions.iter().map(|(_, requested)| requested.clone()).collect())
     });
     ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics.collect())
 }

@@ -11,9 +11,7 @@ use quorate_metadata::{
 };
 use quorate_protocol::{
     bodies::{
-        DescribeClusterRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-        ListConfigResourcesRequest, RequestBody,
-        describe_configs_request::DescribeConfigsResource,
+        DescribeClusterRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest, RequestBody,
         describe_configs_response::DescribeConfigsResourceResult,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
         text,
@@ -24,7 +22,7 @@ use quorate_protocol::{
 pub use crate::released::resource_configs::*;
 use crate::{
     Error,
-    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, endpoint, error_text},
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, configs_request, endpoint, error_text},
     terminal::{shell::quoted, table::list},
 };
 
@@ -246,12 +244,7 @@ impl Listener {
         requested: &Resource,
         shown: &Resource,
     ) -> Result<Vec<Config>, AttemptError> {
-        let resource = DescribeConfigsResource::default()
-            .with_resource_type(requested.codes().0)
-            .with_resource_name(text(requested.name()))
-            .with_configuration_keys(None);
-        let request = DescribeConfigsRequest::default()
-            .with_resources(vec![resource])
+        let request = configs_request(requested.codes().0, [requested.name()], None)
             .with_include_synonyms(true)
             .with_include_documentation(true);
         let response = match requested {

@@ -2,6 +2,7 @@
 
 mod change;
 mod client;
+mod configs;
 mod connection;
 mod coordinator;
 pub(crate) mod describe_quorum;
@@ -19,6 +20,7 @@ mod watchdog;
 pub(crate) use self::{
     change::Change,
     client::{CONTROLLER_TIMEOUT_MS, REQUEST_TIMEOUT, endpoint},
+    configs::{alter_configs, configs_request},
     connection::{BrokerConnection, is_allowed},
     coordinator::{Coordinator, CoordinatorKey},
     error::{ADD_LISTENER, LACKS_LISTENER, error_text, is_denial, no_coordinator},

@@ -15,10 +15,7 @@ use quorate_metadata::{
         AccessPolicy, Acl, Host, Operation, PatternType, PermissionType, ResourceType, WILDCARD_PRINCIPAL,
     },
 };
-use quorate_protocol::{
-    bodies::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource, text},
-    errors::ErrorCode,
-};
+use quorate_protocol::errors::ErrorCode;
 
 use super::{
     requests,
@@ -30,7 +27,7 @@ use super::{
 pub use crate::released::fence::*;
 use crate::{
     Error, acls,
-    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, is_allowed, topics_request},
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, configs_request, is_allowed, topics_request},
 };
 
 const ALLOW_EVERYONE: &str = keys::ALLOW_EVERYONE_IF_NO_ACL_FOUND.key.name;
@@ -343,11 +340,7 @@ pub(super) async fn allows_everyone(
         }
     }
     let node = source.brokers().await?.first().copied().unwrap_or_default();
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(BROKER)
-        .with_resource_name(text(node.to_string()))
-        .with_configuration_keys(Some(vec![text(ALLOW_EVERYONE), text(SUPER_USERS)]));
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let request = configs_request(BROKER, [node], Some(&[ALLOW_EVERYONE, SUPER_USERS]));
     let result = source.send_to(node, &request).await?.results.pop();
     Ok(result.filter(|result| result.error_code == 0).and_then(|result| {
         let configs = result.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref()));

@@ -3,17 +3,11 @@
 use std::collections::BTreeMap;
 
 use quorate_metadata::configs::{Source, resource_type::GROUP};
-use quorate_protocol::{
-    bodies::{
-        DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-        describe_configs_request::DescribeConfigsResource, list_groups_response::ListedGroup, text,
-    },
-    errors::ErrorCode,
-};
+use quorate_protocol::{bodies::list_groups_response::ListedGroup, errors::ErrorCode};
 
 use crate::{
     Error,
-    cluster::{AttemptError, ClusterClient},
+    cluster::{AttemptError, ClusterClient, alter_configs, configs_request},
     mirror::{
         status::MirrorStatus,
         topic_configs::{Config, Configs, Overrides},
@@ -56,14 +50,8 @@ pub(super) async fn alter(source: &mut ClusterClient, group: &str, changes: &Ove
         .iter()
         .map(|(key, value)| (key.as_str(), Some(value.as_str()).filter(|value| !value.is_empty())));
     let resource = config_changes(GROUP, group, &Vec::from_iter(values));
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let altered = source.with_retries(async |source| {
-        source.send_to_controller(&request).await?.responses.iter().try_for_each(|result| {
-            let subject = format!("the configs of group '{group}' in the source");
-            AttemptError::check(ErrorCode(result.error_code), &subject, result.error_message.as_deref())
-        })
-    });
-    altered.await
+    let subject = |group: &str| format!("the configs of group '{group}' in the source");
+    source.with_retries(async |source| alter_configs(source, vec![resource.clone()], subject).await).await
 }
 
 /// Compares the keys that the group sets in either cluster. The defaults of the brokers stay with their cluster.
@@ -79,10 +67,7 @@ pub(super) fn merge(ours: &Configs, theirs: &Configs, promoted: &Overrides) -> M
 }
 
 pub(super) async fn describe(cluster: &mut ClusterClient, group: &str) -> Result<Configs, Error> {
-    let resource =
-        DescribeConfigsResource::default().with_resource_type(GROUP).with_resource_name(text(group));
-    let request =
-        DescribeConfigsRequest::default().with_resources(vec![resource.with_configuration_keys(None)]);
+    let request = configs_request(GROUP, [group], None);
     let described = cluster.with_retries(async |cluster| {
         let mut configs = BTreeMap::new();
         for result in cluster.send(&request).await?.results {

@@ -2,20 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use quorate_protocol::{
-    bodies::{
-        ListOffsetsRequest,
-        list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
-        topic_name,
-    },
-    errors::ErrorCode,
-};
+use quorate_protocol::{bodies::list_offsets_request::ListOffsetsPartition, errors::ErrorCode};
 
 pub use crate::records::Chunk;
 use crate::{
     Error,
     cluster::{AttemptError, ClusterClient, TopicDescription, subject},
-    offsets::{EARLIEST, Isolation, LATEST, PARTITIONS_PER_REQUEST, TopicPartition},
+    offsets::{EARLIEST, Isolation, LATEST, PARTITIONS_PER_REQUEST, TopicPartition, list_request},
     records::Fetch,
 };
 
@@ -147,15 +140,6 @@ pub async fn offsets(
     requested
         .find(|key| !offsets.contains_key(key))
         .map_or(Ok(offsets), |(name, index)| Err(missing(&name, index)))
-}
-
-fn list_request(partitions: &[(&str, ListOffsetsPartition)]) -> ListOffsetsRequest {
-    let topics = partitions.chunk_by(|one, next| one.0 == next.0).map(|partitions| {
-        ListOffsetsTopic::default()
-            .with_name(topic_name(partitions.first().map_or("", |first| first.0)))
-            .with_partitions(partitions.iter().map(|(_, requested)| requested.clone()).collect())
-    });
-    ListOffsetsRequest::default().with_topics(topics.collect())
 }
 
 async fn describe(

@@ -3,17 +3,11 @@
 use std::collections::BTreeMap;
 
 use quorate_metadata::configs::{Source, keys::topic::CLEANUP_POLICY, resource_type::TOPIC, topic_key};
-use quorate_protocol::{
-    bodies::{
-        DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
-        describe_configs_request::DescribeConfigsResource, text,
-    },
-    errors::ErrorCode,
-};
+use quorate_protocol::{bodies::DescribeConfigsResponse, errors::ErrorCode};
 
 use crate::{
     Error,
-    cluster::{AttemptError, ClusterClient, is_denial},
+    cluster::{AttemptError, ClusterClient, alter_configs, configs_request, is_denial},
     resource_configs::config_changes,
 };
 
@@ -38,9 +32,9 @@ pub(super) async fn describe(
 ) -> Result<BTreeMap<String, Configs>, Error> {
     let mut described = BTreeMap::new();
     for topics in topics.chunks(TOPICS_PER_REQUEST) {
-        described.extend(
-            cluster.with_retries(async |cluster| by_topic(cluster.send(&request(topics)).await?)).await?,
-        );
+        let request = configs_request(TOPIC, topics, None);
+        described
+            .extend(cluster.with_retries(async |cluster| by_topic(cluster.send(&request).await?)).await?);
     }
     Ok(described)
 }
@@ -52,7 +46,7 @@ pub(super) async fn describe_permitted(
 ) -> Result<BTreeMap<String, Configs>, AttemptError> {
     let mut described = BTreeMap::new();
     for topics in topics.chunks(TOPICS_PER_REQUEST) {
-        let mut response = cluster.send(&request(topics)).await?;
+        let mut response = cluster.send(&configs_request(TOPIC, topics, None)).await?;
         response.results.retain(|result| !is_denial(ErrorCode(result.error_code)));
         described.extend(by_topic(response)?);
     }
@@ -82,14 +76,11 @@ pub(super) async fn alter(cluster: &mut ClusterClient, changes: &[(&str, &Overri
             });
             config_changes(TOPIC, topic, &Vec::from_iter(values))
         });
-        let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
-        let altered = cluster.with_retries(async |cluster| {
-            cluster.send_to_controller(&request).await?.responses.iter().try_for_each(|result| {
-                let subject = format!("the configs of topic '{}' in the source", result.resource_name);
-                AttemptError::check(ErrorCode(result.error_code), &subject, result.error_message.as_deref())
-            })
-        });
-        altered.await?;
+        let resources = Vec::from_iter(resources);
+        let subject = |topic: &str| format!("the configs of topic '{topic}' in the source");
+        cluster
+            .with_retries(async |cluster| alter_configs(cluster, resources.clone(), subject).await)
+            .await?;
     }
     Ok(())
 }
@@ -100,7 +91,7 @@ pub(super) async fn await_applied(
     changes: &[(&str, &Overrides)],
 ) -> Result<(), Error> {
     for changes in changes.chunks(TOPICS_PER_REQUEST) {
-        let request = request(&Vec::from_iter(changes.iter().map(|(topic, _)| (*topic).to_owned())));
+        let request = configs_request(TOPIC, changes.iter().map(|(topic, _)| topic), None);
         let applied = cluster.with_retries(async |cluster| {
             for node in cluster.brokers().await? {
                 let described = by_topic(cluster.send_to(node, &request).await?)?;
@@ -120,16 +111,6 @@ pub(super) async fn await_applied(
         applied.await?;
     }
     Ok(())
-}
-
-fn request(topics: &[String]) -> DescribeConfigsRequest {
-    let resource = |topic| {
-        DescribeConfigsResource::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(text(topic))
-            .with_configuration_keys(None)
-    };
-    DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect())
 }
 
 fn by_topic(response: DescribeConfigsResponse) -> Result<BTreeMap<String, Configs>, AttemptError> {

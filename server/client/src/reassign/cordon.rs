@@ -4,11 +4,11 @@ use quorate_metadata::{
     configs::{keys::CORDONED_LOG_DIRS, resource_type::BROKER},
     cordon::ALL,
 };
-use quorate_protocol::{bodies::IncrementalAlterConfigsRequest, tags::TAG_REPORTS_CORDONS};
+use quorate_protocol::tags::TAG_REPORTS_CORDONS;
 
-use super::requests::{check, describe_cluster};
+use super::requests::describe_cluster;
 use crate::{
-    cluster::{AttemptError, ClusterClient},
+    cluster::{AttemptError, ClusterClient, alter_configs},
     resource_configs::config_changes,
 };
 
@@ -32,8 +32,5 @@ pub(crate) async fn remove(cluster: &mut ClusterClient, node: i32) -> Result<(),
 
 async fn alter(cluster: &mut ClusterClient, node: i32, value: Option<&str>) -> Result<(), AttemptError> {
     let resource = config_changes(BROKER, &node.to_string(), &[(CORDONED_LOG_DIRS.name, value)]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let (results, subject) =
-        (cluster.send_to_controller(&request).await?.responses, format!("broker {node}"));
-    results.iter().try_for_each(|one| check(one.error_code, &subject, one.error_message.as_deref()))
+    alter_configs(cluster, vec![resource], |node| format!("broker {node}")).await
 }

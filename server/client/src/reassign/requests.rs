@@ -6,10 +6,9 @@ use quorate_metadata::configs::{keys, resource_type::TOPIC};
 use quorate_protocol::{
     bodies::{
         AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest, DescribeClusterResponse,
-        DescribeConfigsRequest, ListPartitionReassignmentsRequest,
+        ListPartitionReassignmentsRequest,
         alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
-        describe_configs_request::DescribeConfigsResource,
-        text, topic_name,
+        topic_name,
     },
     errors::ErrorCode,
     tags::{TAG_CORDONED, TAG_HIDDEN_TOPICS, TAG_SHUTTING_DOWN},
@@ -18,7 +17,7 @@ use quorate_protocol::{
 use super::planner::{Assignments, Broker, Brokers, MinIsrs};
 use crate::{
     Error,
-    cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, TopicDescription},
+    cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, TopicDescription, configs_request},
     offsets::TopicPartition,
 };
 
@@ -117,13 +116,7 @@ pub(crate) async fn configs_of(
 ) -> Result<BTreeMap<String, Vec<String>>, AttemptError> {
     let mut values = BTreeMap::new();
     for topics in topics.chunks(TOPICS_PER_REQUEST) {
-        let resources = topics.iter().map(|topic| {
-            DescribeConfigsResource::default()
-                .with_resource_type(TOPIC)
-                .with_resource_name(text(topic.name.clone()))
-                .with_configuration_keys(Some(names.iter().copied().map(text).collect()))
-        });
-        let request = DescribeConfigsRequest::default().with_resources(resources.collect());
+        let request = configs_request(TOPIC, topics.iter().map(|topic| &topic.name), Some(names));
         for result in cluster.send(&request).await?.results {
             check(result.error_code, "the topic configs", result.error_message.as_deref())?;
             let set = result.configs.iter().filter_map(|config| Some(config.value.as_ref()?.to_string()));

@@ -4,19 +4,12 @@ use quorate_metadata::{
     configs::{keys::QUORATE_LOG_CLEANUP_PAUSED, resource_type::BROKER},
     internal_topics::is_internal,
 };
-use quorate_protocol::{
-    bodies::{
-        DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-        describe_configs_request::DescribeConfigsResource, text,
-    },
-    errors::ErrorCode,
-    lost_topics::AdoptTopicsRequest,
-};
+use quorate_protocol::{errors::ErrorCode, lost_topics::AdoptTopicsRequest};
 use serde_json::{Value, json};
 
 use crate::{
     Error,
-    cluster::{AttemptError, ClusterClient},
+    cluster::{AttemptError, ClusterClient, alter_configs, configs_request},
     commands::{Context, adopt, args::ResumeCleanupArgs},
     resource_configs::config_changes,
     terminal::{Output, confirmation::confirm, escape::escaped, plural::plural},
@@ -53,12 +46,8 @@ pub(crate) async fn run(args: &ResumeCleanupArgs, cx: &mut Context<'_>) -> Resul
 
 async fn is_paused(cluster: &mut ClusterClient) -> Result<bool, AttemptError> {
     let name = QUORATE_LOG_CLEANUP_PAUSED.name;
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(BROKER)
-        .with_configuration_keys(Some(vec![text(name)]));
     // A broker without a controller may have the metadata from before the loss.
-    let response =
-        cluster.send_to_controller(&DescribeConfigsRequest::default().with_resources(vec![resource])).await?;
+    let response = cluster.send_to_controller(&configs_request(BROKER, [""], Some(&[name]))).await?;
     for result in &response.results {
         AttemptError::check(ErrorCode(result.error_code), SUBJECT, result.error_message.as_deref())?;
     }
@@ -149,9 +138,5 @@ fn describe(cleanup: &Cleanup) -> Vec<String> {
 
 async fn resume(cluster: &mut ClusterClient) -> Result<(), AttemptError> {
     let resource = config_changes(BROKER, "", &[(QUORATE_LOG_CLEANUP_PAUSED.name, None)]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let results = cluster.send_to_controller(&request).await?.responses;
-    results.iter().try_for_each(|one| {
-        AttemptError::check(ErrorCode(one.error_code), SUBJECT, one.error_message.as_deref())
-    })
+    alter_configs(cluster, vec![resource], |_| SUBJECT.to_owned()).await
 }

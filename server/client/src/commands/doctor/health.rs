@@ -3,14 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_metadata::configs::{CONTROLLER_KEYS, resource_type::TOPIC};
-use quorate_protocol::{
-    apis::ApiKey,
-    bodies::{
-        DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource,
-        describe_quorum_response::PartitionData, text,
-    },
-    errors::ErrorCode,
-};
+use quorate_protocol::{apis::ApiKey, bodies::describe_quorum_response::PartitionData, errors::ErrorCode};
 use serde_json::{Value, json};
 
 use super::{
@@ -21,6 +14,7 @@ use crate::{
     Error,
     cluster::{
         ADD_LISTENER, AttemptError, ClusterClient, LACKS_LISTENER, PartitionDescription, TopicDescription,
+        configs_request,
         describe_quorum::{describe_request, is_missing, metadata_partition, tagged_report, warnings},
     },
     commands::reassign::unavailable_brokers,
@@ -291,11 +285,7 @@ fn restore_replicas(partition: &PartitionDescription) -> String {
 }
 
 async fn min_isr(cluster: &mut ClusterClient, topic: &str) -> Result<usize, AttemptError> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(text(topic))
-        .with_configuration_keys(Some(vec![text(MIN_ISR)]));
-    let response = cluster.send(&DescribeConfigsRequest::default().with_resources(vec![resource])).await?;
+    let response = cluster.send(&configs_request(TOPIC, [topic], Some(&[MIN_ISR]))).await?;
     let mut configs = response.results.iter().flat_map(|result| &result.configs);
     configs.find_map(|config| config.value.as_ref()?.parse().ok()).ok_or_else(|| {
         AttemptError::Retriable(format!("DescribeConfigs returns no {MIN_ISR} for topic '{topic}'"))
