@@ -172,6 +172,7 @@ librdkafka: ## librdkafka's test suite (CASES="0030 0081" selects cases, BROKER=
 tools: deps ## Kafka's command line tools, `quorate tool` against them, and MirrorMaker 2 between Apache Kafka and Quorate
 	$(ECOSYSTEM) follow_their_transcripts
 	$(ECOSYSTEM) served_tools::
+	$(ECOSYSTEM) exports_divide
 	tests/install.sh mirror-maker
 	$(ECOSYSTEM) mirror_maker
 

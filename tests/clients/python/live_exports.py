@@ -1,6 +1,7 @@
-"""Exports a topic beside running transactions, and checks that none is divided: BINARY BOOTSTRAP TOPIC."""
+"""Exports a topic beside running transactions, and checks that none is divided: BINARY BOOTSTRAP TOPIC [CONSOLE_PORT]."""
 
 import collections
+import http.client
 import itertools
 import json
 import subprocess
@@ -10,7 +11,7 @@ import threading
 from confluent_kafka import Producer
 
 PARTITIONS = 3
-binary, bootstrap, topic = sys.argv[1:]
+binary, bootstrap, topic, *console = sys.argv[1:]
 running, stopped = threading.Barrier(3, timeout=60), threading.Event()
 
 
@@ -35,17 +36,39 @@ def write(name):
 def export(*flags):
     """Counts the committed records by their value. Returns None after a warning."""
     done = subprocess.run([binary, "consume", topic, "--json", "-b", bootstrap, *flags], capture_output=True, check=True)
-    records = map(json.loads, done.stdout.splitlines())
-    return None if done.stderr else collections.Counter(r["value"][:20] for r in records if "committed" not in r)
+    return None if done.stderr else committed(done.stdout)
+
+
+def download(port):
+    """As `export`, from the console."""
+    connection = http.client.HTTPConnection("127.0.0.1", int(port), timeout=60)
+    connection.request("GET", f"/records/download?topic={topic}")
+    response = connection.getresponse()
+    body = response.read()
+    if b"still being committed" in body:
+        return None
+    assert response.status == http.HTTPStatus.OK, body
+    return committed(body)
+
+
+def committed(lines):
+    return collections.Counter(r["value"][:20] for r in map(json.loads, lines.splitlines()) if "committed" not in r)
+
+
+def check_whole(read, *arguments):
+    exports = [read(*arguments) for _ in range(10)]
+    print(read.__name__, *arguments, [counts and len(counts) for counts in exports])
+    assert {count for counts in exports if counts for count in counts.values()} == {PARTITIONS}, exports
 
 
 writers = [threading.Thread(target=write, args=[name], daemon=True) for name in "ab"]
 for writer in writers:
     writer.start()
 running.wait()
-for flags in [], ["--isolation", "read_committed"]:
-    exports = [export(*flags) for _ in range(10)]
-    assert {count for counts in exports if counts for count in counts.values()} == {PARTITIONS}, exports
+check_whole(export)
+check_whole(export, "--isolation", "read_committed")
+for port in console:
+    check_whole(download, port)
 stopped.set()
 for writer in writers:
     writer.join()
@@ -57,5 +80,5 @@ blocker.flush()
 for _ in range(24):
     large.produce(topic, "x" * 500_000, partition=0)
 large.commit_transaction(60)
-counts = export()
-assert (counts["x" * 20], counts["open"]) == (24, 0), counts
+for counts in [export(), *map(download, console)]:
+    assert (counts["x" * 20], counts["open"]) == (24, 0), counts

@@ -14,8 +14,9 @@ use std::{env, fs, path::Path, process::Command};
 
 use brokers::{Brokers, is_broker_kafka, start_kafka, start_quorate};
 use quorate_tests::{
+    browser::ENABLE_CONSOLE,
     clients::{java, python, script},
-    cluster::{Backend, Cluster, installed},
+    cluster::{Backend, Cluster, binary, installed, quorate},
     kafka::Kafka,
     security::{ADMIN, Credentials, Login},
     token_server::{CLIENT_SECRET, TokenServer},
@@ -26,6 +27,7 @@ const LIBRDKAFKA_CONFIGS: &str = "num.partitions=4\n\
                                   group.min.session.timeout.ms=1000\n\
                                   replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector\n";
 const GROUP_PROTOCOLS: [&str; 2] = ["classic", "consumer"];
+const EXPORT_CONFIGS: &str = "transaction.state.log.num.partitions=3\n";
 const TOOL_CONFIGS: &str = "group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\n";
 
 fn librdkafka_suite(bootstrap: &str, scenario: &str, protocol: &str) -> Command {
@@ -191,4 +193,23 @@ fn a_migration_with_mirror_maker_follows_its_transcript() {
         runner.envs([("TOPIC", topic), ("FROM", from), ("SOURCE", source), ("TO", to), ("TARGET", target)]);
         assert!(runner.status().unwrap().success(), "from {from} to {to}");
     }
+}
+
+fn export_beside_transactions(bootstrap: &str, console_port: Option<u16>) {
+    assert!(quorate(&["topic", "create", "ledger", "--partitions=3", "-b", bootstrap], "").ok);
+    let mut exports = python("live_exports.py");
+    exports.arg(binary()).args([bootstrap, "ledger"]).args(console_port.map(|port| port.to_string()));
+    assert!(exports.status().unwrap().success());
+}
+
+#[test]
+fn exports_divide_no_transaction_of_three_brokers() {
+    let mut cluster = start_quorate(&format!("{EXPORT_CONFIGS}{ENABLE_CONSOLE}"));
+    export_beside_transactions(&cluster.bootstrap(), Some(cluster.node(1).http_port()));
+}
+
+#[test]
+fn exports_divide_no_transaction_on_kafka() {
+    let kafka = start_kafka(3, EXPORT_CONFIGS);
+    export_beside_transactions(&kafka.bootstrap(), None);
 }

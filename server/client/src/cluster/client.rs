@@ -51,7 +51,7 @@ pub struct ClusterClient {
     /// The total time spent waiting for other members of a group, which does not count against `timeout`.
     pub(crate) rebalance_wait: Duration,
     /// The brokers in the last response to Metadata.
-    pub(super) endpoints: BTreeMap<i32, String>,
+    pub(crate) endpoints: BTreeMap<i32, String>,
     /// The topics that this command has requested by name and found.
     described_topics: BTreeSet<String>,
     /// The broker for all requests that any broker can answer, until an attempt fails.

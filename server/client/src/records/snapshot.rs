@@ -46,7 +46,9 @@ struct Cut {
 pub struct Snapshot {
     pub ends: BTreeMap<i32, i64>,
     /// False if a producer has never stood still, or if the brokers do not describe producers.
-    pub is_whole: bool,
+    pub(crate) is_whole: bool,
+    /// A producer has never stood still.
+    pub(crate) has_timed_out: bool,
     cuts: BTreeMap<i64, Cut>,
     /// By partition and producer: the last transaction whose marker was searched, from an offset in it to the marker.
     found: BTreeMap<(i32, i64), (i64, i64, Outcome)>,
@@ -59,14 +61,13 @@ impl Snapshot {
         partitions: &[i32],
     ) -> Result<Self, Error> {
         let (clock, mut snapshot) = (cluster.runtime.clock.clone(), Self::default());
-        let (begun, mut still_since) = (clock.now(), BTreeMap::new());
+        let (begun, mut still_since, mut first_ends) = (clock.now(), BTreeMap::new(), None);
         loop {
             let before = positions(cluster, reader, partitions).await?;
             snapshot.ends = reader.try_offsets(cluster, partitions, LATEST).await?;
             let Some(before) = before else { return Ok(snapshot) };
-            let may_commit = |own: &BTreeMap<i32, Position>| {
-                partitions.len() > 1 && own.values().any(|at| matches!(at, Position::Open { .. }))
-            };
+            let first_ends = first_ends.get_or_insert_with(|| snapshot.ends.clone());
+            let may_commit = |own: &_| partitions.len() > 1 && needs_coordinator(own, first_ends);
             let ongoing =
                 if before.values().any(may_commit) { ongoing(cluster).await } else { Some(BTreeMap::new()) };
             let Some(after) = positions(cluster, reader, partitions).await? else { return Ok(snapshot) };
@@ -83,11 +84,25 @@ impl Snapshot {
                 }
             }
             snapshot.is_whole = producers.iter().all(|producer| snapshot.cuts.contains_key(producer));
-            if snapshot.is_whole || clock.now().since(begun) >= TIMEOUT {
+            snapshot.has_timed_out = !snapshot.is_whole && clock.now().since(begun) >= TIMEOUT;
+            if snapshot.is_whole || snapshot.has_timed_out {
                 return Ok(snapshot);
             }
             clock.sleep(BACKOFF).await;
         }
+    }
+
+    /// Returns the reason why an export with these batches may divide a transaction.
+    pub fn problem(&self, batches: &[(Batch<'_>, Outcome)]) -> Option<&'static str> {
+        if self.has_timed_out {
+            return Some(
+                "a transaction is still being committed, so the export could have a part of it; try again",
+            );
+        }
+        (!self.is_whole && batches.iter().any(|(batch, _)| batch.header().attributes.is_transactional()))
+            .then_some(
+                "a broker has refused DescribeProducers, so the export could have a part of a transaction",
+            )
     }
 
     /// As [`FetchedBatches::to_vec`], with the outcomes at the time of the snapshot. If it is whole, none is unknown.
@@ -129,6 +144,12 @@ impl Snapshot {
     }
 }
 
+/// Returns whether an open transaction may have a marker in another partition, or may have been committed before `first_ends`.
+fn needs_coordinator(positions: &BTreeMap<i32, Position>, first_ends: &BTreeMap<i32, i64>) -> bool {
+    let is_new = |(partition, at): (_, &_)| matches!((at, first_ends.get(partition)), (Position::Open { first_offset }, Some(end)) if first_offset >= end);
+    positions.values().any(|at| matches!(at, Position::Open { .. })) && !positions.iter().all(is_new)
+}
+
 async fn positions(
     cluster: &mut ClusterClient,
     reader: &mut TopicReader,
@@ -138,7 +159,7 @@ async fn positions(
         reader.retry(cluster, async |reader, cluster| reader.producers(cluster, partitions).await);
     let Some(described) = described.await? else { return Ok(None) };
     let mut positions = Positions::new();
-    for (_, partition, state) in described {
+    for (partition, state) in described {
         let position = match state.current_txn_start_offset {
             first_offset @ 0.. => Position::Open { first_offset },
             // Only a marker sets the epoch of a coordinator.
@@ -152,7 +173,10 @@ async fn positions(
 
 /// Returns for the producer of each unfinished transaction whether it has no commit marker yet, or `None` without a coordinator.
 async fn ongoing(cluster: &mut ClusterClient) -> Option<BTreeMap<i64, bool>> {
-    let list = list_in_states(cluster, &OPEN_STATES).await.ok().filter(|list| list.is_complete)?;
+    let list = list_in_states(cluster, &OPEN_STATES)
+        .await
+        .ok()
+        .filter(|list| list.is_complete && cluster.unresponsive_brokers().is_empty())?;
     Some(list.ids.values().map(|listed| (listed.producer_id, listed.state != "PrepareCommit")).collect())
 }
 
@@ -186,4 +210,33 @@ async fn next_marker(
     let problem =
         format!("the outcome of the transaction at offset {offset} of partition {partition} is unknown");
     Err(Error::new(FailureCause::Unavailable, problem))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_consensus::ids::ProducerId;
+    use quorate_protocol::{batch::Batches, builder::BatchBuilder, compression::Codec};
+
+    use super::*;
+
+    #[test]
+    fn only_a_new_transaction_without_any_marker_is_open_in_every_state() {
+        let (open, ended) =
+            (|first_offset| Position::Open { first_offset }, Position::Ended { epoch: 0, sequence: 0 });
+        let needs = |one, other| needs_coordinator(&[(0, one), (1, other)].into(), &[(0, 5), (1, 5)].into());
+        assert!(!needs(open(5), open(6)) && !needs(ended, ended));
+        assert!(needs(open(4), open(6)) && needs(open(5), ended));
+    }
+
+    #[test]
+    fn without_described_producers_only_transactions_prevent_an_export() {
+        let plain = || BatchBuilder::new(Codec::None.into()).simple(0, None, None);
+        let transactional = plain().producer(ProducerId(1), 0, 0).transactional();
+        let log = [plain().build_uncompressed(), transactional.build_uncompressed()].concat();
+        let batches = Vec::from_iter(Batches::of(&log).flatten().map(|batch| (batch, Outcome::Committed)));
+        assert_eq!(Snapshot::default().problem(&batches[..1]), None);
+        assert!(Snapshot::default().problem(&batches).unwrap().contains("DescribeProducers"));
+        let late = Snapshot { has_timed_out: true, ..Snapshot::default() };
+        assert!(late.problem(&batches).unwrap().contains("still being committed"));
+    }
 }

@@ -95,7 +95,7 @@ impl TopicReader {
             if chunk.fetched.outcomes.contains(&Outcome::Unknown) {
                 let producers = self.producers(cluster, &[partition]).await?.unwrap_or_default();
                 let first_offsets = BTreeMap::from_iter(
-                    producers.iter().map(|(.., state)| (state.producer_id.0, state.current_txn_start_offset)),
+                    producers.iter().map(|(_, state)| (state.producer_id.0, state.current_txn_start_offset)),
                 );
                 let outcomes = chunk.fetched.to_vec().into_iter().map(|(batch, outcome)| {
                     let first = first_offsets.get(&batch.header().producer_id.0);
@@ -164,11 +164,15 @@ impl TopicReader {
         for &index in partitions {
             led.entry(self.topic.leader(index)?).or_default().push(index);
         }
-        match producers_at(cluster, &self.topic.name, led).await {
-            // Kafka before 2.8 lacks DescribeProducers. The fetch reports a denial.
-            Err(AttemptError::Fatal(_) | AttemptError::Denied(_)) => Ok(None),
-            producers => producers.map(Some),
+        let mut producers = Vec::new();
+        for (leader, indexes) in led {
+            match producers_at(cluster, &self.topic.name, leader, indexes).await {
+                // Kafka before 2.8 lacks DescribeProducers. The fetch reports a denial.
+                Err(AttemptError::Fatal(_) | AttemptError::Denied(_)) => return Ok(None),
+                described => producers.extend(described?),
+            }
         }
+        Ok(Some(producers))
     }
 }
 

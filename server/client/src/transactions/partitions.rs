@@ -169,41 +169,62 @@ async fn describe_producers(
         led.entry(leader).or_default().push(partition.index);
     }
     let mut open = Vec::new();
-    for (leader, partition, state) in producers_at(cluster, topic, led).await? {
-        open.extend((state.current_txn_start_offset >= 0).then(|| OpenTransaction {
-            partition,
-            first_offset: state.current_txn_start_offset,
-            producer_id: state.producer_id.0,
-            producer_epoch: i16::try_from(state.producer_epoch).unwrap_or(-1),
-            leader,
-            coordinator_epoch: state.coordinator_epoch,
-        }));
+    for (leader, indexes) in led {
+        let producers = producers_at(cluster, topic, leader, indexes).await;
+        for (partition, state) in cluster.unless_unresponsive(leader, producers)?.unwrap_or_default() {
+            open.extend((state.current_txn_start_offset >= 0).then(|| OpenTransaction {
+                partition,
+                first_offset: state.current_txn_start_offset,
+                producer_id: state.producer_id.0,
+                producer_epoch: i16::try_from(state.producer_epoch).unwrap_or(-1),
+                leader,
+                coordinator_epoch: state.coordinator_epoch,
+            }));
+        }
     }
     open.sort();
     Ok(open)
 }
 
-/// A leader, one of its partitions, and a producer there.
-pub(crate) type DescribedProducer = (i32, i32, ProducerState);
+/// A partition, and a producer there.
+pub(crate) type DescribedProducer = (i32, ProducerState);
 
-/// Returns the producers of partitions, which `led` has by their leader.
+/// Returns the producers of partitions that have one leader.
 pub(crate) async fn producers_at(
     cluster: &mut ClusterClient,
     topic: &str,
-    led: BTreeMap<i32, Vec<i32>>,
+    leader: i32,
+    indexes: Vec<i32>,
 ) -> Result<Vec<DescribedProducer>, AttemptError> {
+    let requested = TopicRequest::default().with_name(topic_name(topic)).with_partition_indexes(indexes);
+    let request = DescribeProducersRequest::default().with_topics(vec![requested]);
     let mut producers = Vec::new();
-    for (leader, indexes) in led {
-        let requested = TopicRequest::default().with_name(topic_name(topic)).with_partition_indexes(indexes);
-        let request = DescribeProducersRequest::default().with_topics(vec![requested]);
-        let response = cluster.send_to(leader, &request).await;
-        let Some(response) = cluster.unless_unresponsive(leader, response)? else { continue };
-        for described in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            let partition = described.partition_index;
-            AttemptError::check(ErrorCode(described.error_code), &subject(topic, partition), None)?;
-            producers
-                .extend(described.active_producers.iter().map(|state| (leader, partition, state.clone())));
-        }
+    for described in
+        cluster.send_to(leader, &request).await?.topics.into_iter().flat_map(|topic| topic.partitions)
+    {
+        let partition = described.partition_index;
+        AttemptError::check(ErrorCode(described.error_code), &subject(topic, partition), None)?;
+        producers.extend(described.active_producers.into_iter().map(|state| (partition, state)));
     }
     Ok(producers)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use quorate_consensus::runtime::Runtime;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_silent_leader_is_not_taken_for_one_without_producers() {
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut cluster = ClusterClient::new("", Duration::from_secs(10), Runtime::real());
+        cluster.endpoints.insert(2, silent.local_addr().unwrap().to_string());
+        cluster.set_probe_timeout(Some(Duration::from_millis(10)));
+        let described = producers_at(&mut cluster, "orders", 2, vec![0]).await;
+        assert!(matches!(described, Err(AttemptError::Retriable(_))), "{described:?}");
+    }
 }

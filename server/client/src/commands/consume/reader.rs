@@ -95,7 +95,9 @@ impl Reader {
         }
         let (mut topic, partitions) =
             (TopicReader { topic: self.topic.clone() }, Vec::from_iter(self.ends.keys().copied()));
-        if topic.try_offsets(cluster, &partitions, LATEST).await? != self.ends {
+        // A commit that lacks some of its markers moves no end.
+        if self.snapshot.has_timed_out || topic.try_offsets(cluster, &partitions, LATEST).await? != self.ends
+        {
             errorln!(
                 "quorate: topic '{}' has running transactions, so its last committed ones may be incomplete here: {remedy}",
                 self.topic.name

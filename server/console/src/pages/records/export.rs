@@ -49,12 +49,10 @@ async fn write(context: &mut Context, download: &mut Download) -> Result<(), Err
             let (cluster, reader) = (&mut context.cluster, &mut source.reader);
             let fetched = reader.try_read(cluster, partition, unread.start, FETCH_BYTES_MAX).await?;
             let fetched = fetched.ok_or_else(|| deleted(partition))?;
-            if !snapshot.is_whole {
-                return Err(Error::unavailable(
-                    "a transaction is still being committed, so the export could have a part of it; try again",
-                ));
-            }
             let batches = snapshot.batches(cluster, reader, partition, &fetched).await?;
+            if let Some(problem) = snapshot.problem(&batches) {
+                return Err(Error::unavailable(problem));
+            }
             export.write_batches(partition, batches, &mut unread).await?;
             export.download.flush_if_due().await;
         }
