@@ -103,23 +103,39 @@ fn times<'a>(histories: impl Iterator<Item = &'a Samples>) -> impl Iterator<Item
 }
 
 fn sum_traffic(brokers: &[Samples]) -> Vec<(Duration, Option<Activity>)> {
-    // Half an interval apart, the nearest samples of a broker would skip some and repeat others.
-    let shift = |broker: &Samples| {
-        let own = broker.samples.first()?;
-        let shifts = times(brokers.iter()).filter_map(|age_ms| own.age_ms.checked_signed_diff(age_ms));
-        shifts.min_by_key(|shift| shift.abs()).filter(|shift| shift.unsigned_abs() <= own.interval_ms)
-    };
-    let shifted = Vec::from_iter(brokers.iter().map(|broker| (broker, shift(broker).unwrap_or(0))));
-    let sum = |age_ms: u64| {
+    let times = Vec::from_iter(times(brokers.iter()));
+    let aligned = Vec::from_iter(brokers.iter().map(|broker| align(broker, &times)));
+    let sum = |age_ms| {
         let mut sum = Activity::default();
-        for sample in shifted.iter().filter_map(|(broker, shift)| {
-            broker.near(age_ms).and(broker.near(age_ms.saturating_add_signed(*shift)))
-        }) {
-            sum.add(sample.traffic.as_ref()?, sample.interval_ms);
+        for samples in aligned.iter().filter_map(|broker| broker.get(age_ms)) {
+            let interval_ms = samples.iter().map(|sample| sample.interval_ms).fold(0, u64::saturating_add);
+            for sample in samples {
+                sum.add(sample.traffic.as_ref()?, interval_ms);
+            }
         }
         Some(sum)
     };
-    times(brokers.iter()).map(|age_ms| (Duration::from_millis(age_ms), sum(age_ms))).collect()
+    times.iter().map(|age_ms| (Duration::from_millis(*age_ms), sum(age_ms))).collect()
+}
+
+/// Assigns every sample of a broker to one of `times`. A broker that has just started has several for each.
+fn align<'a>(broker: &'a Samples, times: &[u64]) -> BTreeMap<u64, Vec<&'a Sample>> {
+    let nearest =
+        |age_ms: u64| times.iter().copied().min_by_key(|time| time.abs_diff(age_ms)).unwrap_or(age_ms);
+    // Half an interval apart, the nearest time would alternate between the earlier and the later one.
+    let shift =
+        broker.samples.first().and_then(|first| nearest(first.age_ms).checked_signed_diff(first.age_ms));
+    let mut aligned = BTreeMap::<_, Vec<_>>::new();
+    for sample in &broker.samples {
+        aligned
+            .entry(nearest(sample.age_ms.saturating_add_signed(shift.unwrap_or(0))))
+            .or_default()
+            .push(sample);
+    }
+    for time in times {
+        aligned.entry(*time).or_insert_with(|| Vec::from_iter(broker.near(*time)));
+    }
+    aligned
 }
 
 fn sum_lags(topics: &[(String, Samples)]) -> Vec<(Duration, PastLag)> {
@@ -159,6 +175,15 @@ mod tests {
         let busy = history(&[(40, Some(0)), (30, Some(500)), (20, Some(0)), (10, Some(0))]);
         let rates = sum_traffic(&[idle, busy]).into_iter().map(|(_, sum)| sum.unwrap().produced_records);
         assert_eq!(Vec::from_iter(rates), [0.0, 0.0, 50.0, 0.0]);
+    }
+
+    #[test]
+    fn the_short_samples_after_a_start_are_averaged() {
+        let idle = history(&[(30, Some(0)), (20, Some(0)), (10, Some(0))]);
+        let mut started = history(&[(20, Some(0)), (18, Some(300)), (14, Some(0))]);
+        started.samples.iter_mut().zip([1000, 2000, 4000]).for_each(|(sample, ms)| sample.interval_ms = ms);
+        let rates = sum_traffic(&[idle, started]).into_iter().map(|(_, sum)| sum.unwrap().produced_records);
+        assert_eq!(Vec::from_iter(rates), [0.0, 100.0, 0.0]);
     }
 
     #[test]
