@@ -94,7 +94,10 @@ functions!(topics in topics {
     create = try_create(cluster: &mut ClusterClient, topic: CreatableTopic) -> Option<(i32, i16)>;
     delete = try_delete(cluster: &mut ClusterClient, name: &str) -> ();
 });
-functions!(transactions in transactions { abort = try_abort(cluster: &mut ClusterClient, id: &str) -> (); });
+functions!(transactions in transactions {
+    abort = try_abort(cluster: &mut ClusterClient, id: &str) -> ();
+    abort_all_hanging = abort_each_hanging(cluster: &mut ClusterClient, topic: &str, partition: Option<i32>, on_abort: fn(&OpenTransaction)) -> usize;
+});
 functions!(users in users {
     delete = try_delete(cluster: &mut ClusterClient, user: &str, mechanisms: &[ScramMechanism]) -> ();
     set_password = try_set_password(cluster: &mut ClusterClient, user: &str, mechanisms: &[ScramMechanism], password: &Secret) -> ();

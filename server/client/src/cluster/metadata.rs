@@ -10,6 +10,8 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
+use crate::Error;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicDescription {
     pub name: String,
@@ -67,7 +69,7 @@ impl TopicDescription {
     }
 
     /// Returns the partitions with these indexes, or all if there are none.
-    pub(crate) fn select_all(&self, indexes: &[i32]) -> Result<Vec<&PartitionDescription>, String> {
+    pub(crate) fn select_all(&self, indexes: &[i32]) -> Result<Vec<&PartitionDescription>, Error> {
         if indexes.is_empty() {
             return Ok(self.partitions.iter().collect());
         }

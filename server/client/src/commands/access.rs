@@ -17,6 +17,7 @@ use super::args::{
     TransactionTarget, UserCommand,
 };
 use crate::{
+    Error,
     acls::{add_command, add_pattern_command},
     cluster::ClusterClient,
     config::profiles::Selection,
@@ -162,7 +163,7 @@ impl<'a> Access<'a> {
     }
 
     /// Reads the client file, and returns a client that is not connected yet.
-    pub(super) fn client(&self, runtime: Runtime) -> Result<ClusterClient, String> {
+    pub(super) fn client(&self, runtime: Runtime) -> Result<ClusterClient, Error> {
         let mut cluster = self.cluster.client(runtime)?;
         let (principal, note) = match cluster.pool.config.principal() {
             Some(principal) => (principal.to_string(), ""),
@@ -181,7 +182,7 @@ impl<'a> Access<'a> {
 
     /// Names a profile that the command line does not, before a change. The default one may have been chosen long ago, in
     /// another shell, so at a terminal a destructive command needs a confirmation.
-    fn announce_profile(&self, cluster: &ClusterClient) -> Result<(), String> {
+    fn announce_profile(&self, cluster: &ClusterClient) -> Result<(), Error> {
         let mut operations = self.permissions.iter().flat_map(|(operations, ..)| operations.split(','));
         let is_change = self.is_change
             || self.is_destructive
@@ -191,9 +192,9 @@ impl<'a> Access<'a> {
         };
         errorln!("quorate: using profile '{name}' ({})", cluster.bootstrap_servers.join(","));
         if self.is_destructive && selection == Selection::Default && io::stdin().is_terminal() {
-            return confirm().map_err(|_| {
+            return Ok(confirm().map_err(|_| {
                 format!("not confirmed, nothing was changed: type 'yes', or add --profile {name}")
-            });
+            })?);
         }
         Ok(())
     }

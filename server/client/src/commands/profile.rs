@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::args::{ProfileCommand, ProfileCreateArgs};
 use crate::{
+    Error,
     config::{
         ClientConfig, ClientFile, REGISTRY_URL, VARIABLE,
         profiles::{PROFILE_VARIABLE, Profiles, implicit_profile, variable},
@@ -24,7 +25,7 @@ const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 /// librdkafka's other name of that key.
 const BROKER_LIST: &str = "metadata.broker.list";
 
-pub(super) fn run(command: &ProfileCommand, out: &mut Printer) -> Result<(), String> {
+pub(super) fn run(command: &ProfileCommand, out: &mut Printer) -> Result<(), Error> {
     let profiles = Profiles::of_user()?;
     match command {
         ProfileCommand::Create(args) => out.print(create(args, &profiles)?),
@@ -46,11 +47,13 @@ pub(super) fn run(command: &ProfileCommand, out: &mut Printer) -> Result<(), Str
     Ok(())
 }
 
-fn create(args: &ProfileCreateArgs, profiles: &Profiles) -> Result<Output, String> {
+fn create(args: &ProfileCreateArgs, profiles: &Profiles) -> Result<Output, Error> {
     let name = &args.name;
     let (path, exists) = (profiles.path(name)?, profiles.find(name).is_ok());
     if exists && !args.replace {
-        return Err(format!("profile '{name}' already exists: add --replace, or edit {}", path.display()));
+        return Err(
+            format!("profile '{name}' already exists: add --replace, or edit {}", path.display()).into()
+        );
     }
     let mut file = args.from.as_deref().map(read).transpose()?.unwrap_or_default();
     for setting in &args.settings {
@@ -82,7 +85,7 @@ fn create(args: &ProfileCreateArgs, profiles: &Profiles) -> Result<Output, Strin
 }
 
 /// A profile that cannot be read does not hide the others.
-fn list(profiles: &Profiles, out: &mut Printer) -> Result<(), String> {
+fn list(profiles: &Profiles, out: &mut Printer) -> Result<(), Error> {
     out.set(json!({ "profiles": [] }));
     let mut rows = Vec::new();
     for name in profiles.names()? {
@@ -95,7 +98,7 @@ fn list(profiles: &Profiles, out: &mut Printer) -> Result<(), String> {
         let protocol = value(SECURITY_PROTOCOL).or(file.is_ok().then_some("PLAINTEXT"));
         let item = json!({
             "profile": name, "default": is_default, "path": path.to_string_lossy(), "bootstrap_servers": items(servers),
-            "security_protocol": protocol, "error": file.as_ref().err(),
+            "security_protocol": protocol, "error": file.as_ref().err().map(|error| &error.message),
         });
         out.push("profiles", item);
         let default = if is_default { "yes" } else { "" };
@@ -105,7 +108,7 @@ fn list(profiles: &Profiles, out: &mut Printer) -> Result<(), String> {
     Ok(())
 }
 
-fn show(name: &str, profiles: &Profiles) -> Result<Output, String> {
+fn show(name: &str, profiles: &Profiles) -> Result<Output, Error> {
     let (path, is_default) = (profiles.find(name)?, profiles.is_default(name));
     let file = read(&path)?;
     let title = format!("profile '{name}'{}: {}", if is_default { " (default)" } else { "" }, path.display());
@@ -119,7 +122,7 @@ fn show(name: &str, profiles: &Profiles) -> Result<Output, String> {
     Ok(Output::new(fields, escaped(title) + "\n" + &table))
 }
 
-fn select(name: Option<&str>, profiles: &Profiles, out: &mut Printer) -> Result<(), String> {
+fn select(name: Option<&str>, profiles: &Profiles, out: &mut Printer) -> Result<(), Error> {
     profiles.set_default(name)?;
     out.set(json!({ "profile": name }));
     match name {
@@ -136,6 +139,6 @@ fn select(name: Option<&str>, profiles: &Profiles, out: &mut Printer) -> Result<
     Ok(())
 }
 
-fn read(path: &Path) -> Result<ClientFile, String> {
-    ClientFile::read(path).map_err(|problem| format!("{}: {problem}", path.display()))
+fn read(path: &Path) -> Result<ClientFile, Error> {
+    Ok(ClientFile::read(path).map_err(|problem| format!("{}: {problem}", path.display()))?)
 }

@@ -72,7 +72,7 @@ pub async fn try_run(session: &mut Session<'_>, changes: &Changes, options: &Opt
 }
 
 /// An exclusion keeps a topic from being copied, and not from being promoted.
-fn check_options(status: &MirrorStatus, changes: &Changes) -> Result<(), String> {
+fn check_options(status: &MirrorStatus, changes: &Changes) -> Result<(), Error> {
     let mut moving = selection::in_states(status, &changes.topics, |state| !state.is_writable());
     moving.retain(|topic| {
         changes.excluded_topics.as_ref().is_some_and(|excluded| matches_any(excluded, &topic.name))
@@ -83,11 +83,11 @@ fn check_options(status: &MirrorStatus, changes: &Changes) -> Result<(), String>
     let names = topics_named(selection::names(&moving));
     Err(format!(
         "the mirror has {names} already, which --exclude-topics matches: name the topics to move with --topics"
-    ))
+    ).into())
 }
 
 /// Fails if the command requests other records or offsets than a promoted topic has got.
-fn check_promoted(status: &MirrorStatus, changes: &Changes, patterns: &[String]) -> Result<(), String> {
+fn check_promoted(status: &MirrorStatus, changes: &Changes, patterns: &[String]) -> Result<(), Error> {
     let mut promoted = selection::in_states(status, patterns, MirrorState::is_writable);
     promoted.retain(|topic| {
         let (own, mut requested) = (&*topic.options, changes.replace(&topic.options));
@@ -101,7 +101,7 @@ fn check_promoted(status: &MirrorStatus, changes: &Changes, patterns: &[String])
     let names = topics_named(selection::names(&promoted));
     Err(format!(
         "the promotion of {names} is complete, so --from, --groups, --replication-factor and --tiered cannot change"
-    ))
+    ).into())
 }
 
 /// The topics of the source that a command names, and that the mirror does not select.

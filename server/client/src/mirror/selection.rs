@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use quorate_metadata::mirror::{MirrorState, Notice, NoticeKind, matches_any};
 
 use super::status::{MirrorStatus, TopicStatus};
-use crate::terminal::shell::quoted;
+use crate::{Error, terminal::shell::quoted};
 
 pub(super) fn matches(patterns: &[String], name: &str) -> bool {
     patterns.is_empty() || matches_any(patterns, name)
@@ -20,7 +20,7 @@ pub(super) fn arguments(patterns: &[String], others: &str) -> String {
 }
 
 /// Returns the matching topics in any state. A pattern without a topic is an error, as it is probably misspelled.
-pub(super) fn select(status: &MirrorStatus, patterns: &[String]) -> Result<Vec<TopicStatus>, String> {
+pub(super) fn select(status: &MirrorStatus, patterns: &[String]) -> Result<Vec<TopicStatus>, Error> {
     let names = Vec::from_iter(status.topics.iter().map(|topic| topic.name.as_str()));
     check_patterns(status, patterns, &names)?;
     Ok(in_states(status, patterns, |_| true))
@@ -31,16 +31,17 @@ pub(super) fn check_patterns(
     status: &MirrorStatus,
     patterns: &[String],
     names: &[&str],
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let is_unused =
         |pattern: &&String| !names.iter().any(|name| matches_any(std::slice::from_ref(pattern), name));
     let Some(unused) = patterns.iter().find(is_unused) else { return Ok(()) };
     let name = &status.spec.name;
     Err(match conflicts(status, std::slice::from_ref(unused)).next() {
-        Some(notice) => format!("topic {} is not copied: {}", notice.topic, notice.text),
+        Some(notice) => format!("topic {} is not copied: {}", notice.topic, notice.text).into(),
         None => format!(
             "mirror '{name}' has no topic '{unused}'; 'quorate mirror status {name}' lists its topics"
-        ),
+        )
+        .into(),
     })
 }
 

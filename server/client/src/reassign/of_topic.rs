@@ -62,7 +62,7 @@ impl Reassignment {
         let Present { topic: described, ongoing, brokers, .. } = &present;
         let moves =
             replication_factor::plan((topic, &described.partitions), ongoing, brokers, &loads, factor);
-        present.into_plan(moves.map_err(AttemptError::Fatal)?)
+        present.into_plan(moves?)
     }
 
     /// Plans the move of one partition to `replicas`, the preferred leader first.

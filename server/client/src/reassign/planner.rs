@@ -7,6 +7,7 @@ use std::{
 
 use super::leaders;
 pub use super::leaders::Assignments;
+use crate::Error;
 
 /// The registered brokers by id.
 pub(crate) type Brokers = BTreeMap<i32, Broker>;
@@ -69,7 +70,7 @@ pub(crate) fn drain(
     min_isrs: &MinIsrs,
     current: &Assignments,
     nodes: &[i32],
-) -> Result<Assignments, String> {
+) -> Result<Assignments, Error> {
     let mut planner = Planner::new(brokers, min_isrs, current);
     planner.loads.retain(|node, _| !nodes.contains(node));
     let replicas =
@@ -84,7 +85,7 @@ pub(crate) fn drain(
             return Err(format!(
                 "every other running broker {cordoned}already has a replica of {topic}-{index}: {uncordon}add a broker, or \
                  lower the replication factor with 'quorate topic alter {topic} --replication-factor N'"
-            ));
+            ).into());
         };
         planner.shift(partition, node, to);
     }

@@ -20,7 +20,7 @@ fn rebalance(brokers: &Brokers, current: &Assignments) -> Assignments {
     super::rebalance(brokers, &min_isrs(), current)
 }
 
-fn drain(brokers: &Brokers, current: &Assignments, nodes: &[i32]) -> Result<Assignments, String> {
+fn drain(brokers: &Brokers, current: &Assignments, nodes: &[i32]) -> Result<Assignments, Error> {
     super::drain(brokers, &min_isrs(), current, nodes)
 }
 
@@ -126,7 +126,7 @@ fn a_drain_keeps_the_racks_and_moves_nothing_else() {
 #[test]
 fn a_drain_never_lowers_the_replication_factor() {
     let (brokers, before) = (brokers("aaa"), striped(&["a"], 1, 3, 3));
-    assert!(drain(&brokers, &before, &[1]).unwrap_err().contains("a-0: add a broker"));
+    assert!(drain(&brokers, &before, &[1]).unwrap_err().message.contains("a-0: add a broker"));
 }
 
 #[test]
@@ -218,6 +218,6 @@ fn a_cordoned_broker_keeps_its_replicas_and_gets_none() {
     let before = striped(&["a"], 12, 2, 3);
     let rebalanced = loads(&rebalance(&brokers, &before), 5);
     assert!(rebalanced[0] == 8 && rebalanced[3] == 5 && rebalanced[4] == 0, "{rebalanced:?}");
-    assert!(drain(&brokers, &before, &[2, 3]).unwrap_err().contains("uncordon or add a broker"));
+    assert!(drain(&brokers, &before, &[2, 3]).unwrap_err().message.contains("uncordon or add a broker"));
     assert_eq!(loads(&drain(&brokers, &before, &[3]).unwrap(), 5), [8, 8, 0, 8, 0]);
 }

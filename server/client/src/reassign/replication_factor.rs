@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{planner::Brokers, requests::Move};
-use crate::{cluster::PartitionDescription, terminal::plural::plural};
+use crate::{Error, cluster::PartitionDescription, terminal::plural::plural};
 
 /// The drawbacks of a set of replicas, the worst first. Most count replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +49,7 @@ pub(super) fn plan(
     brokers: &Brokers,
     loads: &BTreeMap<i32, usize>,
     factor: usize,
-) -> Result<Vec<Move>, String> {
+) -> Result<Vec<Move>, Error> {
     let choices = partitions.iter().map(|partition| {
         Choice::new(partition, ongoing.get(&partition.index), brokers, factor)
             .map_err(|problem| format!("{topic}-{} {problem}", partition.index))
@@ -72,7 +72,7 @@ impl<'a> Choice<'a> {
         ongoing: Option<&'a Move>,
         brokers: &Brokers,
         factor: usize,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let (original, target) =
             ongoing.map_or((&partition.replicas, &partition.replicas), |one| (&one.from, &one.to));
         let is_running = |node: &i32| brokers.get(node).is_some_and(|broker| broker.is_running);
@@ -85,7 +85,7 @@ impl<'a> Choice<'a> {
             if target.len() == factor && (ongoing.is_none() || target.iter().all(is_running)) {
                 (target.clone(), Vec::new())
             } else if leader < 0 {
-                return Err("has no leader: start its brokers first".to_owned());
+                return Err("has no leader: start its brokers first".into());
             } else if kept.len() < factor {
                 let open = brokers.iter().filter(|(_, broker)| broker.is_running && !broker.is_cordoned);
                 let open = open.map(|(node, _)| *node).filter(|node| !kept.contains(node)).collect();
@@ -100,7 +100,8 @@ impl<'a> Choice<'a> {
                 "can have at most {}, because new ones need running brokers that are not cordoned: start, \
                  uncordon or add brokers",
                 plural(most, "replica")
-            ));
+            )
+            .into());
         }
         let (fixed, is_moving) = (replicas.len(), ongoing.is_some());
         Ok(Self { partition, original, is_moving, replicas, fixed, candidates })

@@ -38,7 +38,7 @@ fn moves(
     ongoing: &[Move],
     brokers: &Brokers,
     factor: usize,
-) -> Result<Vec<Move>, String> {
+) -> Result<Vec<Move>, Error> {
     let ongoing = ongoing.iter().map(|one| (one.index, one.clone())).collect();
     plan(("t", partitions), &ongoing, brokers, &BTreeMap::new(), factor)
 }
@@ -79,7 +79,10 @@ fn the_leader_and_the_replicas_in_sync_stay() {
     assert_eq!(target(partition(0, &[1, 2, 3], &[3, 1, 2]), &brokers, 2), [1, 3]);
     assert_eq!(target(partition(0, &[1, 2, 3], &[3, 2]), &brokers, 2), [3, 2]);
     assert!(
-        moves(&[partition(0, &[1, 2], &[])], &[], &brokers, 1).unwrap_err().starts_with("t-0 has no leader")
+        moves(&[partition(0, &[1, 2], &[])], &[], &brokers, 1)
+            .unwrap_err()
+            .message
+            .starts_with("t-0 has no leader")
     );
 }
 
@@ -91,7 +94,12 @@ fn stopped_and_cordoned_brokers_gain_nothing_and_lose_first() {
     assert_eq!(target(partition(0, &[1], &[1]), &brokers, 2), [1, 4]);
     assert_eq!(target(partition(0, &[1, 2, 4], &[1, 2, 4]), &brokers, 2), [1, 4]);
     assert_eq!(target(partition(0, &[1, 3, 4], &[1]), &brokers, 2), [1, 4]);
-    assert!(moves(&[partition(0, &[1], &[1])], &[], &brokers, 3).unwrap_err().contains("at most 2 replicas"));
+    assert!(
+        moves(&[partition(0, &[1], &[1])], &[], &brokers, 3)
+            .unwrap_err()
+            .message
+            .contains("at most 2 replicas")
+    );
 }
 
 #[test]

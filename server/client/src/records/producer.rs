@@ -47,7 +47,7 @@ pub(crate) struct EncodedRecords {
 }
 
 impl EncodedRecords {
-    pub(crate) fn new(records: Vec<NewRecord>, compression: Compression) -> Result<Self, String> {
+    pub(crate) fn new(records: Vec<NewRecord>, compression: Compression) -> Result<Self, Error> {
         let builder = records.iter().fold(BatchBuilder::new(compression), BatchBuilder::record);
         Ok(Self { batch: builder.build().map_err(|error| error.to_string())?, records })
     }
@@ -292,7 +292,7 @@ impl<'a> Producer<'a> {
         appended
     }
 
-    fn prepare(&mut self, partition: i32, mut batch: Vec<u8>) -> Result<Append, String> {
+    fn prepare(&mut self, partition: i32, mut batch: Vec<u8>) -> Result<Append, Error> {
         if let Some((id, epoch)) = self.producer {
             let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
             patch_producer(&mut batch, id, epoch, sequence).map_err(|error| error.to_string())?;

@@ -84,7 +84,7 @@ impl RecordDeletion {
         before: Before,
     ) -> Result<Self, AttemptError> {
         let described = cluster.topic(topic, false).await?;
-        let selected = described.select_all(partitions).map_err(AttemptError::Fatal)?;
+        let selected = described.select_all(partitions)?;
         let selected = BTreeSet::from_iter(selected.iter().map(|one| (topic.to_owned(), one.index)));
         check_policy(cluster, topic).await?;
         let mut offsets =

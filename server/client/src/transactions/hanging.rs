@@ -12,16 +12,6 @@ use crate::{
 
 /// Aborts the hanging transactions of a topic or of one partition, reports each to `on_abort`, and returns their number. Fails
 /// if transactions are open and none is hanging.
-pub async fn abort_all_hanging(
-    cluster: &mut ClusterClient,
-    topic: &str,
-    partition: Option<i32>,
-    on_abort: fn(&OpenTransaction),
-) -> Result<usize, String> {
-    Ok(abort_each_hanging(cluster, topic, partition, on_abort).await?)
-}
-
-/// Like [`abort_all_hanging`], with a closure.
 pub async fn abort_each_hanging(
     cluster: &mut ClusterClient,
     topic: &str,

@@ -8,7 +8,7 @@ mod partitions;
 pub(crate) use self::partitions::{DescribedProducer, producers_at};
 pub use self::{
     coordinator::{describe, try_abort},
-    hanging::{abort_all_hanging, abort_each_hanging},
+    hanging::abort_each_hanging,
     list::{
         ListedTransaction, OPEN_STATES, TransactionList, describe_listed, list, list_in_states,
         missing_coordinator,

@@ -7,10 +7,10 @@ use quorate_metadata::security::{
 };
 use quorate_security::Principal;
 
-use crate::commands::args::AclArgs;
+use crate::{Error, commands::args::AclArgs};
 
 /// Returns an ACL for each combination of resource, operation and host.
-pub(super) fn of(args: &AclArgs) -> Result<Vec<Acl>, String> {
+pub(super) fn of(args: &AclArgs) -> Result<Vec<Acl>, Error> {
     let mut acls = Vec::new();
     for (resource_type, name) in resources(args) {
         let is_prefix = args.resources.prefixed && resource_type != ResourceType::Cluster;
@@ -28,11 +28,7 @@ pub(super) fn of(args: &AclArgs) -> Result<Vec<Acl>, String> {
     }
     acls.sort();
     acls.dedup();
-    if acls.is_empty() {
-        Err("name a resource, with --topic, --group or --cluster".to_owned())
-    } else {
-        Ok(acls)
-    }
+    if acls.is_empty() { Err("name a resource, with --topic, --group or --cluster".into()) } else { Ok(acls) }
 }
 
 fn resources(args: &AclArgs) -> impl Iterator<Item = (ResourceType, &str)> {
@@ -49,7 +45,7 @@ fn resources(args: &AclArgs) -> impl Iterator<Item = (ResourceType, &str)> {
 }
 
 /// The shorthands are those of `kafka-acls`, so that each tool removes what the other has added.
-fn operations(args: &AclArgs, kind: ResourceType) -> Result<Vec<Operation>, String> {
+fn operations(args: &AclArgs, kind: ResourceType) -> Result<Vec<Operation>, Error> {
     let (producer, consumer): (&[_], &[_]) = match kind {
         ResourceType::Topic => (&[Write, Describe, Create], &[Read, Describe]),
         ResourceType::Group => (&[], &[Read]),
@@ -60,7 +56,7 @@ fn operations(args: &AclArgs, kind: ResourceType) -> Result<Vec<Operation>, Stri
     operations.extend(producer.iter().filter(|_| args.producer));
     operations.extend(consumer.iter().filter(|_| args.consumer));
     if operations.is_empty() {
-        Err(format!("name the operations on the {kind} with --operation"))
+        Err(format!("name the operations on the {kind} with --operation").into())
     } else {
         Ok(operations)
     }

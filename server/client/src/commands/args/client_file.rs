@@ -7,6 +7,7 @@ use quorate_metadata::configs::items;
 use quorate_security::Properties;
 
 use crate::{
+    Error,
     config::{
         REGISTRY_URL, VARIABLE,
         profiles::{PROFILE_VARIABLE, Profiles, Selection, implicit_profile, parse_name, variable},
@@ -33,28 +34,29 @@ pub(super) struct ClientSource {
 
 impl ConfigArgs {
     /// Returns the settings of the client file for a schema registry. `url` is the one on the command line.
-    pub(crate) fn registry_properties(&self, url: Option<&str>) -> Result<Properties, String> {
+    pub(crate) fn registry_properties(&self, url: Option<&str>) -> Result<Properties, Error> {
         self.source(false)?
             .map_or_else(|| Ok(Properties::default()), |source| source.registry_properties(url))
     }
 
     /// Finds the client file. If the command `has_address`, only a flag selects a profile: the login of one cluster must not
     /// reach another by default.
-    pub(super) fn source(&self, has_address: bool) -> Result<Option<ClientSource>, String> {
+    pub(super) fn source(&self, has_address: bool) -> Result<Option<ClientSource>, Error> {
         let path = self.command_config.as_ref();
         let is_flag = path.is_some() && path != std::env::var_os(VARIABLE).as_ref();
         let file = path
             .filter(|path| !path.is_empty())
             .map(|path| ClientSource { path: path.into(), profile: None });
         let profile = match &self.profile {
-            Some(_) if is_flag => return Err("use either --profile or --command-config".to_owned()),
+            Some(_) if is_flag => return Err("use either --profile or --command-config".into()),
             Some(name) => Some((name.clone(), Selection::Flag)),
             None if is_flag || has_address => None,
             None if file.is_none() => implicit_profile()?,
             None if variable(PROFILE_VARIABLE).is_some_and(|name| !name.is_empty()) => {
                 return Err(format!(
                     "{PROFILE_VARIABLE} and {VARIABLE} are both set: unset one, or add --profile"
-                ));
+                )
+                .into());
             }
             None => None,
         };
@@ -72,7 +74,7 @@ impl ConfigArgs {
 
 impl ClientSource {
     /// A profile that no flag has named keeps its login from another registry than its own.
-    pub(super) fn registry_properties(&self, url: Option<&str>) -> Result<Properties, String> {
+    pub(super) fn registry_properties(&self, url: Option<&str>) -> Result<Properties, Error> {
         let properties = read_properties(&self.path)?;
         let own = items(properties.get(REGISTRY_URL).unwrap_or_default());
         let is_own =

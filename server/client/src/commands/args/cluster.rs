@@ -8,6 +8,7 @@ use quorate_security::Properties;
 
 use super::client_file::{ClientSource, ConfigArgs};
 use crate::{
+    Error,
     cluster::ClusterClient,
     config::{ClientConfig, profiles::Selection},
     terminal::shell::quoted,
@@ -42,25 +43,25 @@ impl ClusterArgs {
     }
 
     /// Returns the settings of the client file for a schema registry. `url` is the one on the command line.
-    pub(crate) fn registry_properties(&self, url: Option<&str>) -> Result<Properties, String> {
+    pub(crate) fn registry_properties(&self, url: Option<&str>) -> Result<Properties, Error> {
         self.source()?.map_or_else(|| Ok(Properties::default()), |source| source.registry_properties(url))
     }
 
-    pub(crate) fn client(&self, runtime: Runtime) -> Result<ClusterClient, String> {
+    pub(crate) fn client(&self, runtime: Runtime) -> Result<ClusterClient, Error> {
         let source = self.source()?;
         let config =
             source.as_ref().map(|source| ClientConfig::read(&source.path)).transpose()?.unwrap_or_default();
         let servers = match (self.bootstrap_server.clone().or_else(|| config.bootstrap_servers()), source) {
             (Some(servers), _) => servers,
             (None, Some(ClientSource { path, profile: Some(_) })) => {
-                return Err(format!("{}: a profile needs bootstrap.servers", path.display()));
+                return Err(format!("{}: a profile needs bootstrap.servers", path.display()).into());
             }
             (None, _) => "127.0.0.1:9092".to_owned(),
         };
         Ok(ClusterClient::new(&servers, Duration::from_secs(self.timeout), runtime).with_config(config))
     }
 
-    fn source(&self) -> Result<Option<ClientSource>, String> {
+    fn source(&self) -> Result<Option<ClientSource>, Error> {
         self.config.source(self.bootstrap_server.is_some())
     }
 }

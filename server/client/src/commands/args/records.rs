@@ -8,7 +8,10 @@ use quorate_schemas::{Format, RegistryConfig, Schemas};
 use quorate_security::Properties;
 
 use super::{client_file::ConfigArgs, cluster::ClusterArgs};
-use crate::offsets::{Isolation, parse_time};
+use crate::{
+    Error,
+    offsets::{Isolation, parse_time},
+};
 
 /// `--last` keeps the place of each record, in 16 bytes.
 const LAST_MAX: i64 = 1_000_000;
@@ -143,7 +146,7 @@ pub struct DumpLogArgs {
 
 impl DumpLogArgs {
     /// The settings of the client file, which may name a schema registry.
-    pub(crate) fn properties(&self) -> Result<Properties, String> {
+    pub(crate) fn properties(&self) -> Result<Properties, Error> {
         self.config.registry_properties(self.print.formats.schema_registry.as_deref())
     }
 }
@@ -229,12 +232,12 @@ impl FormatArgs {
     }
 
     /// As [`Self::schemas`], with the client file or the profile of a command.
-    pub(crate) fn schemas_of(&self, cluster: &ClusterArgs) -> Result<Schemas, String> {
+    pub(crate) fn schemas_of(&self, cluster: &ClusterArgs) -> Result<Schemas, Error> {
         self.schemas(&cluster.registry_properties(self.schema_registry.as_deref())?)
     }
 
     /// Reads the settings of the registry, and the schema files that the formats name.
-    pub(crate) fn schemas(&self, properties: &Properties) -> Result<Schemas, String> {
+    pub(crate) fn schemas(&self, properties: &Properties) -> Result<Schemas, Error> {
         let mut schemas = Schemas::default();
         if let Some(registry) = RegistryConfig::read(self.schema_registry.as_deref(), properties)? {
             schemas = schemas.with_registry(registry);
@@ -245,9 +248,9 @@ impl FormatArgs {
         {
             return Err(format!(
                 "the format '{format}' needs --schema-registry, or schema.registry.url in the file of --command-config"
-            ));
+            ).into());
         }
-        formats.filter_map(Format::file).try_fold(schemas, |schemas, path| schemas.with_file(path))
+        Ok(formats.filter_map(Format::file).try_fold(schemas, |schemas, path| schemas.with_file(path))?)
     }
 }
 

@@ -44,13 +44,13 @@ async fn converge(
         let voters =
             Vec::from_iter(status.members.iter().filter(|member| is_voter(member)).map(|voter| voter.node));
         out.set(json!({ "voters": voters, "backend": status.report.as_ref().map(|report| &report.backend) }));
-        if check_backend(&status, args.consensus.as_deref()).map_err(AttemptError::Fatal)? == "etcd" {
+        if check_backend(&status, args.consensus.as_deref())? == "etcd" {
             outputln!(
                 "the cluster runs on etcd, where every running controller takes part: nothing to change"
             );
             return Ok(());
         }
-        let steps = plan(&status.members, wanted, args.remove_only).map_err(AttemptError::Fatal)?;
+        let steps = plan(&status.members, wanted, args.remove_only)?;
         let Some(&step) = steps.first() else {
             out.line(format!("the voters are {}", list(&voters).replace(',', ", ")));
             return Ok(());
@@ -105,7 +105,7 @@ async fn send(step: Step<'_>, cluster: &mut ClusterClient) -> Result<(), Attempt
 }
 
 /// Returns the kind of the cluster's backend.
-fn check_backend<'a>(status: &'a QuorumStatus, expected: Option<&str>) -> Result<&'a str, String> {
+fn check_backend<'a>(status: &'a QuorumStatus, expected: Option<&str>) -> Result<&'a str, Error> {
     let report =
         status.report.as_ref().ok_or("the active controller runs an earlier release: upgrade all nodes")?;
     let kind = report.generation.as_ref().map_or(&report.backend, |generation| &generation.kind);
@@ -114,18 +114,18 @@ fn check_backend<'a>(status: &'a QuorumStatus, expected: Option<&str>) -> Result
         Some(expected) => Err(format!(
             "the cluster runs on {}, not on {expected}: only 'quorate consensus switch --to {expected}' changes the backend",
             report.backend
-        )),
+        ).into()),
     }
 }
 
 /// Orders the changes so that as many voters as possible run: removals of missing voters, additions, other removals. The leader
 /// is last, because its removal takes an election.
-fn plan<'a>(members: &[Member], wanted: &Voters<'a>, remove_only: bool) -> Result<Vec<Step<'a>>, String> {
+fn plan<'a>(members: &[Member], wanted: &Voters<'a>, remove_only: bool) -> Result<Vec<Step<'a>>, Error> {
     let has_vote = |node: &i32| members.iter().any(|member| member.node == *node && is_voter(member));
     if !wanted.keys().any(has_vote) {
         return Err(
             "no listed node is a voter: check the list, or keep a current voter in it for one more run"
-                .to_owned(),
+                .into(),
         );
     }
     let unwanted =

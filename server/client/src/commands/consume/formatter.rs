@@ -13,6 +13,7 @@ use super::{
     selection::Selection,
 };
 use crate::{
+    Error,
     commands::args::{Layout, PrintArgs},
     records::{Outcome, StoredRecord},
 };
@@ -46,9 +47,9 @@ impl Formatter {
         layout: Layout,
         topic: &str,
         schemas: Option<&Schemas>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         if args.since.zip(args.until).is_some_and(|(since, until)| since >= until) {
-            return Err("--since must be earlier than --until".to_owned());
+            return Err("--since must be earlier than --until".into());
         }
         let (key_format, value_format) = (args.formats.key(), args.formats.value());
         Ok(Self {

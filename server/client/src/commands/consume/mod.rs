@@ -61,7 +61,7 @@ pub(crate) async fn run(args: &ConsumeArgs, mut cluster: ClusterClient) -> Resul
 }
 
 /// Decodes only if a flag needs it, so that a registry in the client file does not change the output of scripts.
-fn formatter(args: &ConsumeArgs) -> Result<Formatter, String> {
+fn formatter(args: &ConsumeArgs) -> Result<Formatter, Error> {
     let (print, layout) = (&args.print, args.print.layout(args.cluster.json).unwrap_or(Layout::Value));
     let decodes = layout == Layout::Jsonl || print.has_filter() || print.formats.is_given();
     let schemas = decodes.then(|| print.formats.schemas_of(&args.cluster)).transpose()?;

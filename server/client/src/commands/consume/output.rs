@@ -16,9 +16,9 @@ use crate::{
 pub(in crate::commands) const FULL_BYTES: usize = 64 << 10;
 
 /// Returns standard output without the buffer of `std`, which would report lines as written before they are.
-pub(super) fn unbuffered_stdout() -> Result<File, String> {
+pub(super) fn unbuffered_stdout() -> Result<File, Error> {
     let output = stdout().as_fd().try_clone_to_owned();
-    output.map(File::from).map_err(|error| format!("cannot write to standard output: {error}"))
+    Ok(output.map(File::from).map_err(|error| format!("cannot write to standard output: {error}"))?)
 }
 
 /// Empties whole lines into standard output.

@@ -49,7 +49,7 @@ impl Reader {
         topic: TopicDescription,
         args: &ConsumeArgs,
         formatter: Formatter,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         // A copy could not return to a record whose transaction was unfinished.
         let waits = formatter.marks == Marks::Binding && (args.follow || args.group.is_some());
         Ok(Self {

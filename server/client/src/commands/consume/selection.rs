@@ -6,6 +6,7 @@ use quorate_schemas::{Conditions, DecodedRecord, Matcher, Verdict};
 
 use super::formatter::problem;
 use crate::{
+    Error,
     commands::args::PrintArgs,
     terminal::{escape::escaped_bytes, plural::plural},
 };
@@ -26,7 +27,7 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    pub(super) fn new(args: &PrintArgs) -> Result<Self, String> {
+    pub(super) fn new(args: &PrintArgs) -> Result<Self, Error> {
         let mut conditions = Conditions::default();
         (conditions.text, conditions.expression) = (args.contains.clone(), args.filter.clone());
         Ok(Self {

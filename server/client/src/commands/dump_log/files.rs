@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::segment::base_offset;
+use crate::Error;
 
 /// The other files of a partition in a log directory and in the bucket. A pattern of the shell often includes them.
 const OTHER_EXTENSIONS: [&str; 8] =
@@ -26,7 +27,7 @@ impl PartitionFiles {
 }
 
 /// Groups the files by their directories, in the order of `paths`.
-pub(super) fn list(paths: &[PathBuf]) -> Result<Vec<PartitionFiles>, String> {
+pub(super) fn list(paths: &[PathBuf]) -> Result<Vec<PartitionFiles>, Error> {
     let mut partitions = Vec::<PartitionFiles>::new();
     for path in paths {
         let (directory, files) = resolve(path).map_err(|error| format!("{}: {error}", path.display()))?;

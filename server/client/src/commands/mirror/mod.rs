@@ -79,7 +79,7 @@ fn session<'a>(
     command: Option<&MirrorCommand>,
     cluster: &'a mut ClusterClient,
     terminal: &'a mut Terminal<'_>,
-) -> Result<Session<'a>, String> {
+) -> Result<Session<'a>, Error> {
     let config = args.source_config.as_deref().map(ClientConfig::read).transpose()?;
     results::begin(&args.source, command, terminal.out);
     let mut session = Session::new(cluster, &args.source, terminal);

@@ -86,7 +86,7 @@ fn is_needed(election: Election, partition: &PartitionDescription) -> bool {
 async fn selected(args: &ElectLeadersArgs, cluster: &mut ClusterClient) -> Result<Partitions, AttemptError> {
     let mut partitions = Partitions::new();
     for topic in cluster.topics(args.topic.as_ref().map(std::slice::from_ref), false).await? {
-        let own = topic.select_all(&args.partitions).map_err(AttemptError::Fatal)?;
+        let own = topic.select_all(&args.partitions)?;
         partitions.extend(own.into_iter().map(|one| ((topic.name.clone(), one.index), one.clone())));
     }
     Ok(partitions)

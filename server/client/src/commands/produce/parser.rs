@@ -4,6 +4,7 @@ use quorate_protocol::builder::NewRecord;
 use quorate_schemas::{Encoder, Format, LineReader, Part, Schemas};
 
 use crate::{
+    Error,
     commands::args::{Input, ProduceArgs},
     records::{Header, parse_header},
     terminal::plural::plural,
@@ -44,7 +45,7 @@ impl LineParser {
         args: &ProduceArgs,
         schemas: &Schemas,
         template: NewRecord,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         let syntax = match args.input {
             Input::Lines => Syntax::Separated {
                 separators: Separators {
@@ -135,12 +136,12 @@ pub(super) async fn encode_argument(
     schemas: &Schemas,
     part: Part,
     text: Option<&str>,
-) -> Result<Option<Vec<u8>>, String> {
+) -> Result<Option<Vec<u8>>, Error> {
     let Some(text) = text else { return Ok(None) };
-    encode(&encoder(args, schemas, part).await?, part, text.as_bytes()).map(Some)
+    Ok(encode(&encoder(args, schemas, part).await?, part, text.as_bytes()).map(Some)?)
 }
 
-async fn encoder(args: &ProduceArgs, schemas: &Schemas, part: Part) -> Result<Encoder, String> {
+async fn encoder(args: &ProduceArgs, schemas: &Schemas, part: Part) -> Result<Encoder, Error> {
     let has_key = args.key.is_some() || args.key_separator.is_some();
     let format = match (part, &args.formats.key_format) {
         (Part::Key, None) if has_key && uses_registry(args) => {
@@ -149,7 +150,7 @@ async fn encoder(args: &ProduceArgs, schemas: &Schemas, part: Part) -> Result<En
         (Part::Key, _) => args.formats.key(),
         _ => value_format(args),
     };
-    schemas.encoder(&args.topic, part, &format).await
+    Ok(schemas.encoder(&args.topic, part, &format).await?)
 }
 
 fn uses_registry(args: &ProduceArgs) -> bool {

@@ -250,7 +250,7 @@ async fn add(
     acls::try_add(cluster, &new).await
 }
 
-fn confirm_removal(selection: &Selection<'_>, entries: &BTreeSet<Acl>) -> Result<bool, String> {
+fn confirm_removal(selection: &Selection<'_>, entries: &BTreeSet<Acl>) -> Result<bool, Error> {
     if entries.is_empty() {
         outputln!(
             "Are you sure you want to delete all ACLs for resource filter `{}`? (y/n)",
@@ -264,7 +264,7 @@ fn confirm_removal(selection: &Selection<'_>, entries: &BTreeSet<Acl>) -> Result
     let mut answer = String::new();
     match io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer) {
         Ok(1..) => Ok(answer.trim().eq_ignore_ascii_case("y")),
-        _ => Err("standard input has no answer: add --force".to_owned()),
+        _ => Err("standard input has no answer: add --force".into()),
     }
 }
 

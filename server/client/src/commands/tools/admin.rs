@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_protocol::{
-    bodies::{
-        DescribeConfigsRequest, RequestBody, ResponseBody, describe_configs_request::DescribeConfigsResource,
-        describe_configs_response::DescribeConfigsResult, text,
-    },
+    bodies::{RequestBody, ResponseBody, describe_configs_response::DescribeConfigsResult},
     errors::ErrorCode,
     re2,
 };
@@ -18,7 +15,7 @@ use super::{
 };
 use crate::{
     Error,
-    cluster::{AttemptError, ClusterClient, TopicDescription},
+    cluster::{AttemptError, ClusterClient, TopicDescription, configs_request},
     groups::call_coordinator,
 };
 
@@ -116,21 +113,19 @@ fn check_transient(cluster: &mut ClusterClient, response: &dyn ResponseBody) -> 
 }
 
 /// Fails with the message of the broker, or else with that of the code.
-pub(super) fn check(code: i16, message: Option<&str>) -> Result<(), String> {
+pub(super) fn check(code: i16, message: Option<&str>) -> Result<(), Error> {
     let code = ErrorCode(code);
     let default = EXCEPTIONS.iter().find(|known| known.0 == code).map(|known| known.2);
-    match message.or(default) {
-        _ if code.is_none() => Ok(()),
-        Some(message) => Err(message.to_owned()),
-        None => Err(code.to_string()),
-    }
+    let message = || message.or(default).map_or_else(|| code.to_string(), str::to_owned);
+    AttemptError::check(code, "", None).map_err(|error| Error::from(error).map(|_| message()))
 }
 
 /// As [`check`], with the name of Java's exception before the message.
-pub(super) fn check_with_class(code: i16, message: Option<&str>) -> Result<(), String> {
+pub(super) fn check_with_class(code: i16, message: Option<&str>) -> Result<(), Error> {
     let class = EXCEPTIONS.iter().find(|known| known.0 == ErrorCode(code)).map_or("Api", |known| known.1);
-    check(code, message)
-        .map_err(|message| format!("org.apache.kafka.common.errors.{class}Exception: {message}"))
+    check(code, message).map_err(|error| {
+        error.map(|message| format!("org.apache.kafka.common.errors.{class}Exception: {message}"))
+    })
 }
 
 /// Returns all topics, in the order of the broker.
@@ -152,13 +147,9 @@ pub(super) async fn describe_configs(
     resource_type: i8,
     names: &[String],
 ) -> Result<BTreeMap<String, DescribeConfigsResult>, Error> {
-    let resource =
-        DescribeConfigsResource::default().with_resource_type(resource_type).with_configuration_keys(None);
     let mut results = BTreeMap::new();
     for names in names.chunks(RESOURCES_PER_REQUEST) {
-        let resources = names.iter().map(|name| resource.clone().with_resource_name(text(name)));
-        let request =
-            DescribeConfigsRequest::default().with_resources(resources.collect()).with_include_synonyms(true);
+        let request = configs_request(resource_type, names, None).with_include_synonyms(true);
         let response = call(cluster, node, &request).await?;
         results.extend(response.results.into_iter().map(|result| (result.resource_name.to_string(), result)));
     }

@@ -10,6 +10,7 @@ use quorate_metadata::configs::items;
 
 use super::options::{Flag, Options, Outcome, number, usage};
 use crate::{
+    Error,
     cluster::ClusterClient,
     config::{ClientConfig, ClientFile, VARIABLE, environment, jaas_file::JaasFile},
 };
@@ -68,7 +69,8 @@ pub(super) fn new_client(
     let cluster_file = options.value("config").filter(|_| options.words() == ["cluster-id"]);
     let path = options.value(FILE_FLAGS).or(cluster_file).map(PathBuf::from).or_else(default_path);
     let source = path.as_ref().map(|path| format!("{}: ", path.display())).unwrap_or_default();
-    let mut config = read_config(path.as_deref(), &overrides).or_else(|problem| usage(source + &problem))?;
+    let mut config =
+        read_config(path.as_deref(), &overrides).or_else(|problem| usage(source + &problem.message))?;
     // One for the life of the process.
     let own_id = config.properties().get("client.id").map(|id| &*id.to_owned().leak());
     config.client_id = Some(own_id.unwrap_or(client_id));
@@ -78,13 +80,13 @@ pub(super) fn new_client(
     Ok(ClusterClient::new(&servers, timeout, Runtime::real()).with_config(config))
 }
 
-fn read_config(path: Option<&Path>, overrides: &[(String, String)]) -> Result<ClientConfig, String> {
+fn read_config(path: Option<&Path>, overrides: &[(String, String)]) -> Result<ClientConfig, Error> {
     let mut file = path.map(ClientFile::read).transpose()?.unwrap_or_default();
     overrides.iter().for_each(|(key, value)| file.add(key, value));
     if let Some(jaas) = JaasFile::of(&environment()) {
         file.add_missing_login(&jaas)?;
     }
-    ClientConfig::new(file)
+    Ok(ClientConfig::new(file)?)
 }
 
 /// Fails for a setting of a producer or consumer that cannot be honoured.

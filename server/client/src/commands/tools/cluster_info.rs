@@ -101,9 +101,7 @@ async fn print_api_versions(options: &Options) -> Outcome {
         let (id, rack) = (broker.node_id.0, broker.rack.as_deref().unwrap_or("null"));
         let node = format!("{}:{} (id: {id} rack: {rack} isFenced: false)", broker.host, broker.port);
         let response = call(cluster, Node::Broker(id), &request).await;
-        match response
-            .and_then(|response| Ok(check(response.error_code, None).map(|()| api_lines(&response))?))
-        {
+        match response.and_then(|response| check(response.error_code, None).map(|()| api_lines(&response))) {
             Err(problem) => outputln!("{node} -> ERROR: {problem}"),
             Ok(lines) => {
                 outputln!("{node} -> (");

@@ -199,7 +199,7 @@ async fn alter(
     )]);
     let results =
         call(cluster, node_of(resource_type, name).unwrap_or(Node::Controller), &request).await?.responses;
-    Ok(results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))?)
+    results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
 }
 
 async fn describe(

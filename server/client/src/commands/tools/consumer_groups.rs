@@ -189,7 +189,7 @@ async fn delete_offsets(options: &Options, cluster: &mut ClusterClient, group: &
         );
     }
     match check(response.error_code, None) {
-        Err(message) => print_error(&message),
+        Err(error) => print_error(&error.message),
         Ok(()) if codes.values().any(|code| *code != 0) => {
             print_error("Encountered some partition-level error, see the follow-up details.");
         }

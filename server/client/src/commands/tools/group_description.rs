@@ -64,7 +64,7 @@ pub(super) fn print_error(message: &str) {
 }
 
 /// Returns a group, or the error that it does not exist.
-pub(super) async fn find(cluster: &mut ClusterClient, name: &str) -> Result<Result<Group, String>, Error> {
+pub(super) async fn find(cluster: &mut ClusterClient, name: &str) -> Result<Result<Group, Error>, Error> {
     let (node, ids) = (Node::Coordinator(name), vec![GroupId(text(name))]);
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids.clone());
     let found = call(cluster, node, &request).await?.groups.pop().unwrap_or_default();

@@ -217,5 +217,5 @@ async fn delete(cluster: &mut ClusterClient, topics: &[TopicDescription]) -> Res
         DeleteTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(CONTROLLER_TIMEOUT_MS);
     let mut results = call(cluster, Node::Controller, &request).await?.responses;
     results.retain(|result| ErrorCode(result.error_code) != ErrorCode::UNKNOWN_TOPIC_ID);
-    Ok(results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))?)
+    results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
 }

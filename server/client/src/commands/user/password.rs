@@ -10,46 +10,47 @@ use std::{
 use quorate_security::{Secret, properties_file::decode};
 
 use crate::{
+    Error,
     terminal::signals::Signals,
     users::{PASSWORD_BYTES_MAX, parse_password},
 };
 
-pub(super) fn from_file(path: &Path) -> Result<Secret, String> {
+pub(super) fn from_file(path: &Path) -> Result<Secret, Error> {
     let password = File::open(path).map_err(|error| error.to_string()).and_then(read);
-    password.map_err(|problem| format!("{}: {problem}", path.display()))
+    Ok(password.map_err(|problem| format!("{}: {problem}", path.display()))?)
 }
 
 /// Prompts twice on a terminal, and reads all of any other standard input.
-pub(super) async fn from_input() -> Result<Secret, String> {
+pub(super) async fn from_input() -> Result<Secret, Error> {
     if !io::stdin().is_terminal() {
-        return read(io::stdin()).map_err(|problem| format!("standard input: {problem}"));
+        return Ok(read(io::stdin()).map_err(|problem| format!("standard input: {problem}"))?);
     }
     // Ctrl-C must not leave the terminal without its echo.
     let mut signals = Signals::new().map_err(|error| error.to_string())?;
     set_terminal("-echo")?;
     let prompts = tokio::task::spawn_blocking(|| {
         let password = prompt("Password:")?;
-        if prompt("Repeat it:")? == password { Ok(password) } else { Err("the passwords differ".to_owned()) }
+        if prompt("Repeat it:")? == password { Ok(password) } else { Err("the passwords differ".into()) }
     });
     let password = tokio::select! { biased;
-        _ = signals.next() => Err("interrupted".to_owned()),
-        typed = prompts => typed.unwrap_or_else(|error| Err(error.to_string())),
+        _ = signals.next() => Err("interrupted".into()),
+        typed = prompts => typed.unwrap_or_else(|error| Err(error.to_string().into())),
     };
     set_terminal("echo").and(password)
 }
 
-fn set_terminal(mode: &str) -> Result<(), String> {
+fn set_terminal(mode: &str) -> Result<(), Error> {
     match Command::new("stty").arg(mode).status() {
         Ok(status) if status.success() => Ok(()),
-        _ => Err(format!("'stty {mode}' has failed: use --password-file or --generate")),
+        _ => Err(format!("'stty {mode}' has failed: use --password-file or --generate").into()),
     }
 }
 
-fn prompt(text: &str) -> Result<Secret, String> {
+fn prompt(text: &str) -> Result<Secret, Error> {
     errorln!("{text}");
     let mut line = String::new();
     io::stdin().read_line(&mut line).map_err(|error| error.to_string())?;
-    read(line.as_bytes())
+    Ok(read(line.as_bytes())?)
 }
 
 fn read(input: impl Read) -> Result<Secret, String> {

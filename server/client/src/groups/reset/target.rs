@@ -1,5 +1,7 @@
 //! The new offset of one partition.
 
+use crate::Error;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
     Earliest,
@@ -32,7 +34,7 @@ pub(super) struct Log {
 
 impl Reset {
     /// An offset outside of the log is replaced by the nearest one in it.
-    pub(super) fn new(target: Target, from: Option<i64>, log: Log) -> Result<Self, String> {
+    pub(super) fn new(target: Target, from: Option<i64>, log: Log) -> Result<Self, Error> {
         let mut note = String::new();
         let wanted = match target {
             Target::Earliest => log.start,

@@ -119,7 +119,7 @@ pub(super) fn check_conflicts(
     session: &Session<'_>,
     status: &MirrorStatus,
     patterns: &[String],
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let conflicts = Vec::from_iter(selection::conflicts(status, patterns));
     let Some(first) = conflicts.first() else { return Ok(()) };
     Err(format!(
@@ -127,7 +127,8 @@ pub(super) fn check_conflicts(
         topics_named(conflicts.iter().map(|notice| &notice.topic)),
         first.text,
         create::exclusion_command(session, status, &first.topic)
-    ))
+    )
+    .into())
 }
 
 /// Returns the matching topics of the source that the mirror selects and does not have.
@@ -228,7 +229,7 @@ impl Observation {
     }
 
     /// Fails for a name that is a share group in only one of the clusters: its applications could not start here.
-    pub(super) fn check_types(&self, ours: &BTreeMap<String, Position>) -> Result<(), String> {
+    pub(super) fn check_types(&self, ours: &BTreeMap<String, Position>) -> Result<(), Error> {
         let conflicts = self.groups.iter().filter(|(name, theirs)| {
             ours.get(*name).is_some_and(|own| own.is_share_group != theirs.is_share_group)
         });
@@ -237,7 +238,7 @@ impl Observation {
             names => Err(format!(
                 "these groups are share groups in only one of the clusters, so their offsets cannot be imported: {names}; \
                  delete them here with 'quorate group delete', or select other groups with --groups"
-            )),
+            ).into()),
         }
     }
 

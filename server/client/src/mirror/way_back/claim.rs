@@ -78,14 +78,14 @@ impl Claim {
         if self.checked_at.is_none_or(|at| session.now().since(at) >= CHECK_INTERVAL) {
             let status =
                 session.try_status().await.map_err(|error| AttemptError::Retriable(error.message))?;
-            self.compare(&status).map_err(AttemptError::Fatal)?;
+            self.compare(&status)?;
             self.checked_at = Some(session.now());
         }
         Ok(())
     }
 
     /// Fails if `status` shows that another run has taken over topics, and keeps only the others.
-    pub(super) fn compare(&mut self, status: &MirrorStatus) -> Result<(), String> {
+    pub(super) fn compare(&mut self, status: &MirrorStatus) -> Result<(), Error> {
         let is_own = |topic: &TopicStatus| {
             matches!(topic.state, MirrorState::Returning | MirrorState::Returned)
                 && topic.return_record.as_ref().is_some_and(|record| record.run == self.run)
@@ -96,6 +96,6 @@ impl Claim {
             return Ok(());
         }
         self.is_lost = true;
-        Err(format!("another 'quorate mirror' command has taken over {}", topics_named(lost)))
+        Err(format!("another 'quorate mirror' command has taken over {}", topics_named(lost)).into())
     }
 }

@@ -124,14 +124,15 @@ impl Plan {
         }
     }
 
-    fn find_topics(&mut self, source: &Side<'_>, selection: &Selection) -> Result<(), String> {
+    fn find_topics(&mut self, source: &Side<'_>, selection: &Selection) -> Result<(), Error> {
         for topic in selection.topics.iter().filter(|topic| topic.was_promoted()) {
             let is_same = |found: Id| topic.source_id.is_none_or(|id| id == found);
             if !source.topic(&topic.name).is_some_and(|found| is_same(found.id.0.into())) {
                 let name = &topic.name;
                 return Err(format!(
                     "the source has deleted topic '{name}' since the promotion: --topics selects the others"
-                ));
+                )
+                .into());
             }
         }
         self.created = selection.names();

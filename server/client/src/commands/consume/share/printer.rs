@@ -42,7 +42,7 @@ impl Printer {
         topic: TopicDescription,
         formatter: Formatter,
         tasks: TaskScope,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Error> {
         Ok(Self {
             remaining: args.print.max.unwrap_or(u64::MAX),
             reader: TopicReader { topic },
