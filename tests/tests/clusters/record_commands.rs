@@ -28,6 +28,7 @@ fn records_are_selected_decoded_copied_and_salvaged() {
         for case in [
             the_last_records_are_those_of_a_merge_of_the_partitions,
             the_last_records_skip_the_gaps_of_compaction_and_are_followed_by_new_ones,
+            the_last_records_include_those_behind_an_open_transaction,
             json_lines_are_read_back_without_loss,
             a_bad_line_is_reported_with_the_lines_that_were_written,
             a_record_that_does_not_fit_its_schema_shows_its_bytes,
@@ -134,6 +135,25 @@ fn the_last_records_skip_the_gaps_of_compaction_and_are_followed_by_new_ones(clu
     wait_for("the last records", TIMEOUT, || (follower.stdout().lines().count() == 2).then_some(()));
     succeed(cluster, produce, "d:skipped\ne:new\nf:beyond\n");
     assert_eq!(follower.finish(), "second\nthird\nnew\n");
+}
+
+fn the_last_records_include_those_behind_an_open_transaction(cluster: &Cluster) {
+    succeed(cluster, "topic create blocked --partitions 2", "");
+    transact(cluster, "blocked", "blocked", &["old", "commit", "first", "second"]);
+    succeed(cluster, "produce blocked --partition 0", "behind\n");
+    succeed(cluster, "produce blocked --partition 1", "stable\n");
+    let arguments = ["consume", "blocked", "--json", "--last=3", "--follow", "--max=4", "-b"];
+    let directory = cluster.directory().join("blocked");
+    let follower = Process::start(Command::new(binary()).args(arguments).arg(cluster.bootstrap()), directory);
+    wait_for("the stable record", TIMEOUT, || follower.stdout().contains("stable").then_some(()));
+    transact(cluster, "blocked", "blocked", &["new", "commit"]);
+    let output = follower.finish();
+    let lines = Vec::from_iter(output.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()));
+    assert_eq!(
+        Vec::from_iter(lines.iter().map(|line| &line["value"])),
+        ["stable", "second", "behind", "new"]
+    );
+    assert_eq!(lines[1]["transaction"], "aborted");
 }
 
 fn json_lines_are_read_back_without_loss(cluster: &Cluster) {

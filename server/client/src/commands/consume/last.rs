@@ -34,8 +34,8 @@ const OVERHEAD_BYTES: usize = 192;
 
 #[derive(Clone, Copy)]
 pub(super) struct Place {
-    partition: i32,
-    offset: i64,
+    pub(super) partition: i32,
+    pub(super) offset: i64,
     bytes: u32,
 }
 

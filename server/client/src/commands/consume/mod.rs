@@ -11,6 +11,7 @@ mod share;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
     time::Duration,
 };
 
@@ -96,7 +97,7 @@ async fn read_selected(
         )
         .await?
     };
-    let mut ends = BTreeMap::new();
+    let (mut ends, mut high_watermarks) = (BTreeMap::new(), BTreeMap::new());
     if !args.follow || args.last.is_some() || args.print.since.is_some() {
         let partitions = Vec::from_iter(selected.iter().copied());
         ends = if reader.formatter.is_jsonl() && !args.follow {
@@ -113,6 +114,7 @@ async fn read_selected(
             )
             .into());
         }
+        high_watermarks.clone_from(&ends);
         if reader.isolation == Isolation::ReadCommitted {
             ends = stable_ends(&mut cluster, &reader, &ends).await?;
         }
@@ -124,17 +126,9 @@ async fn read_selected(
         positions.extend(firsts.into_iter().filter(|(_, first)| *first >= 0));
     }
     if let Some(count) = args.last {
-        let ranges = ends.iter().map(|(index, end)| (*index, *positions.get(index).unwrap_or(end)..*end));
-        let mut search = Search {
-            cluster: &mut cluster,
-            topic,
-            snapshot: &mut reader.snapshot,
-            hides_uncommitted: reader.hides_uncommitted,
-        };
-        let mut places = search.find(ranges.collect(), count as usize, &mut reader.formatter).await?;
-        places.truncate(usize::try_from(reader.remaining).unwrap_or(usize::MAX));
-        reader.remaining -= search.print(&places, &mut reader.formatter).await?;
-        positions = ends.clone();
+        let searched = if reader.hides_uncommitted { &ends } else { &high_watermarks };
+        let ranges = searched.iter().map(|(index, end)| (*index, *positions.get(index).unwrap_or(end)..*end));
+        positions = print_last(&mut cluster, &mut reader, ranges.collect(), &ends, count as usize).await?;
     }
     reader.assign(positions, ends);
     while !reader.is_complete() {
@@ -145,6 +139,31 @@ async fn read_selected(
     }
     let remedy = "discard the output, and repeat the command when they have ended or with --follow";
     reader.warn_of_transactions(&mut cluster, remedy).await
+}
+
+/// Prints the last `count` matches in `ranges`, and returns the next positions. Those from `stable_ends` on are left to the reader,
+/// which waits for their outcomes.
+async fn print_last(
+    cluster: &mut ClusterClient,
+    reader: &mut Reader,
+    ranges: BTreeMap<i32, Range<i64>>,
+    stable_ends: &BTreeMap<i32, i64>,
+    count: usize,
+) -> Result<BTreeMap<i32, i64>, Error> {
+    let mut positions = BTreeMap::from_iter(ranges.iter().map(|(index, range)| (*index, range.end)));
+    let mut search = Search {
+        cluster,
+        topic: TopicReader { topic: reader.topic.clone() },
+        snapshot: &mut reader.snapshot,
+        hides_uncommitted: reader.hides_uncommitted,
+    };
+    let mut places = search.find(ranges, count, &mut reader.formatter).await?;
+    for place in places.extract_if(.., |place| Some(&place.offset) >= stable_ends.get(&place.partition)) {
+        positions.entry(place.partition).and_modify(|at| *at = place.offset.min(*at));
+    }
+    places.truncate(usize::try_from(reader.remaining).unwrap_or(usize::MAX));
+    reader.remaining -= search.print(&places, &mut reader.formatter).await?;
+    Ok(positions)
 }
 
 /// Lowers `ends` to the last stable offsets. An export first waits for the running transactions, as committed ones lie behind them.
