@@ -139,21 +139,27 @@ impl Encoder {
         Ok(if is_packed && !bytes.is_empty() { slot.tag(WireType::LengthDelimited, &bytes) } else { bytes })
     }
 
+    /// Of equal keys the last counts, as for a reader of the wire format.
     fn map(&mut self, slot: &Slot, entry: &MessageDescriptor, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
         self.budget.enter()?;
         let (key_field, value_field) = (entry.map_entry_key_field(), entry.map_entry_value_field());
-        let mut bytes = Vec::new();
+        let (mut keys, mut values) = (Vec::new(), BTreeMap::new());
         for (name, value) in datum.as_object().ok_or_else(|| Mismatch::expected("an object", datum))? {
             let key = match (key_field.kind(), name.parse()) {
                 (Kind::Bool, Ok(key)) => Datum::Bool(key),
                 _ => Datum::Text(name.to_string()),
             };
             let mut part = |field, datum| self.single(field, datum).map_err(|error| error.in_field(name));
-            let pair = [part(&key_field, &key)?, part(&value_field, value)?].concat();
-            bytes.extend(slot.tag(WireType::LengthDelimited, &pair));
+            let key = part(&key_field, &key)?;
+            if values.insert(key.clone(), part(&value_field, value)?).is_none() {
+                keys.push(key);
+            }
         }
         self.budget.leave();
-        Ok(bytes)
+        let pairs = keys.iter().filter_map(|key| values.remove_entry(key));
+        Ok(pairs
+            .flat_map(|(key, value)| slot.tag(WireType::LengthDelimited, &[key, value].concat()))
+            .collect())
     }
 
     fn tagged(&mut self, slot: &Slot, datum: &Datum) -> Result<Vec<u8>, Mismatch> {

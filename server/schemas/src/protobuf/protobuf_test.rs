@@ -51,6 +51,12 @@ fn negative_zero_and_the_order_of_a_map_are_written() {
 }
 
 #[test]
+fn only_the_last_of_equal_keys_of_a_map_is_written() {
+    let written = encode(&ORDERS, r#"{"notes":{"1":"a","2":"b","1":"c","1.0":"d"}}"#).unwrap();
+    assert_eq!(Ok(written), encode(&ORDERS, r#"{"notes":{"1":"d","2":"b"}}"#));
+}
+
+#[test]
 fn a_value_that_json_lacks_is_shown_and_not_edited() {
     let schema = r#"syntax = "proto3"; import "google/protobuf/struct.proto"; message M { google.protobuf.Value v = 1; }"#;
     for payload in [&b"\x0a\x00"[..], b"\x0a\x09\x11\0\0\0\0\0\0\xf0\x7f"] {
