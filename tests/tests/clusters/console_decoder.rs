@@ -35,6 +35,7 @@ fn the_death_of_the_decoder_costs_one_row_and_no_memory_of_the_broker() {
     let export = visitor.get(url).text();
     let decoded = export.lines().map(|line| !line.contains("the decoder has exceeded its limit"));
     assert_eq!(Vec::from_iter(decoded), [true, false, true]);
+    wait_for("the warning", TIMEOUT, || cluster.logs().find("a child process of the console has ended"));
     assert!(peak_mib(broker) < before + 100, "from {before} to {} MiB", peak_mib(broker));
 
     let headers = format!("{}|a\n", vec!["="; 2_000_000].join(","));

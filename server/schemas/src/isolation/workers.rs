@@ -82,22 +82,24 @@ impl Workers {
                 .flatten()
                 .filter(|source| worker.schemas.insert(source.number, source.weight()).is_none());
             request.sources = new.map(|source| (**source).clone()).collect();
-            match Clock::system().timeout(REQUEST_TIMEOUT, worker.exchange(&request, body)).await {
-                Ok(Ok(response)) => {
-                    let has_room = worker.schemas.values().sum::<usize>() <= SCHEMA_BYTES_MAX;
-                    self.idle.lock().extend(has_room.then_some(worker));
-                    return Ok(response);
-                }
-                Ok(Err(_)) if may_repeat => {}
-                Ok(Err(_)) => {
-                    return Err("the decoder has exceeded its limit of memory, or was killed".to_owned());
-                }
-                Err(_) => {
-                    return Err(format!(
-                        "the decoder has exceeded its limit of {} s",
-                        REQUEST_TIMEOUT.as_secs()
-                    ));
-                }
+            let (problem, repeats) =
+                match Clock::system().timeout(REQUEST_TIMEOUT, worker.exchange(&request, body)).await {
+                    Ok(Ok(response)) => {
+                        let has_room = worker.schemas.values().sum::<usize>() <= SCHEMA_BYTES_MAX;
+                        self.idle.lock().extend(has_room.then_some(worker));
+                        return Ok(response);
+                    }
+                    Ok(Err(_)) => {
+                        ("the decoder has exceeded its limit of memory, or was killed".to_owned(), may_repeat)
+                    }
+                    Err(_) => (
+                        format!("the decoder has exceeded its limit of {} s", REQUEST_TIMEOUT.as_secs()),
+                        false,
+                    ),
+                };
+            tracing::warn!("a child process of the console has ended: {problem}");
+            if !repeats {
+                return Err(problem);
             }
         }
     }
