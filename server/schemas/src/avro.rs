@@ -47,6 +47,14 @@ impl AvroSchema {
         }
     }
 
+    /// Returns a part of a decoded value without the wrapper that names its branch.
+    pub(crate) fn unwrapped<'a>(&self, datum: &'a Datum) -> &'a Datum {
+        match datum.as_object() {
+            Some([(name, value)]) if self.types.is_wrapper(name) => value,
+            _ => datum,
+        }
+    }
+
     pub(crate) fn template(&self) -> Datum {
         template::of(&self.types, self.types.root(), &mut Outline::default())
     }

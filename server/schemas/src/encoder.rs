@@ -22,6 +22,14 @@ pub struct Encoder {
     precedents: Arc<Precedents>,
 }
 
+/// A payload before an edit.
+pub(crate) struct Original<'a> {
+    pub(crate) reader: Encoder,
+    pub(crate) payload: &'a [u8],
+    /// The JSON that was edited.
+    pub(crate) shown: Datum,
+}
+
 impl Encoder {
     pub(crate) fn new(
         format: &Format,
@@ -50,11 +58,12 @@ impl Encoder {
         let (prefix, payload) = original.split_at(prefix_bytes.min(original.len()));
         if self.id.is_some() && self.prefix()? != prefix {
             let Some(reader) = reader else { return self.encode(text) };
-            let encoded =
-                self.encode_text(text, |datum| self.edited_payload(datum, (&reader, payload), false))?;
+            let encoded = self
+                .encode_text(text, |datum| self.edited_payload(datum, &reader.original(payload)?, false))?;
             return Ok([self.prefix()?, encoded].concat());
         }
-        let encoded = self.encode_text(text, |datum| self.edited_payload(datum, (self, payload), false))?;
+        let encoded =
+            self.encode_text(text, |datum| self.edited_payload(datum, &self.original(payload)?, false))?;
         Ok([prefix, &self.in_form_of(original, encoded)].concat())
     }
 
@@ -90,20 +99,27 @@ impl Encoder {
         }
     }
 
-    /// Encodes an edit of the payload `original`, which has the format of `reader`, so that only what was edited changes. See
-    /// [`Datum::restore_types`] for `is_reformatted`.
+    pub(crate) fn original<'a>(&self, payload: &'a [u8]) -> Result<Original<'a>, String> {
+        Ok(Original { shown: self.read(payload, false)?, reader: self.clone(), payload })
+    }
+
+    /// Encodes an edit so that only what was edited changes. See [`Datum::restore_types`] for `is_reformatted`.
     pub(crate) fn edited_payload(
         &self,
         edited: Datum,
-        (reader, original): (&Self, &[u8]),
+        Original { reader, payload, shown }: &Original<'_>,
         is_reformatted: bool,
     ) -> Result<Vec<u8>, String> {
-        let shown = reader.read(original, false)?;
+        let has_types = reader.kind() == self.kind()
+            && matches!(self.kind(), Some(SchemaKind::Avro | SchemaKind::Protobuf));
+        let exact = has_types.then(|| reader.read(payload, true)).transpose()?;
         let mut typed = edited.clone();
-        typed.restore_types(&shown, &reader.read(original, reader.kind() == self.kind())?, is_reformatted);
+        typed.restore_types(shown, exact.as_ref().unwrap_or(shown), is_reformatted);
         // Another schema may lack a branch.
-        let encode = |datum| self.payload(datum, Some(Notation::Natural));
-        Ok(self.in_form_of(original, encode(&typed).or_else(|_| encode(&edited))?))
+        let encoded = self
+            .payload(&typed, Some(Notation::Natural))
+            .or_else(|_| self.payload(&edited, Some(Notation::Exported)))?;
+        Ok(self.in_form_of(payload, encoded))
     }
 
     /// A UUID is text, unless it replaces one of 16 bytes.

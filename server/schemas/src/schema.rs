@@ -210,6 +210,11 @@ impl Message {
         guarded(|| schema.violation(datum, payload_bytes))
     }
 
+    /// See [`AvroSchema::unwrapped`].
+    pub(crate) fn unwrapped<'a>(&self, datum: &'a Datum) -> &'a Datum {
+        if let Compiled::Avro(schema) = &*self.schema.compiled { schema.unwrapped(datum) } else { datum }
+    }
+
     /// Returns a value for the user to fill in. `text` is that of the schema.
     pub(crate) fn template(&self, text: &str) -> Option<Datum> {
         match &*self.schema.compiled {

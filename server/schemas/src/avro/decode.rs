@@ -60,7 +60,7 @@ impl Decoder<'_> {
         if let (Type::Record(record), Datum::Object(fields)) = (&own.kind, &mut datum)
             && others.any(|node| matches!(&node.kind, Type::Record(other) if other.shape == record.shape))
         {
-            fields.insert(0, (TYPE_MEMBER.into(), Datum::Text(own.name.clone())));
+            fields.insert(0, (TYPE_MEMBER.into(), Datum::Text(own.name.to_string())));
         }
         let is_selected = match &datum {
             Datum::Null | Datum::Bool(_) | Datum::List(_) => true,
@@ -71,7 +71,7 @@ impl Decoder<'_> {
             }
             _ => selects(types, (branches, own), &datum, &mut self.budget)?,
         };
-        Ok(if is_selected { datum } else { Datum::Object(vec![(own.name.as_str().into(), datum)]) })
+        Ok(if is_selected { datum } else { Datum::Object(vec![(Arc::clone(&own.name), datum)]) })
     }
 
     fn scalar(&mut self, kind: &Type) -> Result<Datum, Mismatch> {

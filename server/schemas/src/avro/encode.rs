@@ -25,6 +25,8 @@ const FAILED_BRANCH_BYTES: usize = 256;
 pub(crate) enum Notation {
     /// The JSON of `decode`. A union's value may also be wrapped, to select the branch.
     Natural,
+    /// The natural notation of a value that had another schema. Its numbers had branches, so one that fits several needs a wrapper.
+    Exported,
     /// The JSON encoding of the specification: unions are wrapped, and bytes are the characters U+0000 to U+00FF.
     Standard,
     /// The standard notation without the wrappers.
@@ -50,7 +52,8 @@ pub(super) fn encode(
 ) -> Result<Vec<u8>, Mismatch> {
     let run = |notation| {
         let mut encoder = Encoder::new(types, notation, datum);
-        encoder.value(node, datum).map(|()| encoder)
+        encoder.value(node, datum)?;
+        encoder.unknown_branch.take().map_or(Ok(encoder), Err)
     };
     let natural = run(notation.unwrap_or(Notation::Natural));
     let Precedents { has_standard, has_ambiguous } = precedents;
@@ -58,9 +61,13 @@ pub(super) fn encode(
         && natural
             .as_ref()
             .is_ok_and(|natural| !(natural.wraps_optional || (natural.wraps && natural.has_decimal)));
-    let is_decided = notation.is_some() || natural.as_ref().is_ok_and(|natural| !natural.has_bytes);
+    // The standard reading of an ordinary value can only set `has_ambiguous`.
+    let is_decided = notation.is_some()
+        || natural.as_ref().is_ok_and(|natural| {
+            !natural.has_bytes || (is_ordinary && (natural.is_natural || has_ambiguous.load(Relaxed)))
+        });
     let standard = (!is_decided).then(|| run(Notation::Standard).ok()).flatten();
-    let Some(standard) = standard.filter(|standard| !standard.has_fraction) else {
+    let Some(standard) = standard.filter(|standard| !standard.is_natural) else {
         return Ok(natural?.output.0);
     };
     match natural {
@@ -116,8 +123,11 @@ struct Encoder<'a> {
     has_decimal: bool,
     /// A string has other bytes in the natural notation.
     is_ambiguous: bool,
-    /// A decimal is a string such as "1.00", which its bytes are not by chance.
-    has_fraction: bool,
+    /// A union lacks its wrapper, a string has not the size of its `fixed`, or a decimal is a string such as "1.00", which its bytes
+    /// are not by chance.
+    is_natural: bool,
+    /// See [`Notation::Exported`]. As an immediate error, it would select another branch of an enclosing union.
+    unknown_branch: Option<Mismatch>,
 }
 
 impl<'a> Encoder<'a> {
@@ -134,7 +144,8 @@ impl<'a> Encoder<'a> {
             has_binary: false,
             has_decimal: false,
             is_ambiguous: false,
-            has_fraction: false,
+            is_natural: false,
+            unknown_branch: None,
         }
     }
 
@@ -224,8 +235,11 @@ impl<'a> Encoder<'a> {
     fn union(&mut self, branches: &[TypeId], datum: &Datum) -> Result<(), Mismatch> {
         self.budget.spend(branches.len())?;
         let attempts = self.attempts(branches, datum);
-        let start = self.output.0.len();
-        let mut errors = Vec::new();
+        let (start, was_natural) = (self.output.0.len(), self.is_natural);
+        if self.notation == Notation::Exported && datum.is_number() && self.unknown_branch.is_none() {
+            self.unknown_branch = self.check_single_branch(&attempts, datum).err();
+        }
+        let (mut errors, had_unknown_branch) = (Vec::new(), self.unknown_branch.is_some());
         for (index, node, value) in attempts {
             self.output.size(index);
             match self.value(node, value) {
@@ -234,18 +248,39 @@ impl<'a> Encoder<'a> {
                         branches.iter().filter(|id| !matches!(self.types.get(**id).kind, Type::Null));
                     self.wraps |= !ptr::eq(value, datum);
                     self.wraps_optional |= !ptr::eq(value, datum) && choices.count() == 1;
+                    self.is_natural |= self.notation == Notation::Natural
+                        && !matches!(datum, Datum::Null | Datum::Object(_));
                     return Ok(());
                 }
                 Err(error) => errors.push(error),
             }
             self.output.0.truncate(start);
+            self.is_natural = was_natural;
+            self.unknown_branch.take_if(|_| !had_unknown_branch);
             self.budget.spend(FAILED_BRANCH_BYTES)?;
         }
         // The branch that failed deepest in the value is most likely the intended one.
         Err(errors.into_iter().min_by_key(|error| Reverse(error.depth())).unwrap_or_else(|| {
-            let names = Mismatch::list(branches.iter().map(|id| self.types.get(*id).name.as_str()));
+            let names = Mismatch::list(branches.iter().map(|id| &*self.types.get(*id).name));
             Mismatch::expected(&format!("one of [{names}]"), datum)
         }))
+    }
+
+    fn check_single_branch(
+        &self,
+        attempts: &[(usize, &Node, &Datum)],
+        number: &Datum,
+    ) -> Result<(), Mismatch> {
+        let mut fitting = attempts.iter().map(|(_, node, _)| node).filter(|node| {
+            // A time is exported as text.
+            !matches!(node.kind, Type::Int(Some(_)) | Type::Long(Some(_)))
+                && Self::new(self.types, self.notation, number).scalar(node, number).is_ok()
+        });
+        let Some((one, other)) = fitting.next().zip(fitting.next()) else { return Ok(()) };
+        Err(Mismatch::new(format!(
+            "{number} fits the branches {} and {1} of its union: name one, as in {{\"{1}\":{number}}}",
+            one.name, other.name
+        )))
     }
 
     /// Returns the branches to try with their indexes and values: a branch that a wrapper names, then by preference.
@@ -255,14 +290,14 @@ impl<'a> Encoder<'a> {
         let mut attempts = Vec::new();
         if let (Some([(key, value)]), false) = (datum.as_object(), self.notation == Notation::Default) {
             let by_short_name = || nodes().find(|(_, node)| node.name.rsplit('.').next() == Some(&**key));
-            let named = nodes().find(|(_, node)| node.name == **key).or_else(by_short_name);
+            let named = nodes().find(|(_, node)| node.name == *key).or_else(by_short_name);
             attempts.extend(named.map(|(index, node)| (index, node, value)));
         }
         if self.notation != Notation::Standard || *datum == Datum::Null {
             let ranked = nodes().filter_map(|(index, node)| Some((rank(&node.kind, datum)?, index, node)));
             let mut ranked: Vec<_> = ranked.collect();
             let named = datum.get(TYPE_MEMBER).and_then(Datum::as_str);
-            if let Some(only) = ranked.iter().find(|(.., node)| Some(node.name.as_str()) == named) {
+            if let Some(only) = ranked.iter().find(|(.., node)| Some(&*node.name) == named) {
                 ranked = vec![*only];
             }
             // A default belongs to the first branch that it fits.
@@ -353,6 +388,7 @@ impl<'a> Encoder<'a> {
             .as_str()
             .and_then(|text| text.chars().map(|c| u8::try_from(c).ok()).collect::<Option<Vec<_>>>());
         let is_decimal = matches!(meaning, Meaning::Decimal { .. } | Meaning::BigDecimal);
+        let is_fraction = is_decimal && raw.as_ref().is_some_and(|raw| raw.len() > 3 && raw.contains(&b'.'));
         if raw.is_some() && self.notation != Notation::Default {
             (self.has_bytes, self.has_decimal) = (true, self.has_decimal || is_decimal);
         }
@@ -366,11 +402,15 @@ impl<'a> Encoder<'a> {
                     .ok()
                     .filter(|natural| size.is_none_or(|size| size == natural.len()));
                 self.is_ambiguous |= natural.as_ref().is_some_and(|natural| *natural != raw);
-                self.has_fraction |= is_decimal && natural.is_some() && raw.len() > 3 && raw.contains(&b'.');
+                self.is_natural |= is_fraction && natural.is_some();
                 // Checks the precision of a decimal.
                 meaning.encode(&meaning.decode(&raw)?, size).map(|_| raw)
             }
             (Notation::Standard, _) => Err(Mismatch::expected("a string of bytes", datum)),
+            (Notation::Natural, Some(raw)) => {
+                self.is_natural |= is_fraction || size.is_some_and(|size| size != raw.len());
+                meaning.encode(datum, size)
+            }
             _ => meaning.encode(datum, size),
         }
     }

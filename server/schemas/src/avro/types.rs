@@ -25,7 +25,7 @@ pub(super) struct Types {
 
 pub(super) struct Node {
     /// The name of a union's branch in Avro's JSON: the full name, or the type without its logical type.
-    pub(super) name: String,
+    pub(super) name: Arc<str>,
     pub(super) kind: Type,
 }
 
@@ -71,11 +71,16 @@ impl Types {
         let mut builder =
             Builder { nodes: Vec::new(), ids: HashMap::new(), shapes: HashMap::new(), defaults };
         builder.add(schema)?;
-        Ok(Self { nodes: builder.nodes, null: Node { name: "null".to_owned(), kind: Type::Null } })
+        Ok(Self { nodes: builder.nodes, null: Node { name: "null".into(), kind: Type::Null } })
     }
 
     pub(super) fn root(&self) -> &Node {
         self.get(TypeId(0))
+    }
+
+    /// A decoded wrapper shares the name of its node, unlike a field or a key with the same text.
+    pub(super) fn is_wrapper(&self, name: &Arc<str>) -> bool {
+        self.nodes.iter().any(|node| Arc::ptr_eq(&node.name, name))
     }
 
     #[inline]
@@ -99,11 +104,11 @@ impl<'a> Builder<'a> {
         }
         // A recursive type needs its id before its fields are added.
         let id = TypeId(self.nodes.len());
-        self.nodes.push(Node { name: String::new(), kind: Type::Null });
+        self.nodes.push(Node { name: Arc::default(), kind: Type::Null });
         self.ids.extend(name.map(|name| (name, id)));
         let kind = self.convert(schema)?;
         if let Some(node) = self.nodes.get_mut(id.0) {
-            *node = Node { name: name.unwrap_or(kind.name()).to_owned(), kind };
+            *node = Node { name: name.unwrap_or(kind.name()).into(), kind };
         }
         Ok(id)
     }

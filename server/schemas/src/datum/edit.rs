@@ -13,20 +13,23 @@ impl Datum {
         self.numbers().iter().all(|(_, number)| number.may_be_double())
     }
 
-    /// Returns true if a decimal has just the digits of a double, as after Python, which rounds no integers.
-    pub(crate) fn may_have_rounded_decimal(&mut self) -> bool {
-        self.numbers().iter().filter(|(_, number)| matches!(number, Self::Decimal(_))).any(|(_, number)| {
-            let digits = number.normalized(false);
-            digits.len() > f64::DIGITS as usize + 2 && digits == number.normalized(true)
-        })
+    /// Returns true if it has fractions, and all are written as doubles, as after Python, which rounds no integers.
+    pub(crate) fn may_have_rounded_fractions(&mut self) -> bool {
+        let mut fractions = self.numbers();
+        fractions.retain(|(_, number)| number.is_fraction());
+        !fractions.is_empty() && fractions.iter().all(|(_, number)| number.may_be_double())
+    }
+
+    pub(crate) fn has_decimal(&mut self) -> bool {
+        self.numbers().iter().any(|(_, number)| matches!(number, Self::Decimal(_)))
     }
 
     /// Gives each number its digits back that is the rounded number of its field in `original`, in any item of a list.
     /// Returns whether one has changed.
-    pub(crate) fn restore_digits(&mut self, mut original: Self) -> Result<bool, String> {
+    pub(crate) fn restore_digits(&mut self, original: &mut Self) -> Result<bool, String> {
         // Python rounds only fractions.
         let (rounds_integers, edited) = (self.may_be_rounded(), self.numbers());
-        let is_affected = |number: &Self| rounds_integers || number.to_string().contains(['.', 'e', 'E']);
+        let is_affected = |number: &Self| rounds_integers || number.is_fraction();
         if edited.iter().any(|(_, number)| is_affected(number) && !number.may_be_double()) {
             return Ok(false);
         }
@@ -92,6 +95,10 @@ impl Datum {
             }
             _ => {}
         }
+    }
+
+    fn is_fraction(&self) -> bool {
+        self.to_string().contains(['.', 'e', 'E'])
     }
 
     fn may_be_double(&self) -> bool {

@@ -176,15 +176,20 @@ fn select<'a>(field: &'a Field<'a>, steps: &[Step], is_test: bool) -> Option<Box
         return steps.is_empty().then_some(bytes);
     };
     let selected = steps.iter().try_fold(root, |datum, step| match (datum, step) {
-        (_, Step::Name(name)) => datum.get(name),
+        (_, Step::Name(name)) => unwrapped(field, datum).get(name).or_else(|| datum.get(name)),
         (Datum::List(items), Step::Index(index)) => items.get(*index),
         _ => None,
     })?;
-    Some(convert(if is_test && *selected != Datum::Null { &Datum::Bool(true) } else { selected }))
+    Some(convert(field, if is_test && *selected != Datum::Null { &Datum::Bool(true) } else { selected }))
 }
 
-fn convert(datum: &Datum) -> Boxed<'_> {
-    match datum {
+fn unwrapped<'a>(field: &Field<'_>, datum: &'a Datum) -> &'a Datum {
+    field.content().message.as_ref().map_or(datum, |message| message.unwrapped(datum))
+}
+
+fn convert<'a>(field: &Field<'_>, datum: &'a Datum) -> Boxed<'a> {
+    let convert = |inner| convert(field, inner);
+    match unwrapped(field, datum) {
         Datum::Null => Box::new(CelNull),
         Datum::Bool(value) => Box::new(CelBool::from(*value)),
         Datum::Int(number) => Box::new(CelInt::from(*number)),

@@ -7,6 +7,7 @@ use crate::{
     Datum, Encoder, Format, Message, Part, SchemaId, SchemaKind, SchemaSource, Schemas,
     avro::Notation,
     datum::excerpt,
+    encoder::Original,
     field::{AVRO, BYTES, NULL},
     registry::{Query, Wait},
     wire_format,
@@ -63,28 +64,47 @@ impl LineField {
 
     /// Encodes JSON whose exported bytes no known schema reads.
     fn payload(&self, encoder: &Encoder, mut datum: Datum, name: &str) -> Result<Vec<u8>, String> {
-        let notation =
-            (self.format.as_deref() == Some(AVRO)).then_some(Notation::Natural).or(encoder.notation);
-        let payload = encoder.payload(&datum, notation)?;
+        let in_doubt = |problem: &str| {
+            format!(
+                "{problem}, pass its own schema with --schema-registry or --{name}-format, or remove {name}_base64 to write the \
+                 JSON as it is"
+            )
+        };
+        let encode = |notation| encoder.payload(&datum, Some(notation));
+        let payload = match (self.format.as_deref(), &self.bytes) {
+            (Some(AVRO), Some(_)) => encode(Notation::Exported)
+                .map_err(|problem| encode(Notation::Natural).err().unwrap_or_else(|| in_doubt(&problem)))?,
+            (Some(AVRO), None) => encode(Notation::Natural)?,
+            _ => encoder.payload(&datum, encoder.notation)?,
+        };
+        // In these formats, only a decimal has more digits than a double.
+        let is_binary = matches!(encoder.kind(), Some(SchemaKind::Avro | SchemaKind::Protobuf));
         if self.may_have_lost_digits(&datum)
-            && (datum.may_be_rounded() || encoder.read(&payload, false)?.may_have_rounded_decimal())
+            && (datum.may_be_rounded()
+                || (datum.may_have_rounded_fractions()
+                    && (!is_binary || encoder.read(&payload, false)?.has_decimal())))
         {
-            return Err(format!(
-                "its long numbers may have been rounded: edit with jq 1.7, or remove {name}_base64 to write the JSON as it is"
-            ));
+            return Err(in_doubt("its long numbers may have been rounded: edit with jq 1.7"));
         }
         Ok(payload)
     }
 
     /// Returns the prefix and the payload of the bytes, if they have the exported JSON in the format of `encoder`.
-    fn split(&self, encoder: &Encoder) -> Option<(&[u8], &[u8])> {
+    fn split(&self, encoder: &Encoder) -> Option<(&[u8], Original<'_>)> {
         let bytes = self.bytes.as_deref()?;
         let framed = self
             .schema_id
             .and(wire_format::without_prefix(bytes, encoder.kind().unwrap_or(SchemaKind::Json)));
-        let fits =
-            |payload: &&[u8]| encoder.read(payload, false).is_ok_and(|datum| self.was_exported_as(&datum));
-        Some(bytes.split_at(bytes.len() - framed.into_iter().chain([bytes]).find(fits)?.len()))
+        let mut readings = framed.into_iter().chain([bytes]).flat_map(|payload| encoder.original(payload));
+        let original = readings.find(|original| self.was_exported_as(&original.shown))?;
+        Some((bytes.strip_suffix(original.payload)?, original))
+    }
+
+    /// Returns true if the bytes are text, which `auto` shows as a JSON object or list.
+    fn is_json_text(&self, datum: &Datum) -> bool {
+        self.format.as_deref() == Some(Format::Json.name())
+            && self.schema_id.is_none()
+            && matches!(datum, Datum::Object(_) | Datum::List(_))
     }
 }
 
@@ -114,7 +134,8 @@ impl FieldEncoder {
             return Ok(None);
         }
         let (name, is_unedited) = (self.part.name(), field.was_exported_as(&datum));
-        if self.keeps_format(&field) && field.bytes.is_some() {
+        let stays_text = is_unedited && self.selected == Format::Text && field.is_json_text(&datum);
+        if (self.keeps_format(&field) || stays_text) && field.bytes.is_some() {
             if field.checksum.is_none() {
                 return Err(format!(
                     "{name} and {name}_base64 without {name}_checksum: remove one of the two"
@@ -150,9 +171,9 @@ impl FieldEncoder {
     }
 
     /// Returns the schema of the line's id with the payload, if that gives the exported JSON.
-    async fn own_reading<'a>(&mut self, field: &'a LineField) -> Option<(Encoder, &'a [u8])> {
+    async fn own_reading<'a>(&mut self, field: &'a LineField) -> Option<Original<'a>> {
         let reader = self.encoder(field, Format::REGISTRY, Some(field.schema_id?)).await.ok()?;
-        field.split(&reader).map(|(_, payload)| (reader, payload))
+        field.split(&reader).map(|(_, original)| original)
     }
 
     async fn check_id(&mut self, field: &LineField) -> Result<(), String> {
@@ -160,7 +181,7 @@ impl FieldEncoder {
             field.format.as_deref().is_some_and(|name| name != BYTES && Format::plain(name).is_none());
         let is_checked = self.selected == Format::Auto && (self.is_moved || (self.checks_ids && is_decoded));
         let Some(id) = field.schema_id.filter(|_| is_checked) else { return Ok(()) };
-        let (own, _) = self.own_reading(field).await.ok_or_else(|| self.foreign(id))?;
+        let own = self.own_reading(field).await.ok_or_else(|| self.foreign(id))?.reader;
         // The keys of many tables have the same fields.
         if self.is_moved && self.schemas.has_subject(&self.topic, self.part).await? {
             let latest = self.encoder(field, Format::REGISTRY, None).await?;
@@ -194,35 +215,36 @@ impl FieldEncoder {
             Some(SchemaSource::File(_) | SchemaSource::FramedFile(_)) => true,
             Some(_) => id.is_some() && self.has_own_id(field, headers),
         };
-        let split = field.split(&encoder);
+        let (prefix, mut original) = field.split(&encoder).unzip();
         if let Some(id) =
-            id.filter(|_| if keeps_framing { split.is_none() } else { encoder.schema_id().is_none() })
+            id.filter(|_| if keeps_framing { original.is_none() } else { encoder.schema_id().is_none() })
         {
             return Err(self.foreign(id));
         }
-        let own =
-            if split.is_none() || format.file().is_some() { self.own_reading(field).await } else { None };
-        let original = split
-            .map(|(_, payload)| (&encoder, payload))
-            .or(own.as_ref().map(|(own, payload)| (own, *payload)));
-        let payload = match original {
-            Some(original @ (reader, bytes)) => {
+        // A union in another order reads the same number from the bytes, in another branch.
+        let prefers_own = !keeps_framing
+            && encoder.kind() == Some(SchemaKind::Avro)
+            && encoder.schema_id() != field.schema_id;
+        let needs_own = prefers_own || original.is_none() || format.file().is_some();
+        let mut own = if needs_own { self.own_reading(field).await } else { None };
+        original.take_if(|_| prefers_own && own.is_some());
+        let payload = match original.as_mut().or(own.as_mut()) {
+            Some(original) => {
                 let is_reformatted = datum.may_be_rounded();
-                self.has_rounded |=
-                    reader.read(bytes, false).and_then(|shown| datum.restore_digits(shown)).map_err(named)?;
+                self.has_rounded |= datum.restore_digits(&mut original.shown).map_err(named)?;
                 encoder.edited_payload(datum, original, is_reformatted)
             }
             None => field.payload(&encoder, datum, name),
         };
         let payload = payload.map_err(named)?;
-        let Some((prefix, _)) = split.filter(|_| keeps_framing) else {
+        let Some(prefix) = prefix.filter(|_| keeps_framing) else {
             // Deserializers would prefer the header to the new schema.
             let keeps_header = keeps_framing && format.source().is_none();
             headers.retain(|(name, _)| keeps_header || name != self.part.schema_id_header());
             return Ok([encoder.prefix()?, payload].concat());
         };
         let json = |reader: &Encoder| reader.read(&payload, false).map(|datum| datum.to_string());
-        if own.is_some_and(|(own, _)| json(&own) != json(&encoder)) {
+        if own.is_some_and(|own| json(&own.reader) != json(&encoder)) {
             return Err(format!(
                 "the file is not the schema of the {name}'s id: use --{name}-format registry, or plain:FILE"
             ));

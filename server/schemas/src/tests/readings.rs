@@ -71,7 +71,7 @@ fn an_item_keeps_its_own_numbers_when_it_moves() {
 fn a_number_gets_only_the_digits_of_its_own_field_back() {
     let restored = |original, edited| {
         let mut edited = crate::Datum::parse(edited).unwrap();
-        edited.restore_digits(crate::Datum::parse(original).unwrap()).map(|_| edited.to_string())
+        edited.restore_digits(&mut crate::Datum::parse(original).unwrap()).map(|_| edited.to_string())
     };
     for (original, rounded) in [
         ("[9007199254740993,-75.67861938476562]", "[9007199254740992,-75.67861938476562]"),
@@ -81,6 +81,84 @@ fn a_number_gets_only_the_digits_of_its_own_field_back() {
         assert_eq!(restored(original, rounded).as_deref(), Ok(original));
     }
     assert!(restored(r#"{"a":99.999999999999999999,"b":5}"#, r#"{"a":100,"b":100}"#).is_err());
+}
+
+/// Exports `json` by a record with `fields`, edits the line, and reads it by a schema with one more field. Returns the exact JSON.
+fn evolve(fields: &str, json: &str, from: &str, to: &str) -> Result<String, String> {
+    use crate::schema::testing::{encode, first};
+    let [old, new] = ["", r#",{"name":"added","type":"int","default":0}"#]
+        .map(|added| format!(r#"{{"type":"record","name":"R","fields":[{fields}{added}]}}"#));
+    let record = valued(encode(&first(crate::SchemaKind::Avro, &old), json).unwrap());
+    let line =
+        at_once(decode(&mut decoder(&file("a.avsc", &old), "a.avsc"), &record, |record| record.json_line()));
+    assert!(line.contains(from), "{line}");
+    let mut reader = file("b.avsc", &new).line_reader("copy", &Format::Auto, &format("b.avsc"));
+    let value = at_once(reader.read(line.replacen(from, to, 1).as_bytes()))?.unwrap().record.value.unwrap();
+    Ok(first(crate::SchemaKind::Avro, &new).read(&value, true)?.to_string().replace(r#","added":0"#, ""))
+}
+
+#[test]
+fn without_its_own_schema_a_number_that_fits_two_branches_is_refused() {
+    let (fields, small) = (r#"{"name":"n","type":["null","int","long"]}"#, r#"{"n":{"long":1}}"#);
+    let error = evolve(fields, small, "", "").unwrap_err();
+    assert!(
+        error.contains("1 fits the branches int and long") && error.contains("--schema-registry"),
+        "{error}"
+    );
+    assert_eq!(evolve(fields, small, r#"{"n":1}"#, small).unwrap(), small);
+    assert_eq!(evolve(fields, small, "value_base64", "removed").unwrap(), r#"{"n":{"int":1}}"#);
+    let large = r#"{"n":{"long":5000000000}}"#;
+    assert_eq!(evolve(fields, large, "", "").unwrap(), large);
+}
+
+#[test]
+fn without_its_own_schema_a_decimal_that_may_be_rounded_is_refused() {
+    let fields = r#"{"name":"id","type":"long"},
+        {"name":"x","type":{"type":"bytes","logicalType":"decimal","precision":30,"scale":20}}"#;
+    let json = r#"{"id":9007199254740993,"x":0.10000000000000000001}"#;
+    let error = evolve(fields, json, "0.10000000000000000001", "0.1").unwrap_err();
+    assert!(error.contains("may have been rounded") && error.contains("--schema-registry"), "{error}");
+    assert_eq!(evolve(fields, json, "993", "995"), Ok(json.replace("993", "995")));
+    let fields = r#"{"name":"id","type":"long"},{"name":"x","type":"double"}"#;
+    assert!(evolve(fields, json, "0.1", "0.2").is_ok());
+}
+
+#[test]
+fn a_branch_that_a_newer_schema_lacks_changes_no_other_number() {
+    let [old, new] = [r#"["int","long"]"#, r#""long""#].map(|kind| {
+        let fields = format!(r#"{{"name":"a","type":{kind}}},{{"name":"b","type":["int","long"]}}"#);
+        let schemas = file("a.avsc", &format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#));
+        at_once(schemas.encoder("t", Part::Value, &format("a.avsc"))).unwrap()
+    });
+    let edit = |json| {
+        new.edited_payload(crate::Datum::parse(json).unwrap(), &old.original(&[0, 2, 2, 4]).unwrap(), false)
+    };
+    assert!(edit(r#"{"a":1,"b":2}"#).unwrap_err().contains("2 fits the branches int and long"));
+    assert_eq!(edit(r#"{"a":1,"b":{"long":2}}"#), Ok(vec![2, 2, 4]));
+}
+
+#[test]
+fn a_json_key_keeps_its_bytes_as_text() {
+    let (schemas, record) =
+        (Schemas::default(), NewRecord { key: Some(r#"{"id": 1}"#.into()), ..valued("v") });
+    let line = at_once(decode(&mut decoder(&schemas, "auto"), &record, |record| record.json_line()));
+    let mut reader = schemas.line_reader("copy", &Format::Text, &Format::Auto);
+    let read = at_once(reader.read(line.as_bytes())).unwrap().unwrap();
+    assert_eq!((read.partition, read.record), (Some(2), record));
+}
+
+#[test]
+fn a_filter_compares_the_value_inside_the_wrapper_of_a_union() {
+    let schema = r#"{"type":"map","values":["string",{"type":"enum","name":"E","symbols":["A"]}]}"#;
+    let mut decoder = decoder(&file("a.avsc", schema), "a.avsc");
+    // The only key of the map is also the name of a branch.
+    let value = b"\x02\x02E\x02\0\0";
+    assert_eq!(at_once(describe_value(&mut decoder, value)), r#"avro {"E":{"E":"A"}}"#);
+    for expression in ["value.E == 'A'", "value.E.E == 'A'", "value == {'E': 'A'}", "value != 'A'"] {
+        let filter = crate::Filter::parse(expression).unwrap();
+        let result = at_once(decode(&mut decoder, &valued(value), |record| filter.matches(record)));
+        assert_eq!(result, Ok(true), "{expression}");
+    }
 }
 
 #[test]

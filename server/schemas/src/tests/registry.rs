@@ -285,3 +285,14 @@ async fn tls_verifies_the_server_and_presents_the_clients_certificate() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_number_keeps_its_branch_in_a_schema_that_reorders_the_union() {
+    let registry = MockRegistry::start(None).await;
+    registry.add("/schemas/ids/1", &json!({ "schema": r#"["int","long"]"# }));
+    registry.add("/subjects/copy-value/versions/latest", &json!({ "id": 2, "schema": r#"["long","int"]"# }));
+    let (schemas, record) = (connect(&registry.url, ""), valued(framed(1, &[2, 14])));
+    let line = decode(&mut decoder(&schemas, "auto"), &record, |record| record.json_line()).await;
+    let read = schemas.line_reader("copy", &Format::Auto, &Format::REGISTRY).read(line.as_bytes()).await;
+    assert_eq!(read.unwrap().unwrap().record.value, Some(framed(2, &[0, 14])));
+}
