@@ -40,6 +40,9 @@ pub enum Operation {
     },
     Summarize,
     Delete,
+    /// Deletes the state if it was created at this time in ms, and otherwise returns [`Response::CreatedAt`]. So a late request
+    /// leaves a later state alone, which may have the same state epoch.
+    DeleteCreatedAt(i64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +53,8 @@ pub enum Response {
     Summary(StateSummary),
     PruningOffset(Offset),
     Metrics(ShardMetrics),
+    /// The creation time of a state that was not deleted.
+    CreatedAt(i64),
 }
 
 /// The present numbers of one shard.
@@ -71,7 +76,7 @@ impl Operation {
             Self::Initialize { state_epoch, .. } => (0, *state_epoch, &[][..]),
             Self::Read { leader_epoch } => (leader_epoch.0, 0, &[][..]),
             Self::Write { update, .. } => (update.leader_epoch.0, update.state_epoch, &update.batches[..]),
-            Self::Summarize | Self::Delete => (0, 0, &[][..]),
+            Self::Summarize | Self::Delete | Self::DeleteCreatedAt(_) => (0, 0, &[][..]),
         };
         let checks = [
             (id.partition.index < 0, "The partition id cannot be a negative number."),

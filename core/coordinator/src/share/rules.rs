@@ -55,6 +55,10 @@ pub(super) fn decide(
             (None, Response::Summary(entry.map_or(missing, |entry| entry.state.summary())))
         }
         Operation::Delete => (entry.map(|_| Change::Tombstone), Response::Done),
+        Operation::DeleteCreatedAt(time_ms) => match entry.map(|entry| entry.state.create_time_ms) {
+            Some(other) if other != time_ms => (None, Response::CreatedAt(other)),
+            found => (found.map(|_| Change::Tombstone), Response::Done),
+        },
     };
     context.image.partition(id.partition).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     Ok(decision)

@@ -79,7 +79,7 @@ impl BatchedApi for StateRequests {
             Operation::Initialize { .. } => ApiKey::INITIALIZE_SHARE_GROUP_STATE,
             Operation::Read { .. } => ApiKey::READ_SHARE_GROUP_STATE,
             Operation::Write { .. } => ApiKey::WRITE_SHARE_GROUP_STATE,
-            Operation::Delete => ApiKey::DELETE_SHARE_GROUP_STATE,
+            Operation::Delete | Operation::DeleteCreatedAt(_) => ApiKey::DELETE_SHARE_GROUP_STATE,
             _ => ApiKey::READ_SHARE_GROUP_STATE_SUMMARY,
         };
         (id.group.clone(), api)

@@ -114,7 +114,14 @@ impl ShareStateClient {
 
     /// Returns UNKNOWN_TOPIC_OR_PARTITION for a deleted topic, whose states the coordinators remove themselves.
     pub(crate) async fn delete(&self, id: &SharePartitionId) -> Result<(), ErrorCode> {
-        self.call(id, Operation::Delete).await.map(drop)
+        // The first request only reads the creation time. A coordinator of an earlier release deletes the state at once.
+        let Response::CreatedAt(time_ms) = self.call(id, Operation::DeleteCreatedAt(i64::MIN)).await? else {
+            return Ok(());
+        };
+        match self.call(id, Operation::DeleteCreatedAt(time_ms)).await? {
+            Response::Done => Ok(()),
+            _ => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
+        }
     }
 
     /// Makes one attempt at a coordinator of this broker.

@@ -16,7 +16,7 @@ use quorate_protocol::{
     },
     errors::ErrorCode,
     share::{DeliveryState, StateBatch, StateSummary, StateUpdate, StoredState},
-    tags::TAG_WRITTEN_EPOCH,
+    tags::{TAG_CREATE_TIME, TAG_WRITTEN_EPOCH},
 };
 
 use crate::{
@@ -202,8 +202,17 @@ impl RequestFields for write_request::PartitionData {
 }
 
 impl RequestFields for delete_request::PartitionData {
-    fn into_operation(self, _: bool) -> Option<Operation> {
-        Some(Operation::Delete)
+    fn of(operation: Operation) -> Self {
+        let Operation::DeleteCreatedAt(time_ms) = operation else { return Self::default() };
+        Self::default()
+            .with_unknown_tagged_field(TAG_CREATE_TIME, Bytes::copy_from_slice(&time_ms.to_be_bytes()))
+    }
+
+    fn into_operation(mut self, is_broker: bool) -> Option<Operation> {
+        match self.unknown_tagged_fields.remove(&TAG_CREATE_TIME).filter(|_| is_broker) {
+            Some(mut tag) => tag.try_get_i64().ok().map(Operation::DeleteCreatedAt),
+            None => Some(Operation::Delete),
+        }
     }
 }
 
@@ -217,7 +226,20 @@ impl ResponseFields for initialize_response::PartitionResult {}
 
 impl ResponseFields for write_response::PartitionResult {}
 
-impl ResponseFields for delete_response::PartitionResult {}
+impl ResponseFields for delete_response::PartitionResult {
+    fn of(response: Response, _: bool) -> Self {
+        let Response::CreatedAt(time_ms) = response else { return Self::default() };
+        Self::default()
+            .with_unknown_tagged_field(TAG_CREATE_TIME, Bytes::copy_from_slice(&time_ms.to_be_bytes()))
+    }
+
+    fn into_response(mut self) -> Outcome {
+        let Some(mut tag) = self.unknown_tagged_fields.remove(&TAG_CREATE_TIME) else {
+            return Ok(Response::Done);
+        };
+        tag.try_get_i64().map(Response::CreatedAt).or(Err(ErrorCode::UNKNOWN_SERVER_ERROR))
+    }
+}
 
 impl ResponseFields for read_response::PartitionResult {
     fn of(response: Response, is_broker: bool) -> Self {
