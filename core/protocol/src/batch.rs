@@ -175,6 +175,16 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
+    /// The largest timestamp that the batch has had, also after a log cleaner has [emptied](crate::record_filter::without_records) it.
+    #[must_use]
+    pub fn last_timestamp(&self) -> i64 {
+        if self.count == 0 && self.max_timestamp == NO_TIMESTAMP {
+            self.base_timestamp
+        } else {
+            self.max_timestamp
+        }
+    }
+
     /// Parses a header. `bytes` may end before the batch does.
     ///
     /// # Errors

@@ -112,7 +112,7 @@ impl<'a> DecompressedBatch<'a> {
 #[must_use]
 pub fn without_records(header: &BatchHeader) -> Vec<u8> {
     let attributes = header.attributes.with_codec(Codec::None).with_delete_horizon(false);
-    let (base_timestamp, max_timestamp) = (header.max_timestamp, NO_TIMESTAMP);
+    let (base_timestamp, max_timestamp) = (header.last_timestamp(), NO_TIMESTAMP);
     let mut bytes = vec![0; HEADER_BYTES];
     rewrite(&mut bytes, &BatchHeader { attributes, base_timestamp, max_timestamp, count: 0, ..*header });
     bytes
@@ -205,5 +205,7 @@ mod tests {
         assert_eq!((after.next_offset(), after.last_sequence()), (Offset(102), 41));
         assert_eq!((after.producer_id, after.producer_epoch), (ProducerId(7), 1));
         assert_eq!((after.leader_epoch, after.max_timestamp), (LeaderEpoch(3), NO_TIMESTAMP));
+        let again = BatchHeader::parse(&without_records(&after)).unwrap();
+        assert_eq!([before, after, again].map(|header| header.last_timestamp()), [6; 3]);
     }
 }

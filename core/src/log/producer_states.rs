@@ -180,8 +180,7 @@ impl ProducerState {
         if self.batches.len() == RETAINED_BATCHES {
             self.batches.pop_front();
         }
-        // See `record_filter::without_records`.
-        let timestamp = if header.count == 0 { header.base_timestamp } else { header.max_timestamp };
+        let timestamp = header.last_timestamp();
         self.batches.push_back(BatchMetadata {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),

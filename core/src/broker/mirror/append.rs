@@ -90,7 +90,7 @@ fn append(fetcher: &MirrorFetcher, received: &Received) -> Result<Option<Append>
     status.log_end = end;
     status.succeed();
     let Some((scanned, written)) = received.scanned.zip(last) else { return Ok(None) };
-    status.timestamp_ms = Some(scanned.last.max_timestamp);
+    status.timestamp_ms = Some(scanned.last.last_timestamp());
     let mut counts = fetcher.counts.lock();
     counts.bytes += scanned.bytes as u64;
     counts.records += scanned.records;

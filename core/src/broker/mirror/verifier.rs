@@ -409,7 +409,7 @@ async fn own_batches(fetcher: &MirrorFetcher, checks: &[Check]) -> Answers {
                 _ => Err(MirrorError::StalePosition),
             };
             if let Ok(header) = &header {
-                partition.status.lock().timestamp_ms = header.map(|header| header.max_timestamp);
+                partition.status.lock().timestamp_ms = header.map(|header| header.last_timestamp());
             }
             answers.push(header.map(Answer::OwnBatch).map_err(|error| error.to_string()));
         }

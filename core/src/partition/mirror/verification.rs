@@ -303,7 +303,7 @@ impl Verification {
     /// Returns whether the compared batch is from before the topic began to follow the source. Its epoch proves nothing then.
     fn may_be_unrelated(&self) -> bool {
         !self.has_same_end
-            && matches!(self.stage, Stage::Compare(own) if Some(own.max_timestamp) < self.facts.followed_ms)
+            && matches!(self.stage, Stage::Compare(own) if Some(own.last_timestamp()) < self.facts.followed_ms)
     }
 
     /// A copied batch before our end need not be compared if the epochs agree. Every other one must.
