@@ -142,7 +142,12 @@ impl Loader {
                 Some(load) = replication.partitions.loads.next() => load,
             };
             let name = partition_dir_name(&load.topic, load.partition.index);
-            match self.load(&load).await {
+            // A load may wait for the WAL, whose task ends with the node.
+            let loaded = tokio::select! { biased;
+                loaded = self.load(&load) => loaded,
+                () = replication.node.runtime.tasks.stopping() => return,
+            };
+            match loaded {
                 Ok(loaded) => self.completed.push((load, loaded)),
                 Err(OpenReplicaError::OutOfService { reason, is_denied }) => {
                     self.completed.push((load, Loaded::OutOfService { reason, is_denied }));
