@@ -145,7 +145,7 @@ impl Uploader<'_> {
     /// Also returns whether the leader is held.
     fn replica(&self) -> Result<(Arc<Replica>, bool), BackupError> {
         let replica = self.replication.replica(self.id);
-        let is_held = replica.as_ref().and_then(|replica| replica.awaits_backup(self.epoch));
+        let is_held = replica.as_ref().and_then(|replica| replica.backup().is_awaited(self.epoch));
         replica
             .zip(is_held)
             .ok_or_else(|| BackupError::Unavailable("the replica does not lead yet".to_owned()))
@@ -178,7 +178,7 @@ impl Uploader<'_> {
             .map_err(|error| unreadable_partition(self.bucket, &keys::partition_backup(self.id), &error))?;
         let (owned, epoch, PartitionBackup { batches, end, log_start, .. }) =
             (replica.clone(), self.epoch, stored.unwrap_or_default());
-        if self.run_blocking(move || owned.import_backup(epoch, (&batches, Offset(log_start)))).await? > 0 {
+        if self.run_blocking(move || owned.backup().import(epoch, (&batches, Offset(log_start)))).await? > 0 {
             tracing::info!(
                 "{}-{}: the records below offset {end} are restored from the bucket",
                 replica.topic,
@@ -212,7 +212,7 @@ impl Uploader<'_> {
         };
         let name = format!("{}-{}", replica.topic, self.id.index);
         let encode = move || {
-            let Some((batches, end)) = replica.export_backup(PartitionBackup::LOG_BYTES_MAX)? else {
+            let Some((batches, end)) = replica.backup().export(PartitionBackup::LOG_BYTES_MAX)? else {
                 return Ok(None);
             };
             (own.batches, own.log_start, own.end) = (batches.into(), progress.log_start.0, end.0);
@@ -246,7 +246,7 @@ impl Uploader<'_> {
             }
             Ok(stored) if stored.losses < generation::losses(&self.replication.node.image()) => {
                 let replica = replica.clone();
-                if !self.run_blocking(move || replica.continues_backup(&stored.batches)).await? {
+                if !self.run_blocking(move || replica.backup().is_continued(&stored.batches)).await? {
                     return Err(self.duty.unusable(
                         "it has records from before the restore that the log lacks. Restore onto empty disks again to get them, \
                          or delete the object to give them up",

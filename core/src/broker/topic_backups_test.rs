@@ -56,7 +56,7 @@ async fn a_leader_that_has_lost_its_log_continues_its_backup() {
 #[tokio::test(start_paused = true)]
 async fn deleted_records_leave_the_backup_and_keep_their_offsets() {
     let (mut cluster, key) = backed_up().await;
-    cluster.leader().await.1.with_log(|log, _| log.raise_start(Offset(1)));
+    cluster.leader().await.1.with_log(|log, _| log.raise_local_start(Offset(1)));
     cluster.leader().await.1.tick();
     let stored = || PartitionBackup::from_object(&cluster.bucket.memory.objects()[&key]).unwrap();
     cluster.eventually("the backup is empty", || stored().batches.is_empty()).await;
@@ -98,5 +98,8 @@ async fn a_log_continues_only_a_backup_whose_last_batch_it_has() {
     let other =
         BatchBuilder::new(Codec::None.into()).simple(0, Some(b"key"), Some(b"other")).build().unwrap();
     let leader = cluster.leader().await.1;
-    assert_eq!((leader.continues_backup(&own), leader.continues_backup(&other)), (Ok(true), Ok(false)));
+    assert_eq!(
+        (leader.backup().is_continued(&own), leader.backup().is_continued(&other)),
+        (Ok(true), Ok(false))
+    );
 }

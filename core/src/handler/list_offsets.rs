@@ -105,7 +105,7 @@ fn searches(
             continue;
         };
         let progress = replica.progress();
-        if replica.local_start().is_some() {
+        if replica.tiering().local_start().is_some() {
             tiered.insert(replica.partition, (replica, wanted, LeaderEpoch(partition.current_leader_epoch)));
         } else if progress.log_start < progress.cached_start {
             cold.push((replica, target));
@@ -210,20 +210,30 @@ impl Lister<'_> {
         let at = |offset: Offset| FoundOffset {
             offset,
             timestamp: NO_TIMESTAMP,
-            leader_epoch: replica.leader_epoch_of(offset),
+            leader_epoch: replica.tiering().leader_epoch_of(offset),
         };
         let boundary = match partition.timestamp {
             LATEST | EARLIEST => return Ok(found),
             EARLIEST_LOCAL => {
-                return Ok(replica.tiers().map(|tiers| at(tiers.local_start.max(tiers.log_start))).or(found));
+                return Ok(replica
+                    .tiering()
+                    .describe()
+                    .map(|tiers| at(tiers.local_start.max(tiers.log_start)))
+                    .or(found));
             }
-            LATEST_TIERED => replica.tiers().and_then(|tiers| Some(tiers.tiered_end?.plus(-1))),
-            EARLIEST_PENDING_UPLOAD => replica.tiers().and_then(|tiers| match tiers.tiered_end {
-                Some(end) => Some(end.max(tiers.log_start)),
-                None => (tiers.local_start <= tiers.log_start).then_some(tiers.log_start),
-            }),
+            LATEST_TIERED => replica.tiering().describe().and_then(|tiers| Some(tiers.tiered_end?.plus(-1))),
+            EARLIEST_PENDING_UPLOAD => {
+                replica.tiering().describe().and_then(|tiers| match tiers.tiered_end {
+                    Some(end) => Some(end.max(tiers.log_start)),
+                    None => (tiers.local_start <= tiers.log_start).then_some(tiers.log_start),
+                })
+            }
             // The replica was loaded or tiered after the searches began, so this one may have missed records.
-            _ if replica.local_start().is_some_and(|start| replica.progress().log_start < start) => {
+            _ if replica
+                .tiering()
+                .local_start()
+                .is_some_and(|start| replica.progress().log_start < start) =>
+            {
                 return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
             }
             _ => return Ok(found),

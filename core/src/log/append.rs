@@ -340,7 +340,7 @@ impl Log {
 
     /// Checks the order of the offsets that the module documentation shows, in debug builds.
     pub(super) fn validate(&self) {
-        debug_assert!(self.start <= self.end, "{self:?}");
+        debug_assert!(self.local_start() <= self.end, "{self:?}");
         self.durability.validate(self.end);
         debug_assert!(self.segments.is_sorted_by(|a, b| a.base() < b.base()), "{self:?}");
     }

@@ -252,7 +252,7 @@ fn probe(bench: &Bench, page_cache: PageCache) {
     let _ = log.load_producer_states();
     let _ = log.first_batch_since(1040);
     let _ = log.batch_with_max_timestamp(Offset(0));
-    let (start, end) = (log.start_offset(), log.end_offset());
+    let (start, end) = (log.local_start(), log.end_offset());
     let mut from = start;
     while let Ok(FetchDataInfo { region: Some(region), .. }) =
         log.read(ReadRequest { from, ..read_request(0) })
@@ -286,7 +286,7 @@ async fn a_power_cut_keeps_the_offsets_of_a_log_whose_batches_were_all_deleted()
         } else {
             log.delete_before(Offset(120)).unwrap();
         }
-        assert_eq!((log.start_offset(), log.end_offset()), (Offset(120), Offset(120)));
+        assert_eq!((log.local_start(), log.end_offset()), (Offset(120), Offset(120)));
         let synced = log.synced_end();
         let (mut log, _) = bench.crash(log, Crash::PowerLossDuringWriteback, RecoveryOptions::unknown());
         assert!(log.end_offset() >= synced, "seed {seed}: {} after {synced} was synced", log.end_offset());
@@ -309,7 +309,7 @@ async fn an_emptied_log_does_not_end_in_an_older_epoch() {
     sync(&mut log, SyncScope::Batches).await;
     let options = RecoveryOptions { log_start: Some(Offset(63)), ..known(60) };
     let (log, _) = bench.crash(log, Crash::PowerLoss, options);
-    assert_eq!((log.start_offset(), log.end_offset()), (Offset(63), Offset(63)));
+    assert_eq!((log.local_start(), log.end_offset()), (Offset(63), Offset(63)));
     assert_eq!(
         log.latest_epoch(),
         None,
@@ -333,7 +333,7 @@ async fn a_log_start_checkpoint_beyond_the_end_deletes_nothing() {
         let (mut log, report) = bench.crash(log, Crash::PowerLoss, options);
         assert_eq!((report.damage.is_some(), log.is_usable()), (is_damaged, !is_damaged));
         assert_eq!(log.truncate_at_damage().unwrap(), Offset(60));
-        assert_eq!(log.start_offset(), Offset(start));
+        assert_eq!(log.local_start(), Offset(start));
         assert!(log.read(read_request(start)).is_ok());
     }
 }

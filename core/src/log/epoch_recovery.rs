@@ -63,7 +63,7 @@ impl LogLoader {
     /// offset.
     fn has_first_epoch(&self, found: &[(Offset, u32)]) -> io::Result<bool> {
         let Some(first) = self.log.epochs.entries().first() else { return Ok(false) };
-        if first.start <= self.log.start {
+        if first.start <= self.log.local_start() {
             return Ok(true);
         }
         let Some((base, size)) = found.first() else { return Ok(true) };

@@ -197,7 +197,7 @@ impl Log {
             return Ok(FetchDataInfo::default());
         }
         let at = self.segment_of(request.from);
-        let base = self.segments.get(at).map_or(self.start, |segment| segment.base());
+        let base = self.segments.get(at).map_or(self.local_start(), |segment| segment.base());
         let next_base = self.segments.next_base(at);
         let (path, is_compacted) = (self.files.path(base, FileKind::Log), self.is_compacted());
         let is_resumed =

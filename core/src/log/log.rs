@@ -28,7 +28,7 @@ use super::{
         Availability, CacheEstimate, Checkpointed, Compaction, Durability, FailedRead, Gaps, NewestSnapshot,
         WalState,
     },
-    tiers::LogTiers,
+    tiers::StartOffsets,
     transactions::AbortedTransactions,
     wal::WalReleases,
     writer::LogWriter,
@@ -63,8 +63,6 @@ pub struct Log {
     pub(super) files: Files,
     pub(super) config: LogConfig,
     pub(super) mirror: MirrorConfig,
-    /// `None` unless the topic is tiered.
-    pub(super) tiers: Option<Box<LogTiers>>,
     pub(super) clock: Clock,
     pub(super) shared: Arc<LogDirState>,
     /// The log is a copy that is deleted after any failure.
@@ -72,7 +70,7 @@ pub struct Log {
 
     /// Never empty. The last segment is active.
     pub(super) segments: Segments,
-    pub(super) start: Offset,
+    pub(super) starts: StartOffsets,
     pub(super) end: Offset,
     pub(super) epochs: LeaderEpochCache,
     pub(super) writer: LogWriter,
@@ -100,10 +98,21 @@ impl Log {
         &self.files.dir
     }
 
-    /// The first readable offset. In a tiered log it is the local log start offset.
+    /// The log start offset of the partition: the first offset that clients can read, from the disk or the bucket.
+    pub(crate) fn log_start(&self) -> Offset {
+        self.starts.log_start()
+    }
+
+    /// The local log start offset: the first readable offset on the disk. Unless the topic is tiered, it is the log start offset.
+    #[must_use]
+    pub fn local_start(&self) -> Offset {
+        self.starts.local_start()
+    }
+
+    #[deprecated(since = "0.4.0", note = "use `local_start`")]
     #[must_use]
     pub fn start_offset(&self) -> Offset {
-        self.start
+        self.local_start()
     }
 
     /// The offset of the next record.
@@ -115,7 +124,7 @@ impl Log {
     /// The base offset of the active segment.
     #[must_use]
     pub fn active_start(&self) -> Offset {
-        self.segments.last().map_or(self.start, Segment::base)
+        self.segments.last().map_or(self.local_start(), Segment::base)
     }
 
     /// Records below survive a power cut. Only a truncation lowers it.
@@ -286,7 +295,7 @@ impl Log {
     /// long as the log is referenced, for example by an abandoned fetch session.
     pub fn close_files(&mut self) {
         self.recent.free_copy();
-        self.tiers.iter().for_each(|tiers| tiers.close());
+        self.starts.close();
         // A sync in flight must not write them later, when the files may belong to another `Log`. The disk records an error.
         let _ = self.writer.move_to_page_cache();
         for segment in &mut self.segments {
@@ -344,7 +353,7 @@ impl Log {
             }
             ScanError::Corrupt { position, reason } => (position, reason.to_string()),
         };
-        let base = self.segments.get(at).map_or(self.start, Segment::base);
+        let base = self.segments.get(at).map_or(self.local_start(), Segment::base);
         let file = self.files.path(base, super::file_names::FileKind::Log);
         let (position, offset) = self.valid_end(at, position);
         let damage = Damage { file, position, offset, reason };
@@ -373,7 +382,7 @@ impl Log {
     /// The end of the valid batches before `position`, as a position and an offset. A lookup starts at an index entry, and so may
     /// have passed over earlier damage. A damaged length or base offset may only show in the next batch.
     pub(super) fn valid_end(&self, at: usize, position: u32) -> (u32, Offset) {
-        let Some(segment) = self.segments.get(at) else { return (0, self.start) };
+        let Some(segment) = self.segments.get(at) else { return (0, self.local_start()) };
         let mut end = (0, segment.base());
         let Ok(file) = segment.file(&self.files) else { return end };
         let mut scan = BatchScanner::new(&*file, 0, segment.size().max(position), SCAN_BYTES);
@@ -382,7 +391,7 @@ impl Log {
             && found + header.size_bytes as u32 <= position
             && header.base_offset >= end.1
             // Deleted records need not be intact.
-            && (header.next_offset() <= self.start || scan.check(found, &header).is_ok())
+            && (header.next_offset() <= self.local_start() || scan.check(found, &header).is_ok())
             && scan.is_end_readable()
             && !matches!(scan.check_offset(found, &header, end.1), Err(ScanError::Corrupt { .. }))
         {
@@ -402,7 +411,7 @@ impl std::fmt::Debug for Log {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Log")
             .field("dir", &self.files.dir)
-            .field("start", &self.start)
+            .field("start", &self.local_start())
             .field("synced", &self.synced_end())
             .field("end", &self.end)
             .finish_non_exhaustive()

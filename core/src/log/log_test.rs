@@ -143,7 +143,7 @@ fn retention_by_age_and_size_deletes_whole_segments_below_the_high_watermark() {
     assert_eq!(expired, DeletedSegments::default(), "no segment is older than 100 ms");
     let expired = log.delete_old_segments(1000 + 190, Offset(180)).unwrap();
     assert!(expired.segments > 0 && log.segment_count() == segments - expired.segments);
-    let start = log.start_offset();
+    let start = log.local_start();
     assert!(start > Offset(0) && start < Offset(180));
     assert_eq!(read_all(&mut log, start.0, 180).len(), ((180 - start.0) / 3 * 121) as usize);
     assert_eq!(log.epochs().entries()[0].start, start);
@@ -159,7 +159,7 @@ fn retention_by_age_and_size_deletes_whole_segments_below_the_high_watermark() {
     log.reconfigure(LogConfig { retention_bytes: Some(0), ..config });
     log.delete_old_segments(0, Offset(180)).unwrap();
     assert_eq!(
-        (log.start_offset(), log.size_bytes()),
+        (log.local_start(), log.size_bytes()),
         (Offset(180), 0),
         "the active segment is deleted as well"
     );

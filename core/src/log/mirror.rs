@@ -50,7 +50,7 @@ impl Log {
     /// Returns the last batch that begins below `offset`; `None` if there is none, or it is below the log start offset.
     pub(crate) fn last_batch_below(&mut self, offset: Offset) -> Result<Option<BatchHeader>, ReadError> {
         self.check_usable()?;
-        if offset.min(self.end) <= self.start {
+        if offset.min(self.end) <= self.local_start() {
             return Ok(None);
         }
         let last = offset.min(self.end).plus(-1);
@@ -69,7 +69,7 @@ impl Log {
                 Ok(found)
             })?;
             if found.is_some() {
-                return Ok(found.filter(|header| header.next_offset() > self.start));
+                return Ok(found.filter(|header| header.next_offset() > self.local_start()));
             }
         }
         Ok(None)

@@ -182,7 +182,7 @@ impl Model {
                 self.log().reconfigure(LogConfig { retention_bytes: Some(*keep_bytes), ..config });
                 self.log().delete_old_segments(0, Offset(end)).unwrap();
                 self.log().reconfigure(config);
-                self.start = self.log().start_offset().0;
+                self.start = self.log().local_start().0;
             }
             Op::Reopen => {
                 self.log = None;
@@ -257,7 +257,7 @@ impl Model {
         assert_eq!(recovery.damage, None);
         let end = log.end_offset().0;
         assert!(log.end_offset() >= synced, "{} was synced, {end} was found", synced.0);
-        assert!(log.synced_end() <= synced.max(log.start_offset()));
+        assert!(log.synced_end() <= synced.max(log.local_start()));
         self.power_was_cut |= crash != Crash::Process;
         if crash == Crash::Process {
             assert_eq!((end, recovery.torn_tail), (self.end, None));
@@ -269,7 +269,7 @@ impl Model {
         );
         self.cut(end);
         self.end = end;
-        self.start = log.start_offset().0;
+        self.start = log.local_start().0;
         self.log = Some(log);
     }
 
@@ -278,7 +278,7 @@ impl Model {
         let (start, end) = (self.start, self.end);
         let log = self.log.as_mut().unwrap();
         assert!(log.unusable().is_none());
-        assert_eq!((log.start_offset().0, log.end_offset().0), (start, end));
+        assert_eq!((log.local_start().0, log.end_offset().0), (start, end));
         let expected: Vec<u8> = self
             .batches
             .iter()

@@ -29,12 +29,12 @@ impl Log {
     /// Returns whether a snapshot should be written: recovery would read many batches, or need deleted ones.
     #[must_use]
     pub fn is_producer_snapshot_due(&self) -> bool {
-        self.snapshot.is_outdated(self.start)
+        self.snapshot.is_outdated(self.local_start())
     }
 
     /// The first offset that recovery can read. A producer may retry a batch that lies below the log start offset.
     fn first_base(&self) -> Offset {
-        self.segments.first().map_or(self.start, Segment::base)
+        self.segments.first().map_or(self.local_start(), Segment::base)
     }
 
     /// Returns the newest snapshot and its offset, and removes those that are damaged or not needed.
@@ -149,7 +149,9 @@ impl Log {
             Err(error) if !is_path_error(&error) => return Err(error),
             // No local batch restores the producers of the records in the bucket.
             Err(error)
-                if is_unreadable(&error) && offset == self.first_base() && self.has_remote_only_records() =>
+                if is_unreadable(&error)
+                    && offset == self.first_base()
+                    && self.tiered().has_remote_only_records() =>
             {
                 return Err(error);
             }

@@ -109,8 +109,12 @@ impl Log {
 
     pub(crate) fn read_as(&mut self, request: ReadRequest, kind: ReadKind) -> Result<Fetched, ReadError> {
         self.check_usable()?;
-        if request.from < self.start || request.from > self.end {
-            return Err(ReadError::OutOfRange { offset: request.from, start: self.start, end: self.end });
+        if request.from < self.local_start() || request.from > self.end {
+            return Err(ReadError::OutOfRange {
+                offset: request.from,
+                start: self.local_start(),
+                end: self.end,
+            });
         }
         let lists_aborted = self.lists_aborted(request, kind);
         let (data, offsets) = self.with_reader(|reader| reader.read_as(request, kind, lists_aborted))?;
@@ -129,7 +133,7 @@ impl Log {
     /// # Errors
     /// As [`Log::read`].
     pub fn first_batch_since(&mut self, timestamp: i64) -> Result<Option<StoredBatch>, ReadError> {
-        self.next_batch_since(timestamp, self.start)
+        self.next_batch_since(timestamp, self.local_start())
     }
 
     /// As [`Log::first_batch_since`], from the batch with offset `from` on.

@@ -39,6 +39,7 @@ use super::{
         Availability, CacheEstimate, Checkpointed, Compaction, Durability, FailedRead, Gaps, NewestSnapshot,
         WalState,
     },
+    tiers::StartOffsets,
     transactions::AbortedTransactions,
     writer::LogWriter,
 };
@@ -98,12 +99,11 @@ impl Log {
             files,
             config,
             mirror: MirrorConfig::default(),
-            tiers: None,
             clock: context.clock.clone(),
             shared: context.shared.clone(),
             is_future: false,
             segments: Segments::default(),
-            start: Offset(0),
+            starts: StartOffsets::default(),
             end: Offset(0),
             epochs: LeaderEpochCache::default(),
             writer: LogWriter::default(),
@@ -185,7 +185,7 @@ impl LogLoader {
         self.report.may_lack_records = self.log.files.is_marked_incomplete()?;
         self.expected_end = self.expected_end.max(self.options.replayed_end.unwrap_or_default());
         let trusted = recovery_point.max(first);
-        self.log.start = self.options.log_start.unwrap_or(first).max(first);
+        self.log.starts = StartOffsets::at(self.options.log_start.unwrap_or(first).max(first));
         self.log.end = first;
         if found.is_empty() {
             self.log.segments.push(Segment::empty(first, self.log.clock.wall_ms()));
@@ -202,7 +202,7 @@ impl LogLoader {
         let whole = known && self.check_all(&found, resume, trusted)?;
         let whole = whole && unconfirmed.is_none_or(|start| self.confirm_start(start));
         self.finish(resume, trusted, whole)?;
-        self.log.load_tiers(&names)?;
+        self.log.tiered_mut().load_checkpoint(&names)?;
         self.rebuild_missing_indexes(&unindexed);
         let Log { aborted, files, segments, durability, .. } = &mut self.log;
         let bases: Vec<_> = segments.iter().map(Segment::base).collect();
@@ -460,8 +460,9 @@ impl LogLoader {
                 files.mark_incomplete()?;
                 self.report.may_lack_records = true;
             }
-            let id = self.log.keep_tail(*base, position, self.log.end)?;
-            self.log.keep_segments(id, base.plus(1))?;
+            let end = self.log.end;
+            let id = self.log.kept().keep_tail(*base, position, end)?;
+            self.log.kept().keep_segments(id, base.plus(1))?;
         }
         let files = &self.log.files;
         for (base, _) in found.iter().skip(at + 1).rev() {
@@ -547,16 +548,16 @@ impl LogLoader {
         if log.end > trusted || self.report.indexes_rebuilt || self.report.torn_tail.is_some() {
             log.mark_unsynced_from(resume);
         }
-        if whole && log.start > log.end {
+        if whole && log.local_start() > log.end {
             // The log start offset was raised and checkpointed, but the records up to it were lost unsynced.
-            let start = log.start;
-            log.start = log.end;
+            let start = log.local_start();
+            log.starts.truncated(log.end);
             log.truncate_fully_and_start_at(start).map_err(|error| LoadError::Io(io::Error::other(error)))?;
         }
-        log.start = log.start.min(log.end);
+        log.starts.truncated(log.end);
         log.compaction.truncated(log.end);
-        log.durability.start_recovered(log.start);
-        log.epochs.delete_before(log.start);
+        log.durability.start_recovered(log.local_start());
+        log.epochs.delete_before(log.local_start());
         if log.is_usable() {
             // Records that were lost with the page cache are not expected again at the next start.
             log.checkpointed.lower(&log.files, log.end)?;

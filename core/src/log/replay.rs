@@ -103,9 +103,9 @@ impl Log {
             match self.replay_segment(at, &range, high_watermark, producers) {
                 Ok(replayed) => bytes += replayed,
                 // Damage in deleted batches loses only their producers.
-                Err(ScanError::Corrupt { .. }) if range.start < self.start => {
+                Err(ScanError::Corrupt { .. }) if range.start < self.local_start() => {
                     *producers = ProducerStates::default();
-                    return self.replay(self.start..range.end, high_watermark, producers);
+                    return self.replay(self.local_start()..range.end, high_watermark, producers);
                 }
                 Err(error) => return Err(self.handle_scan_error(at, error).into()),
             }

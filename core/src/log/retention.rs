@@ -86,7 +86,7 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<DeletedSegments, ReadError> {
         self.check_usable()?;
-        let below_start = self.delete_before(self.start.min(high_watermark))?;
+        let below_start = self.delete_before(self.local_start().min(high_watermark))?;
         if !self.config.deletes {
             return Ok(below_start);
         }
@@ -100,13 +100,13 @@ impl Log {
         })
     }
 
-    /// Raises the log start offset to `offset`, at most to the log end offset, and deletes the segments below `offset`.
+    /// Raises the local start to `offset`, at most to the log end offset, and deletes the segments below `offset`.
     ///
     /// # Errors
     /// As [`Log::read`].
     pub fn delete_before(&mut self, offset: Offset) -> Result<DeletedSegments, ReadError> {
         self.check_usable()?;
-        self.raise_start(offset);
+        self.raise_local_start(offset);
         let whole = (0..self.segments.len().saturating_sub(1)).take_while(|at| self.end_of(*at) <= offset);
         self.delete_oldest_segments(whole.count())
     }
@@ -120,7 +120,7 @@ impl Log {
     ) -> Result<(usize, Option<i64>), ReadError> {
         // The records of a copy expire in its source, whose log start offset it follows.
         if self.mirror.is_copy {
-            let is_below = |at: &usize| self.is_deletable(*at, self.start.min(high_watermark));
+            let is_below = |at: &usize| self.is_deletable(*at, self.local_start().min(high_watermark));
             return Ok(((0..self.segments.len()).take_while(is_below).count(), None));
         }
         let Some(retention_ms) = self.config.retention_ms else { return Ok((0, None)) };
@@ -196,7 +196,7 @@ impl Log {
         // After the last record is deleted, only the file names define the log end offset.
         self.sync_segment_name(start)?;
         // The start offset is raised first, so that no read reaches a partly deleted segment.
-        self.raise_start(start);
+        self.raise_local_start(start);
         let mut expired = DeletedSegments::default();
         for _ in 0..count {
             let segment = self.segments.remove(0);
@@ -206,7 +206,7 @@ impl Log {
             self.delete_segment_files(segment.base(), segment.size())
                 .map_err(|source| self.failure(source))?;
         }
-        let first = self.segments.first().map_or(self.start, Segment::base);
+        let first = self.segments.first().map_or(self.local_start(), Segment::base);
         self.remove_snapshots(|at| at < first).map_err(|source| self.failure(source))?;
         self.durability.dir_changed();
         Ok(expired)
@@ -225,14 +225,23 @@ impl Log {
         self.files.remove(base, FileKind::Log)
     }
 
-    /// Raises the log start offset, at most to the log end offset, without access to the disk.
-    pub fn raise_start(&mut self, offset: Offset) {
-        let offset = offset.min(self.end);
-        if offset <= self.start {
-            return;
+    /// Deletes the records below `offset` from the partition, in both tiers. Retention deletes their files and objects.
+    pub(crate) fn raise_log_start(&mut self, offset: Offset) {
+        if self.starts.raise_log_start(offset.min(self.end)) {
+            self.epochs.delete_before(self.log_start());
         }
-        self.start = offset;
-        self.epochs.delete_before(self.log_start());
+    }
+
+    /// Raises the local start, at most to the log end offset, without access to the disk.
+    pub fn raise_local_start(&mut self, offset: Offset) {
         // The synced end and the recovery point stay: they also cover the position of the log end.
+        if self.starts.raise_local_start(offset.min(self.end)) {
+            self.epochs.delete_before(self.log_start());
+        }
+    }
+
+    #[deprecated(since = "0.4.0", note = "use `raise_local_start`")]
+    pub fn raise_start(&mut self, offset: Offset) {
+        self.raise_local_start(offset);
     }
 }

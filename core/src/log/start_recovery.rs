@@ -17,7 +17,7 @@ impl LogLoader {
     /// Starts the log at `start` if it reaches that offset. Otherwise reports damage, and returns false.
     pub(super) fn confirm_start(&mut self, start: Offset) -> bool {
         if start <= self.log.end {
-            self.log.start = self.log.start.max(start);
+            self.log.starts.raise_local_start(start);
             return true;
         }
         let last = self.log.segments.last().map(|segment| (segment.base(), segment.size()));

@@ -446,6 +446,6 @@ mod tests {
         job.run_in_background().await.unwrap();
         assert_eq!(log.finish_sync(job), Offset(2));
         let (log, _) = bench.crash(log, Crash::PowerLoss, known(0));
-        assert_eq!((log.start_offset(), log.end_offset()), (Offset(1), Offset(2)));
+        assert_eq!((log.local_start(), log.end_offset()), (Offset(1), Offset(2)));
     }
 }

@@ -86,12 +86,15 @@ impl Log {
         self.check_usable()?;
         self.create_dir().map_err(|source| self.failure(source))?;
         let is_kept = self.has_kept_segments() && start < self.end;
-        let kept = is_kept.then(|| self.keep_all()).transpose().map_err(|source| self.failure(source))?;
+        let kept =
+            is_kept.then(|| self.kept().keep_all()).transpose().map_err(|source| self.failure(source))?;
         self.void_wal_entries()?;
-        self.checkpointed.lower(&self.files, self.start.min(start)).map_err(|source| self.failure(source))?;
+        self.checkpointed
+            .lower(&self.files, self.local_start().min(start))
+            .map_err(|source| self.failure(source))?;
         let snapshots = self.list_snapshots().map_err(|source| self.failure(source))?;
         if let Some(id) = kept {
-            self.keep_segments(id, Offset(0)).map_err(|source| self.fail_log(source))?;
+            self.kept().keep_segments(id, Offset(0)).map_err(|source| self.fail_log(source))?;
         }
         self.recreate_files(start, &snapshots, producers).map_err(|source| self.fail_log(source))?;
         Ok(())
@@ -126,12 +129,12 @@ impl Log {
 
     /// As [`Log::cut`], after the bytes are durable in kept segments.
     fn cut_and_keep(&mut self, at: usize, position: u32, end: Offset) -> Result<(), DiskFailure> {
-        let base = self.segments.get(at).map_or(self.start, Segment::base);
-        let id = self.keep_tail(base, position, end).map_err(|source| self.failure(source))?;
+        let base = self.segments.get(at).map_or(self.local_start(), Segment::base);
+        let id = self.kept().keep_tail(base, position, end).map_err(|source| self.failure(source))?;
         self.prepare_cut(end)?;
         // A damaged log serves nothing, so its segments may be missing until the next attempt.
         let renamed =
-            self.keep_segments(id, base.plus(1)).and_then(|()| self.remove_segments_behind_damage());
+            self.kept().keep_segments(id, base.plus(1)).and_then(|()| self.remove_segments_behind_damage());
         renamed
             .map_err(|source| if self.is_usable() { self.fail_log(source) } else { self.failure(source) })?;
         self.truncate_files(at, position, end).map_err(|source| self.fail_log(source))
@@ -186,12 +189,11 @@ impl Log {
         first.create(&self.files)?;
         self.segments.push(first);
         self.files.disk.sync_dir(&self.files.dir)?;
-        if !self.tiers.as_ref().is_some_and(|tiers| tiers.covers(start)) {
+        if !self.starts.bucket_reaches(start) {
             self.epochs.truncate_to(Offset(0));
         }
         self.after_truncation(start);
-        self.tiers.iter_mut().for_each(|tiers| tiers.restarted(start));
-        self.start = start;
+        self.starts.restarted(start);
         self.durability.restarted(start);
         Ok(())
     }
@@ -220,11 +222,10 @@ impl Log {
     /// Updates offsets and leader epochs after the files were truncated.
     fn after_truncation(&mut self, end: Offset) {
         self.end = end;
-        self.start = self.start.min(end);
+        self.starts.truncated(end);
         self.durability.truncated(end);
         self.compaction.truncated(end);
         self.aborted.truncated(end);
-        self.tiers.iter_mut().for_each(|tiers| tiers.truncated(end));
         self.epochs.truncate_to(end);
         self.recent.clear();
         self.writer.restart();

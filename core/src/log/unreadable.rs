@@ -24,7 +24,7 @@ impl Log {
         let is_resumable = error.is_unreadable() && self.is_usable();
         match error {
             ScanError::Corrupt { position, reason } if is_resumable => {
-                let base = self.segments.get(at).map_or(self.start, Segment::base);
+                let base = self.segments.get(at).map_or(self.local_start(), Segment::base);
                 let file = self.files.path(base, FileKind::Log);
                 tracing::error!("{}: byte {position}: {reason}; check the disk", file.display());
                 let damage = Damage { file, position, offset: base, reason: reason.to_string() };

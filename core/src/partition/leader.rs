@@ -55,8 +55,6 @@ struct Follower {
     node: NodeId,
     /// Ack end offset; `None` before the first fetch in this epoch.
     end: Option<Offset>,
-    /// It has fetched an offset that only the bucket has, without diverging.
-    is_sent_to_bucket: bool,
     /// Log start offset at the last fetch.
     log_start: Offset,
     /// Local log start offset at the last fetch of a tiered partition.
@@ -180,16 +178,9 @@ impl LeaderState {
         }
     }
 
-    /// Records a fetch below the local start. The follower then starts after a segment in the bucket.
-    pub(crate) fn record_remote_fetch(&mut self, node: NodeId) {
-        if let Some(follower) = self.followers.iter_mut().find(|follower| follower.node == node) {
-            follower.is_sent_to_bucket = true;
-        }
-    }
-
     /// Returns whether a follower has fetched in this epoch. It has got all later records from this leader or the bucket.
     pub(crate) fn has_fetched(&self, node: NodeId) -> bool {
-        self.follower(node).is_some_and(|follower| follower.end.is_some() || follower.is_sent_to_bucket)
+        self.follower(node).is_some_and(|follower| follower.end.is_some())
     }
 
     /// The local start of each follower; `None` for one that is not in sync, or has not fetched from this leader.
@@ -223,7 +214,6 @@ impl LeaderState {
             self.followers.push(Follower {
                 node,
                 end: None,
-                is_sent_to_bucket: false,
                 log_start: Offset(0),
                 local_start: Offset(0),
                 leader_end: (Offset(0), Moment::default()),

@@ -69,13 +69,13 @@ fn append(fetcher: &MirrorFetcher, received: &Received) -> Result<Option<Append>
     loop {
         let is_current =
             |now: &MirrorPosition| (now.leader_epoch, now.log_end) == (partition.leadership.epoch, end);
-        let position = replica.mirror_position().filter(is_current).ok_or_else(stale)?;
+        let position = replica.mirror().position().filter(is_current).ok_or_else(stale)?;
         if last.is_none() && !partition.leadership.may_lack_tombstones {
             check_tombstones(fetcher, received, &replica, &position).map_err(Failure::Halt)?;
         }
         let size = BatchHeader::parse(rest).map_or(0, |first| first.size_bytes).max(STEP_BYTES);
         let appended =
-            replica.append_mirrored(&position, rest.get(..size).unwrap_or(rest), received.source_start);
+            replica.mirror().append(&position, rest.get(..size).unwrap_or(rest), received.source_start);
         let appended = appended.map_err(|error| failure(error, end))?;
         if appended.bytes == 0 {
             break;

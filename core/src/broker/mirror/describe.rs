@@ -125,7 +125,7 @@ impl Reader<'_> {
             return self.is_reconciled.then_some(described);
         }
         let replica = self.replication.partitions.get(id)?;
-        let (committed, progress) = (replica.replicated_end(), replica.progress());
+        let (committed, progress) = (replica.mirror().replicated_end(), replica.progress());
         if !progress.leads || progress.is_out_of_service || progress.leader_epoch != partition.leader_epoch {
             return None;
         }
@@ -133,7 +133,7 @@ impl Reader<'_> {
         (described.high_watermark, described.open_transactions) = (committed.0, progress.open_transactions);
         if matches!(state, MirrorState::FailingOver | MirrorState::Promoted) {
             described.aborted_producers =
-                replica.aborted_in_failover().iter().map(|producer| producer.0).collect();
+                replica.mirror().aborted_in_failover().iter().map(|producer| producer.0).collect();
         }
         Some(described)
     }

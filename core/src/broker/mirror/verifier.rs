@@ -125,7 +125,7 @@ async fn start(
     if offset > position.log_end {
         let (replication, id) = (fetcher.replication.clone(), partition.id);
         let restart = move || {
-            replication.replica(id).ok_or(MirrorError::StalePosition)?.restart_mirror_at(&position, offset)
+            replication.replica(id).ok_or(MirrorError::StalePosition)?.mirror().restart_at(&position, offset)
         };
         if let Err(error) = fetcher.tasks.run_blocking(restart).await? {
             fetcher.retry(partition, error.to_string());
@@ -153,7 +153,8 @@ impl Verifier {
             return fetcher.retry(partition, UNCOMMITTED);
         }
         let skipped = fetcher.node.image().mirrors.partition(partition.id).and_then(|state| state.skipped);
-        let epochs = fetcher.replication.partitions.get(partition.id).map(|replica| replica.epochs());
+        let epochs =
+            fetcher.replication.partitions.get(partition.id).map(|replica| replica.mirror().epochs());
         let mut status = partition.status.lock();
         status.log_end = position.log_end;
         let facts = Facts {
@@ -405,7 +406,7 @@ async fn own_batches(fetcher: &MirrorFetcher, checks: &[Check]) -> Answers {
         let mut answers = Answers::new();
         for (partition, query) in queries {
             let header = match (partitions.get(partition.id), query) {
-                (Some(replica), Query::OwnBatch(end)) => replica.last_batch_below(end),
+                (Some(replica), Query::OwnBatch(end)) => replica.mirror().last_batch_below(end),
                 _ => Err(MirrorError::StalePosition),
             };
             if let Ok(header) = &header {

@@ -57,7 +57,7 @@ impl Shard<'_> {
             .replication
             .partitions
             .get(self.id)
-            .map(|replica| replica.epochs())
+            .map(|replica| replica.mirror().epochs())
             .unwrap_or_default();
         self.check_epoch()?;
         Ok(writer.topic != self.id.topic

@@ -40,7 +40,7 @@ use crate::{
     ids::{LeaderEpoch, Offset, PartitionId},
     log::ReadRequest,
     metadata::configs::keys,
-    partition::replica::{FetchError, FetchQuery, Isolation, LogReadResult, Reader, Replica},
+    partition::replica::{FetchError, FetchQuery, Isolation, Located, LogReadResult, Replica},
     runtime::Moment,
     tiered::manifest::RemoteLog,
 };
@@ -66,6 +66,8 @@ pub(crate) enum Tier {
     Loading,
     /// The bucket cannot be read: KAFKA_STORAGE_ERROR. The cause is logged already.
     Failed,
+    /// The reader is a follower, which has to start from the bucket: OFFSET_MOVED_TO_TIERED_STORAGE.
+    Moved,
 }
 
 /// Reads from both tiers.
@@ -112,7 +114,7 @@ impl RemoteReads {
         self.reader.response_bytes_max()
     }
 
-    /// As [`Replica::read_with`], from the tier that has the offset. It never waits for the bucket.
+    /// As [`Replica::read_with`] for a consumer, from the tier that has the offset. It never waits for the bucket.
     pub(crate) fn read(
         &self,
         replica: &Arc<Replica>,
@@ -120,12 +122,9 @@ impl RemoteReads {
         isolation: Isolation,
         waiter: impl FnOnce() -> Waiter,
     ) -> Result<(LogReadResult, Tier), FetchError> {
-        let mut result = replica.read_with(query, isolation)?;
-        let lacks_batches =
-            result.region.is_none() && result.has_more && !matches!(query.reader, Reader::Replica { .. });
-        let Some(local_start) = replica.local_start().filter(|start| lacks_batches && query.from < *start)
-        else {
-            return Ok((result, Tier::Local));
+        let (mut result, local_start) = match replica.locate(query, isolation)? {
+            Located::Local(result) => return Ok((result, Tier::Local)),
+            Located::Remote { offsets, local_start } => (offsets, local_start),
         };
         let (FetchQuery { from, max_bytes, at_least_one, .. }, waiter) = (query, waiter());
         let below = isolation.end(result.high_watermark, result.last_stable);
@@ -148,7 +147,11 @@ impl RemoteReads {
             Outcome::Excluded => return Ok((result, Tier::Remote { pinned_bytes: 0 })),
             Outcome::Gap => {
                 let local = FetchQuery { from: local_start, last_epoch: LeaderEpoch::NONE, ..query.clone() };
-                return Ok((replica.read_with(&local, isolation)?, Tier::Local));
+                return Ok(match replica.locate(&local, isolation)? {
+                    Located::Local(result) => (result, Tier::Local),
+                    // Retention has raised the local start meanwhile. The reader repeats its request.
+                    Located::Remote { offsets, .. } => (offsets, Tier::Remote { pinned_bytes: 0 }),
+                });
             }
         };
         counter.fetch_add(1, Relaxed);
@@ -158,7 +161,7 @@ impl RemoteReads {
     /// Returns the records in `from..local_start`; `None` if their manifest has not come in time.
     fn remote_records(
         &self,
-        replica: &Replica,
+        replica: &Arc<Replica>,
         from: Offset,
         local_start: Offset,
         waiter: &Waiter,
@@ -167,7 +170,7 @@ impl RemoteReads {
         let Some(bucket) = node.bucket() else { return Poll::Ready(None) };
         let now = node.runtime.clock.now();
         let has_offsets = |log: &Arc<RemoteLog>| log.log_start() <= from && local_start <= log.end();
-        let log = replica.remote_log().filter(has_offsets).or_else(|| {
+        let log = replica.tiering().remote_log().filter(has_offsets).or_else(|| {
             // A leader attaches its manifest in a moment, unless it may not write its fence, or the bucket refuses that.
             let may_load = !replica.progress().leads || bucket.check().is_err() || bucket.problem().is_some();
             let tiered_epoch = node.image().tiered.epoch(partition.topic)?;

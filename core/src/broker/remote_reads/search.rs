@@ -54,7 +54,7 @@ impl RemoteReads {
             let is_remote = |local_start: &Offset| {
                 start < *local_start && (isolation.is_some() || replica.progress().leads)
             };
-            let Some(local_start) = replica.local_start().filter(is_remote) else { break };
+            let Some(local_start) = replica.tiering().local_start().filter(is_remote) else { break };
             match self.remote_records(replica, start, local_start, &Waiter::new(&woken, 0)) {
                 Poll::Ready(records) => {
                     let (records, tasks) = (

@@ -97,7 +97,7 @@ impl DormantReplicas {
         let directory =
             replication.storage.dirs.place_again(directory, || replication.node.value(CORDONED_LOG_DIRS));
         let replica = loader::create_in(replication, &directory, &load)?;
-        replica.set_tiering(BucketUse::of(
+        replica.tiering().configure(BucketUse::of(
             image,
             topic,
             replication.node.id(),
@@ -117,15 +117,15 @@ impl Replication {
         self.partitions.get(partition).or_else(|| self.partitions.dormant.lock().activate(self, partition))
     }
 
-    /// As [`Replica::mirror_position`], without activating a dormant replica.
+    /// Returns the position from which a leader fetches from the source, without activating a dormant replica.
     pub(crate) fn mirror_position(&self, partition: PartitionId) -> Option<MirrorPosition> {
         if let Some(replica) = self.partitions.get(partition) {
-            return replica.mirror_position();
+            return replica.mirror().position();
         }
         let dormant = self.partitions.dormant.lock();
         let Some(image) = dormant.get(partition).and(dormant.image.clone()) else {
             drop(dormant);
-            return self.partitions.get_or_prioritize(partition)?.mirror_position();
+            return self.partitions.get_or_prioritize(partition)?.mirror().position();
         };
         let state =
             image.partition(partition).filter(|state| state.leader == self.node.id() && !state.recovering)?;

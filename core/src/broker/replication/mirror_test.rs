@@ -55,7 +55,7 @@ async fn append(cluster: &SimulatedCluster, offset: i64, epoch: i32) -> Arc<Repl
     let (_, leader) = cluster.leader().await;
     let batch = BatchBuilder::new(Codec::None.into()).position(Offset(offset), LeaderEpoch(epoch));
     let batch = batch.simple(5, None, None).build_uncompressed();
-    leader.append_mirrored(&leader.mirror_position().unwrap(), &batch, Offset(0)).unwrap();
+    leader.mirror().append(&leader.mirror().position().unwrap(), &batch, Offset(0)).unwrap();
     cluster.eventually("it is committed", || leader.progress().high_watermark == Offset(offset + 1)).await;
     leader
 }
@@ -86,10 +86,10 @@ async fn dormant_followers_follow_a_start_above_zero_and_a_first_batch_after_a_g
         let (before, leader) =
             (cluster.state(&cluster.broker(1).image()), replication(1).replica(id).unwrap());
         match restarts {
-            true => leader.restart_mirror_at(&position, Offset(100)).unwrap(),
+            true => leader.mirror().restart_at(&position, Offset(100)).unwrap(),
             false => drop(append(&cluster, 99, 0).await),
         }
-        cluster.eventually("the followers have it", || leader.replicated_end() == Offset(100)).await;
+        cluster.eventually("the followers have it", || leader.mirror().replicated_end() == Offset(100)).await;
         assert_eq!(cluster.state(&cluster.broker(1).image()), before, "the ISR is unchanged");
     }
 }

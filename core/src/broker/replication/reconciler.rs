@@ -443,7 +443,7 @@ impl Reconciler {
     }
 
     fn add(&mut self, replica: &Arc<Replica>, placed: Placement<'_>) {
-        replica.set_tiering(self.bucket_use(placed.topic));
+        replica.tiering().configure(self.bucket_use(placed.topic));
         self.replication.partitions.insert(replica.clone());
         self.apply_state(replica, placed);
     }
@@ -502,7 +502,7 @@ impl Reconciler {
             }
             if let Some(replica) = self.replication.partitions.get(partition) {
                 replica.reconfigure(self.settings(topic), wanted.partition_epoch);
-                replica.set_tiering(bucket_use);
+                replica.tiering().configure(bucket_use);
             }
         }
     }

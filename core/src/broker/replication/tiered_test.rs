@@ -17,7 +17,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Returns the log start offset, the local start and the log end offset.
 fn offsets(cluster: &TieredCluster, node: i32) -> Option<[i64; 3]> {
     let replica = cluster.broker(node).partitions.get(cluster.partition())?;
-    Some([replica.progress().log_start.0, replica.local_start()?.0, replica.progress().log_end.0])
+    Some([replica.progress().log_start.0, replica.tiering().local_start()?.0, replica.progress().log_end.0])
 }
 
 /// Returns a cluster whose two records are only in the bucket. The first has a producer id.
@@ -91,7 +91,7 @@ async fn a_move_between_log_directories_keeps_both_starts_while_the_bucket_is_do
     restart(&mut cluster, 1).await;
     cluster.write("third").await;
     cluster.bucket.is_down.store(true, Relaxed);
-    let epochs = cluster.replica(1).unwrap().epochs();
+    let epochs = cluster.replica(1).unwrap().mirror().epochs();
     cluster.broker(1).alter_replica_log_dir("orders", 0, "/second".as_ref()).unwrap();
     let is_moved = || {
         cluster.replica(1).is_some_and(|replica| replica.with_log(|log, _| log.dir().starts_with("/second")))
@@ -100,8 +100,8 @@ async fn a_move_between_log_directories_keeps_both_starts_while_the_bucket_is_do
     cluster.kill(1);
     restart(&mut cluster, 1).await;
     let (_, leader) = cluster.leader().await;
-    assert_eq!((offsets(&cluster, 1), leader.epochs()), (Some([0, 2, 3]), epochs));
-    assert_eq!(leader.with_log(|log, _| log.producers_before(Offset(2))).unwrap().len(), 1);
+    assert_eq!((offsets(&cluster, 1), leader.mirror().epochs()), (Some([0, 2, 3]), epochs));
+    assert_eq!(leader.with_log(|log, _| log.tiered_mut().producers_before(Offset(2))).unwrap().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -140,7 +140,7 @@ async fn replicas_are_not_dormant_while_their_topic_is_tiered() {
     cluster.set_config((TOPIC, "orders"), "remote.storage.enable", "true").await;
     cluster
         .eventually("it has a manifest", || {
-            !is_dormant() && cluster.replica(1).unwrap().remote_log().is_some()
+            !is_dormant() && cluster.replica(1).unwrap().tiering().remote_log().is_some()
         })
         .await;
 }

@@ -122,7 +122,7 @@ impl SharePartition {
     ) -> Result<Option<(LogReadResult, Tier)>, ErrorCode> {
         let (from, max_bytes) = (Offset(from), u32::try_from(read.bytes_max).unwrap_or(u32::MAX));
         if from < read.replica.progress().cached_start
-            && read.replica.local_start().is_none_or(|start| start <= from)
+            && read.replica.tiering().local_start().is_none_or(|start| start <= from)
         {
             let cold = (read.replica.clone(), PrefetchTarget::Batches { from, max_bytes });
             self.context.replication.storage.prefetch(vec![cold], read.bytes_max).await;

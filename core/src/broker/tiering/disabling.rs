@@ -24,7 +24,7 @@ pub(in crate::broker) fn local_conflict(
     partitions.filter(|(_, partition)| partition.leader == replication.node.id()).find_map(|(index, _)| {
         let replica = replication.partitions.get(PartitionId { topic, index });
         let conflict = replica.map_or(Some("its leader has not loaded its log".to_owned()), |replica| {
-            replica.disable_conflict()
+            replica.tiering().disable_conflict()
         })?;
         Some(format!("partition {index}: {conflict}"))
     })

@@ -69,7 +69,7 @@ impl Leadership {
 
     /// Returns `None` once the leadership has ended.
     pub(super) fn tiers(&self) -> Option<Tiers> {
-        self.replica.tiers().filter(|tiers| self.matches(tiers))
+        self.replica.tiering().describe().filter(|tiers| self.matches(tiers))
     }
 
     pub(super) fn request_reload(&self) {

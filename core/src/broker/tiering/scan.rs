@@ -229,8 +229,8 @@ fn inspect(replication: &Replication) -> Vec<Inspected> {
     let image = replication.node.image_arc();
     let replicas = image.tiered.enabled().flat_map(|(topic, _)| replication.partitions.of_topic(topic).0);
     let inspect = |replica: Arc<Replica>| {
-        let tiers = replica.tiers()?;
-        let remote = tiers.leader_epoch.and_then(|_| replica.remote_log());
+        let tiers = replica.tiering().describe()?;
+        let remote = tiers.leader_epoch.and_then(|_| replica.tiering().remote_log());
         Some(Inspected { replica, tiers, remote })
     };
     replicas.filter_map(inspect).collect()

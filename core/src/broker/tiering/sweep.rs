@@ -42,7 +42,7 @@ pub(super) async fn run(context: &Context, leadership: &Leadership) {
 async fn sweep(context: &Context, leadership: &Leadership) -> Result<(), StoreError> {
     let _turn = context.limits.sweeps.acquire().await;
     context.bucket.available().await;
-    let Some(log) = leadership.replica.remote_log() else { return Ok(()) };
+    let Some(log) = leadership.replica.tiering().remote_log() else { return Ok(()) };
     let (owner, mut token) = (log.owner(), None::<String>);
     let prefix = keys::partition_prefix(owner.partition, owner.tiered_epoch);
     for _ in 0..PAGES_MAX {

@@ -248,7 +248,7 @@ impl TieredCluster {
         assert_eq!(created.topics[0].error_code, 0, "{created:?}");
         let tiered = Self { cluster, bucket };
         let (_, leader) = tiered.leader().await;
-        tiered.eventually("the manifest is attached", || leader.remote_log().is_some()).await;
+        tiered.eventually("the manifest is attached", || leader.tiering().remote_log().is_some()).await;
         tiered
     }
 
@@ -281,7 +281,10 @@ impl TieredCluster {
 
     pub(crate) async fn uploaded(&self, offset: Offset) {
         let (_, leader) = self.leader().await;
-        self.eventually("it is uploaded", || leader.remote_log().is_some_and(|log| log.end() > offset)).await;
+        self.eventually("it is uploaded", || {
+            leader.tiering().remote_log().is_some_and(|log| log.end() > offset)
+        })
+        .await;
     }
 
     pub(crate) fn status(&self, node: i32) -> PartitionTiers {

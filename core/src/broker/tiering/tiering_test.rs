@@ -291,7 +291,7 @@ async fn a_restarted_broker_fences_hundreds_of_partitions_in_parallel() {
         let replicas = cluster.broker(1).partitions.of_topic(cluster.partition().topic).0;
         replicas
             .iter()
-            .filter_map(|replica| replica.remote_log())
+            .filter_map(|replica| replica.tiering().remote_log())
             .filter(|log| log.revision().writer >= writer)
             .count()
     };

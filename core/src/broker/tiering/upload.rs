@@ -91,7 +91,7 @@ pub(super) async fn store(
     if let Err(Problem::Unreadable(_)) = stored {
         // A replica that finds the damage is repaired from the others.
         let replica = replica.clone();
-        context.run_blocking(move || replica.verify_upload(base..end)).await?;
+        context.run_blocking(move || replica.tiering().verify_upload(base..end)).await?;
     }
     stored
 }

@@ -86,7 +86,8 @@ impl Writer {
     pub(super) async fn run(&mut self) {
         let mut failures = Failures::default();
         while let Some(tiers) = self.leadership.tiers()
-            && let Some(step) = self.next_step(&tiers, self.leadership.replica.remote_log().as_deref())
+            && let Some(step) =
+                self.next_step(&tiers, self.leadership.replica.tiering().remote_log().as_deref())
         {
             match self.perform(step, tiers.is_recovering).await {
                 // A proposal is no success yet.
@@ -248,7 +249,7 @@ impl Writer {
                 counts.bytes += added.bytes;
             });
         }
-        leadership.replica.committed(leadership.epoch, log.clone());
+        leadership.replica.tiering().committed(leadership.epoch, log.clone());
         if !context.deletions.add(log.owner(), before.objects_below(log.log_start())) {
             leadership.has_orphans.store(true, Relaxed);
         }
@@ -270,9 +271,12 @@ impl Writer {
         }
         let (replica, epoch) = (self.leadership.replica.clone(), self.leadership.epoch);
         let _thread = context.limits.attaches.acquire().await;
-        let attached = context.run_blocking(move || replica.attach(epoch, log, last.as_ref())).await?;
+        let attached =
+            context.run_blocking(move || replica.tiering().attach(epoch, log, last.as_ref())).await?;
         match attached {
-            Ok(()) if self.committed()?.is(self.leadership.replica.remote_log().as_deref()) => Ok(()),
+            Ok(()) if self.committed()?.is(self.leadership.replica.tiering().remote_log().as_deref()) => {
+                Ok(())
+            }
             Ok(()) | Err(AttachError::NotLeader) => Err(Problem::Ended),
             Err(AttachError::Mismatch(reason)) => Err(Problem::Diverged(reason)),
             Err(AttachError::Storage(reason)) => Err(Problem::Local(reason)),
@@ -298,7 +302,7 @@ impl Writer {
     async fn upload(&mut self) -> Result<(), Problem> {
         let (context, leadership) = (self.context.clone(), self.leadership.clone());
         let (replica, epoch) = (leadership.replica.clone(), leadership.epoch);
-        let next = context.run_blocking(move || replica.next_upload(epoch)).await?;
+        let next = context.run_blocking(move || replica.tiering().next_upload(epoch)).await?;
         let next = match next {
             Ok(Some(next)) => next,
             Ok(None) => return Ok(()),

@@ -110,7 +110,9 @@ impl Fixture {
     async fn evict(&self) {
         let tiered = &self.replicas[0];
         self.cluster
-            .eventually("the disk has no record", || tiered.local_start() == Some(tiered.progress().log_end))
+            .eventually("the disk has no record", || {
+                tiered.tiering().local_start() == Some(tiered.progress().log_end)
+            })
             .await;
     }
 
@@ -250,7 +252,7 @@ async fn a_restarted_leader_waits_for_its_manifest() {
     assert_eq!((partitions[0].error, time.as_secs()), (ErrorCode::KAFKA_STORAGE_ERROR, 10));
     fixture.cluster.bucket.is_down.store(false, Relaxed);
     let (_, leader) = fixture.cluster.leader().await;
-    fixture.cluster.eventually("the manifest is attached", || leader.remote_log().is_some()).await;
+    fixture.cluster.eventually("the manifest is attached", || leader.tiering().remote_log().is_some()).await;
     assert!(!fixture.fetch(&patient).await.0[0].records.is_empty());
 }
 
@@ -266,7 +268,7 @@ async fn a_leader_that_starts_while_the_bucket_refuses_writes_reads_it() {
     fixture.peer = Peer::connect(&fixture.cluster.nodes[&1].handlers, "INTERNAL");
     assert_eq!(fixture.consume("orders", 0, 0).await.len(), 6);
     assert_eq!(fixture.list("orders", 0, 0).await.1, 0);
-    assert!(leader.remote_log().is_none());
+    assert!(leader.tiering().remote_log().is_none());
 }
 
 /// franz-go stays with a follower that returns an error.
@@ -277,7 +279,7 @@ async fn a_follower_reads_the_bucket_also_after_further_uploads() {
     let mut peer = Peer::connect(&cluster.nodes[&node].handlers, "INTERNAL");
     for value in ["first", "second"] {
         let offset = cluster.upload(value).await;
-        let local_start = || cluster.broker(node).replica(cluster.partition())?.local_start();
+        let local_start = || cluster.broker(node).replica(cluster.partition())?.tiering().local_start();
         cluster.eventually("the disk lacks the record", || local_start() > Some(offset)).await;
         let request = FetchRequest {
             replica: DEBUGGING_REPLICA,

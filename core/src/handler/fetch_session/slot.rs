@@ -21,7 +21,7 @@ use crate::{
     metadata::Image,
     partition::{
         last_request::LastRequest,
-        replica::{FetchError, FetchQuery, FetchWatch, Isolation, LogReadResult, Reader, Replica},
+        replica::{FetchError, FetchQuery, FetchWatch, Isolation, Located, LogReadResult, Reader, Replica},
         work_queue::WorkQueue,
     },
     security::authorizer::{Caller, Operation},
@@ -193,14 +193,25 @@ impl Slot {
             max_bytes: u32::try_from(max_bytes).unwrap_or(u32::MAX),
             at_least_one,
         };
-        let result = match remote_reads {
+        let (is_replica, local_start) =
+            (fetcher != Fetcher::Consumer, wanted.local_start.unwrap_or_default());
+        let result = match remote_reads.filter(|_| !is_replica) {
             Some(reads) => reads.read(replica, &query, isolation, || Waiter::new(progressed, place)),
-            None => replica.read_with(&query, isolation).map(|result| (result, Tier::Local)),
+            None => replica.locate_for(&query, isolation, local_start).map(|located| match located {
+                Located::Local(result) => (result, Tier::Local),
+                Located::Remote { offsets, .. } if is_replica => (offsets, Tier::Moved),
+                Located::Remote { offsets, .. } => (offsets, Tier::Failed),
+            }),
         };
         self.is_reported = true;
-        let mut outcome = outcome(wanted, result, fetcher != Fetcher::Consumer);
+        let mut outcome = outcome(wanted, result, is_replica);
         if let Fetcher::Replica { node, .. } = fetcher {
-            replica.exchange_tiers(node, wanted, &mut outcome.fetched);
+            replica.tiering().complete_response(
+                node,
+                wanted,
+                outcome.tier == Tier::Moved,
+                &mut outcome.fetched,
+            );
         }
         if let Route::Redirect(follower) = self.route
             && !outcome.needs_action()
@@ -260,7 +271,7 @@ impl Slot {
     pub(super) fn is_limited(&self) -> bool {
         self.outcome.as_ref().is_some_and(|outcome| match outcome.tier {
             Tier::Local => outcome.has_more,
-            Tier::Remote { .. } => true,
+            Tier::Remote { .. } | Tier::Moved => true,
             Tier::Loading | Tier::Failed => false,
         })
     }
@@ -284,8 +295,8 @@ impl Slot {
     }
 
     /// True if only the bucket has the records at the position.
-    pub(super) fn is_remote(&self, replica: &Replica) -> bool {
-        replica.local_start().is_some_and(|start| self.wanted.offset < start)
+    pub(super) fn is_remote(&self, replica: &Arc<Replica>) -> bool {
+        replica.tiering().local_start().is_some_and(|start| self.wanted.offset < start)
     }
 
     /// Treats the last read as if the log had no more records.

@@ -81,10 +81,10 @@ pub(super) fn seal(log: &mut Log) {
 }
 
 fn stored(log: &mut Log) -> Vec<Stored> {
-    let (start, end) = (log.start_offset().0, log.end_offset().0);
+    let (start, end) = (log.local_start().0, log.end_offset().0);
     let bytes = read_all(log, start, end);
     let last = Batches::of(&bytes).last().map(|batch| batch.unwrap().header().next_offset());
-    assert_eq!(last.unwrap_or(log.start_offset()), log.end_offset(), "a reader reaches the log end offset");
+    assert_eq!(last.unwrap_or(log.local_start()), log.end_offset(), "a reader reaches the log end offset");
     let mut all = Vec::new();
     for batch in Batches::of(&bytes) {
         let batch = batch.unwrap();
@@ -508,7 +508,7 @@ async fn an_emptied_segment_does_not_delay_the_retention_of_later_ones() {
     seal(&mut log);
     clean(&mut log).await;
     log.delete_old_segments(bench.context.clock.wall_ms(), log.end_offset()).unwrap();
-    assert_eq!(log.start_offset(), Offset(3));
+    assert_eq!(log.local_start(), Offset(3));
 }
 
 #[tokio::test(start_paused = true)]

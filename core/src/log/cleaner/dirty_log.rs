@@ -43,7 +43,7 @@ impl Log {
     /// The offset up to which the log cleaner has cleaned the log.
     #[must_use]
     pub fn first_dirty_offset(&self) -> Offset {
-        self.compaction.first_dirty().max(self.start).min(self.end)
+        self.compaction.first_dirty().max(self.local_start()).min(self.end)
     }
 
     /// The offset after the last tombstone or marker that is missing in this log, removed here or by the leader that it was copied

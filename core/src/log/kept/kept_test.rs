@@ -70,15 +70,15 @@ fn release(log: &mut Log, is_complete: bool) {
 }
 
 fn release_below(log: &mut Log, high_watermark: Offset, is_complete: bool) {
-    while let Some(mut scan) = log.begin_kept_scan() {
+    while let Some(mut scan) = log.kept().begin_scan() {
         scan.run();
-        log.finish_kept_scan(scan);
+        log.kept().finish_scan(scan);
     }
-    log.release_kept_segments(high_watermark, is_complete);
+    log.kept().release(high_watermark, is_complete);
 }
 
 fn restore(log: &mut Log) -> i64 {
-    while let Some(bytes) = log.read_kept(500).unwrap() {
+    while let Some(bytes) = log.kept().read(500).unwrap() {
         append(log, &[&bytes]).unwrap();
     }
     log.end_offset().0
@@ -223,9 +223,9 @@ async fn a_large_tail_is_restored_and_deleted_piece_by_piece() {
     release(&mut log, false);
     let kept = files(&bench, ".kept-");
     assert!(kept.len() == 1 && read_file(&bench.disk, &kept[0], 4 << 20).is_ok(), "{kept:?}");
-    assert!(log.ends_before_kept_segments());
+    assert!(log.kept().exceed_log_end());
     assert_eq!(restore(&mut log), 20);
-    assert!(!log.ends_before_kept_segments());
+    assert!(!log.kept().exceed_log_end());
 }
 
 /// Appends the batches of a compacted log that has every third offset.
@@ -302,4 +302,19 @@ async fn a_read_of_a_damaged_log_begins_at_the_index_entry() {
     let (bench, mut log) = damaged(1, &[(4, 80)]).await;
     bench.disk.break_sector(&files(&bench, ".log")[1], 0).unwrap();
     assert!(log.read_intact(request(30)).unwrap().region.unwrap().read().unwrap() == records(30..32));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_repair_restores_no_batch_that_an_election_has_replaced() {
+    let (mut bench, mut log) = damaged(1, &[(20, 100)]).await;
+    log.truncate_at_damage().unwrap();
+    fill(&mut log, 25, 1);
+    fill(&mut log, 28, 2);
+    sync(&mut log, SyncScope::Full).await;
+    release(&mut log, true);
+    bench.disk.flip_bit(&bench.dir.join(format!("{:020}.log", 16)), 9 * BATCH_BYTES + 100, 0).unwrap();
+    let (mut log, _) = bench.crash(log, Crash::Process, known(28));
+    assert!(log.read(request(25)).is_err());
+    log.truncate_at_damage().unwrap();
+    assert_eq!(restore(&mut log), 25);
 }

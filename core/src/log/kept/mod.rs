@@ -93,7 +93,16 @@ impl KeptSegments {
     }
 }
 
+/// Creates, reads and deletes the kept segments of a log.
+pub(crate) struct Kept<'a> {
+    log: &'a mut Log,
+}
+
 impl Log {
+    pub(crate) fn kept(&mut self) -> Kept<'_> {
+        Kept { log: self }
+    }
+
     pub(crate) fn has_kept_segments(&self) -> bool {
         !self.kept.segments.is_empty()
     }

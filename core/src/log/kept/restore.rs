@@ -11,22 +11,22 @@ use std::io;
 use bytes::Bytes;
 use quorate_protocol::batch::{BatchHeader, Batches};
 
-use super::{KeptName, epochs_path, tombstones_path};
+use super::{Kept, KeptName, epochs_path, tombstones_path};
 use crate::{
     ids::Offset,
-    log::{LeaderEpochCache, Log, epoch_recovery::EPOCH_BYTES_MAX, intact::DamagedFile, offset_file},
+    log::{LeaderEpochCache, epoch_recovery::EPOCH_BYTES_MAX, intact::DamagedFile, offset_file},
     runtime::{Open, read_file},
 };
 
-impl Log {
+impl Kept<'_> {
     /// Returns intact kept batches that continue the log; `None` if there is none.
-    pub(crate) fn read_kept(&mut self, max_bytes: u32) -> io::Result<Option<Bytes>> {
+    pub(crate) fn read(&mut self, max_bytes: u32) -> io::Result<Option<Bytes>> {
         // The kept batches may have records whose tombstones the leader has removed, or lack tombstones of the fetched ones.
-        if !self.is_usable() || self.removed_tombstones_end() > self.end {
+        if !self.log.is_usable() || self.log.removed_tombstones_end() > self.log.end {
             return Ok(None);
         }
         let mut names: Vec<KeptName> =
-            self.kept.segments.keys().rev().copied().filter(|name| name.base <= self.end).collect();
+            self.log.kept.segments.keys().rev().copied().filter(|name| name.base <= self.log.end).collect();
         names.dedup_by_key(|name| name.id);
         for name in names {
             match self.read_kept_segment(name, max_bytes) {
@@ -39,27 +39,32 @@ impl Log {
     }
 
     fn read_kept_segment(&mut self, name: KeptName, max_bytes: u32) -> io::Result<Option<Bytes>> {
-        let (disk, dir) = (&*self.files.disk, &self.files.dir);
+        let (disk, dir) = (&*self.log.files.disk, &self.log.files.dir);
         let text = read_file(disk, &epochs_path(dir, name.id), EPOCH_BYTES_MAX)?;
         let epochs = LeaderEpochCache::decode(&String::from_utf8_lossy(&text)).unwrap_or_default();
-        let last = Offset(self.end.0 - 1);
-        if epochs.epoch_for_offset(last).is_none_or(|kept| self.epochs.epoch_for_offset(last) != Some(kept)) {
+        let last = Offset(self.log.end.0 - 1);
+        if epochs
+            .epoch_for_offset(last)
+            .is_none_or(|kept| self.log.epochs.epoch_for_offset(last) != Some(kept))
+        {
             return Ok(None);
         }
         let path = name.path(dir);
-        let next = self.kept.segments.keys().find(|next| next.id == name.id && next.base > name.base);
+        let next = self.log.kept.segments.keys().find(|next| next.id == name.id && next.base > name.base);
         let file = DamagedFile {
             file: disk.open(&path, Open::Read)?,
             path,
             base: name.base,
             next_base: next.map(|next| next.base),
-            is_compacted: self.is_compacted(),
+            is_compacted: self.log.is_compacted(),
             epochs: &epochs,
         };
-        let may_be_cleaned = self.is_compacted() && self.kept_tombstones_end(name.id)? <= self.end;
-        let Some(region) = file.read(&mut self.resume_points, self.end, max_bytes)? else { return Ok(None) };
+        let may_be_cleaned = self.log.is_compacted() && self.kept_tombstones_end(name.id)? <= self.log.end;
+        let Some(region) = file.read(&mut self.log.resume_points, self.log.end, max_bytes)? else {
+            return Ok(None);
+        };
         let bytes: Bytes = region.read()?;
-        let (mut end, mut length) = (self.end, 0);
+        let (mut end, mut length) = (self.log.end, 0);
         for batch in Batches::of(&bytes).map_while(Result::ok) {
             let header = batch.header();
             let is_whole = header.base_offset == end && !is_cleaned(header);
@@ -71,9 +76,9 @@ impl Log {
         Ok((length > 0).then(|| bytes.slice(..length)))
     }
 
-    /// Returns [`Log::removed_tombstones_end`] from before the truncation. A full truncation resets that of the log.
+    /// Returns the end of the removed tombstones from before the truncation. A full truncation resets that of the log.
     fn kept_tombstones_end(&self, id: i64) -> io::Result<Offset> {
-        match offset_file::read(&*self.files.disk, &tombstones_path(&self.files.dir, id)) {
+        match offset_file::read(&*self.log.files.disk, &tombstones_path(&self.log.files.dir, id)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Offset(0)),
             end => Ok(end?.unwrap_or(Offset(i64::MAX))),
         }

@@ -101,8 +101,10 @@ impl Log {
     #[must_use]
     pub fn begin_prefetch(&mut self, target: PrefetchTarget) -> Option<Prefetch> {
         let (segments, lists_aborted) = match target {
-            _ if !self.is_usable() || self.start == self.end => return None,
-            PrefetchTarget::Batches { from, .. } if (self.log_start()..self.start).contains(&from) => {
+            _ if !self.is_usable() || self.local_start() == self.end => return None,
+            PrefetchTarget::Batches { from, .. }
+                if (self.log_start()..self.local_start()).contains(&from) =>
+            {
                 return None;
             }
             PrefetchTarget::Batches { from, .. } => {

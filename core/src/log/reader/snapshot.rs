@@ -105,7 +105,7 @@ impl Log {
         LogSnapshot {
             next_base: self.segments.get(range.end).map(Segment::base),
             segments: self.segments.copy(range),
-            start: self.start,
+            start: self.local_start(),
             end: self.end,
             files: self.files.for_reader(),
             config: self.config,

@@ -4,10 +4,11 @@ use std::ops::Range;
 
 use quorate_protocol::outgoing::FileRegion;
 
+use super::{TieredLog, TieredLogMut};
 use crate::{
     ids::{LeaderEpoch, Offset},
     log::{
-        AbortedReader, AbortedTransaction, Log, LogConfig,
+        AbortedReader, AbortedTransaction, LogConfig,
         files::Files,
         producer_snapshots::read_intact,
         producer_states::ProducerStates,
@@ -44,7 +45,7 @@ pub(crate) struct UploadBacklog {
 pub(crate) struct UploadSource {
     files: Files,
     config: LogConfig,
-    /// Each with [`Log::promotion_after`] its base offset.
+    /// Each with [`Log::promotion_after`](crate::log::Log::promotion_after) its base offset.
     segments: Vec<(Segment, Option<LeaderEpoch>)>,
     aborted: AbortedReader,
     pub(crate) offsets: Range<Offset>,
@@ -59,7 +60,7 @@ pub(crate) struct SegmentUpload {
     pub(crate) aborted: Vec<AbortedTransaction>,
 }
 
-impl Log {
+impl TieredLog<'_> {
     /// Measures the records from `from` on. A segment that ends above `limit` is not due. Reads no file.
     pub(crate) fn upload_backlog(
         &self,
@@ -69,9 +70,9 @@ impl Log {
         now_ms: i64,
     ) -> UploadBacklog {
         let (mut backlog, mut is_due) = (UploadBacklog::default(), true);
-        let mut later_bytes = self.size_bytes();
-        for (at, segment) in self.segments.iter().enumerate() {
-            let (size, end) = (u64::from(segment.size()), self.end_of(at));
+        let mut later_bytes = self.log.size_bytes();
+        for (at, segment) in self.log.segments.iter().enumerate() {
+            let (size, end) = (u64::from(segment.size()), self.log.end_of(at));
             later_bytes -= size;
             if size == 0 || end <= from {
                 continue;
@@ -86,7 +87,7 @@ impl Log {
                     .known_newest_ms()
                     .is_none_or(|newest| !(0..ms).contains(&now_ms.saturating_sub(newest)))
             };
-            is_due &= at + 1 < self.segments.len()
+            is_due &= at + 1 < self.log.segments.len()
                 && end <= limit
                 && (lag.ms.is_some_and(is_old) || lag.bytes.is_some_and(|bytes| later_bytes >= bytes));
             if is_due {
@@ -99,7 +100,7 @@ impl Log {
 
     /// Estimates the time at which the closed segment `at` has reached `lag`.
     fn due_since_ms(&self, at: usize, lag: CopyLag) -> i64 {
-        let Some([segment, later @ ..]) = self.segments.get(at..) else { return i64::MAX };
+        let Some([segment, later @ ..]) = self.log.segments.get(at..) else { return i64::MAX };
         let closed_ms = later.first().map_or(i64::MAX, |next| next.first_modified_ms);
         if lag.is_none() {
             return closed_ms;
@@ -117,23 +118,25 @@ impl Log {
 
     /// Returns the first closed segment with batches that ends above `from`.
     pub(crate) fn begin_upload(&self, from: Offset) -> Option<UploadSource> {
-        let has_batches = |at: &usize| self.segments.get(*at).is_some_and(|segment| segment.size() > 0);
-        let at = (self.segment_of(from)..self.segments.len()).find(has_batches)?;
-        let with_promotion = |segment: &Segment| (segment.clone(), self.promotion_after(segment.base()));
+        let has_batches = |at: &usize| self.log.segments.get(*at).is_some_and(|segment| segment.size() > 0);
+        let at = (self.log.segment_of(from)..self.log.segments.len()).find(has_batches)?;
+        let with_promotion = |segment: &Segment| (segment.clone(), self.log.promotion_after(segment.base()));
         Some(UploadSource {
-            files: self.files.read_only(),
-            config: self.config,
-            offsets: from..self.segments.next_base(at)?,
-            segments: self.segments.iter().take(at + 1).map(with_promotion).collect(),
-            aborted: self.aborted_reader(),
+            files: self.log.files.read_only(),
+            config: self.log.config,
+            offsets: from..self.log.segments.next_base(at)?,
+            segments: self.log.segments.iter().take(at + 1).map(with_promotion).collect(),
+            aborted: self.log.aborted_reader(),
         })
     }
+}
 
+impl TieredLogMut<'_> {
     /// Makes the next reads verify the batches of the segments with these offsets again.
     pub(crate) fn forget_verified(&mut self, offsets: &Range<Offset>) {
-        let first = self.segment_of(offsets.start);
+        let first = self.log.segment_of(offsets.start);
         let overlapping =
-            self.segments.iter_mut().skip(first).take_while(|segment| segment.base() < offsets.end);
+            self.log.segments.iter_mut().skip(first).take_while(|segment| segment.base() < offsets.end);
         overlapping.for_each(|segment| segment.verified.truncate(0));
     }
 }

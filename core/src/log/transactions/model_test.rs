@@ -159,7 +159,7 @@ impl Model {
         let recovery_point = self.log.recovery_point_to_checkpoint(self.high_watermark);
         self.checkpoint.recovery_point = Some(recovery_point);
         self.checkpoint.high_watermark = Some(self.high_watermark);
-        self.checkpoint.log_start = Some(self.log.start_offset());
+        self.checkpoint.log_start = Some(self.log.local_start());
         Ok(self.log.set_checkpointed(recovery_point, self.high_watermark)?)
     }
 
@@ -183,7 +183,7 @@ impl Model {
         assert_eq!(report.damage, None);
         (self.wal, self.log) = (wal, log);
         self.producers = self.log.load_producer_states()?;
-        self.high_watermark = self.log.opened_high_watermark.clamp(self.log.start, self.log.end);
+        self.high_watermark = self.log.opened_high_watermark.clamp(self.log.local_start(), self.log.end);
         Ok(())
     }
 
@@ -206,7 +206,7 @@ impl Model {
     }
 
     async fn random_step(&mut self, rng: &Rng) -> Fallible {
-        let (start, end) = (self.log.start, self.log.end);
+        let (start, end) = (self.log.local_start(), self.log.end);
         let steps: Vec<_> = (0..=rng.below(5)).map(|_| Step::random(rng)).collect();
         match rng.below(60) {
             0..22 => self.append(&steps)?,
@@ -231,7 +231,7 @@ impl Model {
             }
             _ => self.damage_file(rng)?,
         }
-        let from = between(rng, self.log.start, self.log.end);
+        let from = between(rng, self.log.local_start(), self.log.end);
         self.check(from..between(rng, from, self.log.end))
     }
 
@@ -254,7 +254,7 @@ impl Model {
         for high_watermark in [self.high_watermark, range.end.max(self.high_watermark)] {
             // Deleted records may count or not.
             let bounds = self.last_stable(Offset(0), high_watermark)
-                ..=self.last_stable(self.log.start, high_watermark);
+                ..=self.last_stable(self.log.local_start(), high_watermark);
             let found = self.producers.last_stable(high_watermark);
             assert!(
                 bounds.contains(&found),
@@ -282,7 +282,7 @@ impl Model {
     }
 
     fn check_all(&mut self) {
-        self.check(self.log.start..self.log.end).unwrap();
+        self.check(self.log.local_start()..self.log.end).unwrap();
     }
 }
 
@@ -311,8 +311,8 @@ async fn run(seed: u64) {
         model.recover().unwrap();
         model.check_all();
         // A torn tail resets the high watermark.
-        let lower = between(&rng, model.log.start, model.high_watermark);
-        assert!(model.producers.last_stable(lower) <= model.last_stable(model.log.start, lower));
+        let lower = between(&rng, model.log.local_start(), model.high_watermark);
+        assert!(model.producers.last_stable(lower) <= model.last_stable(model.log.local_start(), lower));
     }
 }
 

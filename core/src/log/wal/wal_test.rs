@@ -190,7 +190,7 @@ impl Process {
         assert_eq!(self.wal.damage, None, "{context}");
         for (log, model) in self.logs.iter_mut().zip(expected) {
             assert_eq!(log.unusable(), None, "{context}");
-            let (start, end) = (log.start_offset().0, log.end_offset().0);
+            let (start, end) = (log.local_start().0, log.end_offset().0);
             assert!(start as usize <= model.start, "{context}: {log:?}");
             assert!((model.synced..=model.batches.len()).contains(&(end as usize)), "{context}: {log:?}");
             model.batches.truncate(end as usize);

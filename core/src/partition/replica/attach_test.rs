@@ -14,7 +14,8 @@ impl Tiered {
         self.bench.state.recovering = true;
         self.apply_state();
         assert!(
-            self.leader().tiers().unwrap().is_recovering && self.leader().take_alter_partition().is_none()
+            self.leader().tiering().describe().unwrap().is_recovering
+                && self.leader().take_alter_partition().is_none()
         );
     }
 
@@ -35,7 +36,7 @@ impl Tiered {
 
     async fn segment_without_third(&mut self, value: &str) {
         self.leader().append_as_leader(&batch(value), Acks::All).unwrap();
-        self.leader().roll_to_free_space(1);
+        self.leader().tiering().roll_to_free_space(1);
         self.replicate(&NODES[..2]).await;
         self.store();
     }
@@ -81,7 +82,7 @@ async fn an_empty_follower_copies_a_whole_local_log_only_without_the_bucket_or_i
         tiered.segment_without_third("a").await;
         tiered.segment_without_third("b").await;
         if deletes {
-            assert_eq!(tiered.leader().delete_oldest_uploaded().unwrap().segments, 1);
+            assert_eq!(tiered.leader().tiering().delete_oldest_uploaded().unwrap().segments, 1);
         }
         tiered.is_bucket_down = is_down;
         tiered.replicate(&NODES).await;
@@ -128,7 +129,7 @@ async fn an_unclean_leader_keeps_committed_records_that_the_bucket_contradicts_i
     tiered.end_recovery();
     tiered.configure(|settings, _| settings.leader.min_isr = 1);
     tiered.leader().append_as_leader(&batch("other"), Acks::All).unwrap();
-    tiered.leader().roll_to_free_space(1);
+    tiered.leader().tiering().roll_to_free_space(1);
     tiered.sync(NODES[1]).await;
     assert_eq!(tiered.store(), 1);
 
@@ -149,13 +150,14 @@ async fn a_clean_leader_that_does_not_fit_the_manifest_serves_and_deletes_nothin
     for (end, epoch) in [(3, 1), (2, 0)] {
         let segment = RemoteSegment::new(Offset(0)..Offset(end), 1, 0, 0, empty.revision().writer, 0);
         tiered.remote = Arc::new(empty.with_segment(segment, &[(LeaderEpoch(epoch), Offset(0))]).unwrap());
-        let attached = tiered.leader().attach(tiered.state.leader_epoch, tiered.remote.clone(), None);
+        let attached =
+            tiered.leader().tiering().attach(tiered.state.leader_epoch, tiered.remote.clone(), None);
         assert!(matches!(attached, Err(AttachError::Mismatch(_))), "{attached:?}");
     }
     tiered.replicate(&NODES).await;
     tiered.replicas.iter().for_each(|replica| _ = replica.expire().unwrap());
     assert_eq!(NODES.map(|node| tiered.offsets(node)), [[0, 0, 2]; 3]);
-    assert_eq!((visible(tiered.leader(), 0), tiered.leader().remote_log()), (2, None));
+    assert_eq!((visible(tiered.leader(), 0), tiered.leader().tiering().remote_log()), (2, None));
 }
 
 #[tokio::test(start_paused = true)]
@@ -212,8 +214,8 @@ fn tiered_copy() -> Tiered {
 fn copy(tiered: &Tiered, offset: i64, source_start: i64) {
     let mut batch = batch("copied");
     quorate_protocol::batch::patch_position(&mut batch, Offset(offset), LeaderEpoch(5)).unwrap();
-    let position = tiered.leader().mirror_position().unwrap();
-    tiered.leader().append_mirrored(&position, &batch, Offset(source_start)).unwrap();
+    let position = tiered.leader().mirror().position().unwrap();
+    tiered.leader().mirror().append(&position, &batch, Offset(source_start)).unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -230,7 +232,14 @@ async fn a_replica_that_is_added_to_a_copy_continues_after_its_start_from_the_bu
         apply_as_copy(&tiered);
     }
     copy(&tiered, 1, 0);
-    tiered.replicate(&NODES).await;
+    tiered.follow(NODES[2]);
+    // The leader has no record of that fetch any more.
+    for count in [2, 3] {
+        tiered.bench.state.replicas = NODES[..count].into();
+        tiered.bench.state.partition_epoch.0 += 1;
+        apply_as_copy(&tiered);
+    }
+    tiered.follow(NODES[2]);
     assert_eq!(tiered.offsets(NODES[2]), [0, 1, 2]);
 }
 
@@ -243,10 +252,10 @@ async fn a_copy_keeps_the_epochs_of_its_source_and_follows_its_start_past_the_bu
         tiered.tier().await;
         assert_eq!(NODES.map(|node| tiered.offsets(node)), [[source_start, offset + 1, offset + 1]; 3]);
     }
-    let position = tiered.leader().mirror_position().unwrap();
+    let position = tiered.leader().mirror().position().unwrap();
     assert_eq!((position.log_start, position.last_epoch), (Offset(1), LeaderEpoch(5)));
 
-    tiered.leader().restart_mirror_at(&position, Offset(100)).unwrap();
+    tiered.leader().mirror().restart_at(&position, Offset(100)).unwrap();
     copy(&tiered, 100, 100);
     tiered.segment(&[]).await;
     tiered.tier().await;
@@ -258,7 +267,7 @@ async fn a_copy_keeps_the_epochs_of_its_source_and_follows_its_start_past_the_bu
 async fn the_checkpoint_of_an_earlier_tiered_epoch_deletes_no_record_of_a_log_that_has_started_again() {
     let earlier = Tiered::with_two_epochs().await;
     earlier.leader().delete_records(Some(Offset(3))).unwrap();
-    earlier.leader().store_tiers().unwrap();
+    earlier.leader().tiering().store_offsets().unwrap();
     let checkpoint = read_file(&earlier.disks[0], CHECKPOINT.as_ref(), 1000).unwrap();
 
     let mut tiered = Tiered::new();
@@ -273,7 +282,7 @@ async fn a_restart_keeps_a_log_start_offset_above_the_uploaded_records() {
     let mut tiered = Tiered::new();
     tiered.segment(&["a", "b"]).await;
     tiered.leader().delete_records(Some(Offset(1))).unwrap();
-    tiered.leader().store_tiers().unwrap();
+    tiered.leader().tiering().store_offsets().unwrap();
     tiered.restart(NODES[0], |_| {});
     assert_eq!(tiered.offsets(NODES[0]), [1, 1, 2]);
 }
@@ -283,8 +292,8 @@ async fn a_busy_leader_reports_the_log_start_offset_that_the_manifest_has_lowere
     let mut tiered = Tiered::with_two_epochs().await;
     tiered.elect(NODES[0]);
     tiered.restart(NODES[0], |disk| disk.remove_file(CHECKPOINT.as_ref()).unwrap());
-    assert_eq!(tiered.leader().tiers().unwrap().log_start, Offset(4));
+    assert_eq!(tiered.leader().tiering().describe().unwrap().log_start, Offset(4));
     tiered.attach().unwrap();
     let _append = tiered.leader().state.lock();
-    assert_eq!(tiered.leader().tiers().unwrap().log_start, Offset(0));
+    assert_eq!(tiered.leader().tiering().describe().unwrap().log_start, Offset(0));
 }

@@ -11,7 +11,7 @@ use quorate_protocol::{
     transaction::TransactionResult,
 };
 
-use super::{Replica, Role, State, mirror_state::marker_of, truncate::Truncating};
+use super::{Replica, Role, State, leader::marker_of, lock::Truncating};
 use crate::{
     ids::{LeaderEpoch, Offset},
     log::{AppendError, PrefetchTarget, ReadPace, ReadRequest},
@@ -26,32 +26,43 @@ fn text(error: impl ToString) -> String {
     error.to_string()
 }
 
+/// Exports and imports the backup of a replica's log.
+pub(crate) struct Backup<'a> {
+    replica: &'a Arc<Replica>,
+}
+
 impl Replica {
-    /// Returns whether the leader of `epoch` waits for [`Replica::import_backup`]; `None` if the replica has another role.
-    pub(crate) fn awaits_backup(&self, epoch: LeaderEpoch) -> Option<bool> {
-        self.lock_unless_truncating().ok()?.is_held_in(epoch)
+    pub(crate) fn backup(self: &Arc<Self>) -> Backup<'_> {
+        Backup { replica: self }
+    }
+}
+
+impl Backup<'_> {
+    /// Returns whether the leader of `epoch` waits for [`Backup::import`]; `None` if the replica has another role.
+    pub(crate) fn is_awaited(&self, epoch: LeaderEpoch) -> Option<bool> {
+        self.replica.lock_unless_truncating().ok()?.is_held_in(epoch)
     }
 
     /// Appends the batches that the log of a held leader lacks, unless it has other records, and lets the leader serve. Returns the
     /// number of appended batches. Blocks.
-    pub(crate) fn import_backup(
-        self: &Arc<Self>,
+    pub(crate) fn import(
+        &self,
         epoch: LeaderEpoch,
         (batches, log_start): (&[u8], Offset),
     ) -> Result<usize, String> {
         let batches = Batches::of(batches).collect::<Result<Vec<_>, _>>().map_err(text)?;
-        let mut guard = self.state.lock();
+        let mut guard = self.replica.state.lock();
         let imported = guard
             .is_held_in(epoch)
             .filter(|is_held| *is_held)
-            .map(|_| self.append_backup(&mut guard, epoch, &batches, log_start));
+            .map(|_| self.append(&mut guard, epoch, &batches, log_start));
         if !guard.is_stopped() {
-            self.advance_and_notify(guard, self.clock.now());
+            self.replica.advance_and_notify(guard, self.replica.clock.now());
         }
         imported.unwrap_or(Ok(0))
     }
 
-    fn append_backup(
+    fn append(
         &self,
         state: &mut MutexGuard<'_, State>,
         epoch: LeaderEpoch,
@@ -77,13 +88,14 @@ impl Replica {
             }
         }
         // The coordinators of these transactions are lost too.
-        let open = state.producers.open_transactions(self.clock.now()).filter(|_| !missing.is_empty());
+        let open =
+            state.producers.open_transactions(self.replica.clock.now()).filter(|_| !missing.is_empty());
         let markers = Vec::from_iter(open.map(|open| marker_of(open, TransactionResult::Abort)));
-        if !markers.is_empty() {
-            state.write_markers(&markers, self.clock.wall_ms()).map_err(text)?;
+        if let Some(mut leader) = state.leader().filter(|_| !markers.is_empty()) {
+            leader.write_markers(&markers, self.replica.clock.wall_ms()).map_err(text)?;
         }
         if end == Offset(0) && state.log.end_offset() < log_start {
-            let _truncating = Truncating::begin(self);
+            let _truncating = Truncating::begin(self.replica);
             state.log.truncate_fully_and_start_at(log_start).map_err(text)?;
             state.log.assign_epoch_start_offset(epoch);
         }
@@ -100,9 +112,9 @@ impl Replica {
     }
 
     /// Returns whether the log has the last one of these batches, or has deleted it. Blocks.
-    pub(crate) fn continues_backup(&self, batches: &[u8]) -> Result<bool, String> {
+    pub(crate) fn is_continued(&self, batches: &[u8]) -> Result<bool, String> {
         let Some(last) = Batches::of(batches).map_while(Result::ok).last() else { return Ok(true) };
-        let (end, mut state) = (last.header().next_offset(), self.state.lock());
+        let (end, mut state) = (last.header().next_offset(), self.replica.state.lock());
         // Compaction may have removed the batch. The epochs after a loss differ from all earlier ones.
         if end <= state.log.end_offset()
             && state.log.epochs().epoch_for_offset(end.plus(-1)) == Some(last.header().leader_epoch)
@@ -115,12 +127,13 @@ impl Replica {
     }
 
     /// Returns the batches below the high watermark and their end, or `None` if they exceed `bytes_max`. Blocks.
-    pub(crate) fn export_backup(&self, bytes_max: u64) -> Result<Option<(Vec<u8>, Offset)>, String> {
-        let (progress, mut batches) = (self.progress(), Vec::new());
+    pub(crate) fn export(&self, bytes_max: u64) -> Result<Option<(Vec<u8>, Offset)>, String> {
+        let (progress, mut batches) = (self.replica.progress(), Vec::new());
         let (mut from, below) = (progress.log_start, progress.high_watermark);
         while from < below && batches.len() as u64 <= bytes_max {
-            self.prefetch(PrefetchTarget::Batches { from, max_bytes: READ_BYTES }, ReadPace::Stepwise);
-            let mut state = self.state.lock();
+            self.replica
+                .prefetch(PrefetchTarget::Batches { from, max_bytes: READ_BYTES }, ReadPace::Stepwise);
+            let mut state = self.replica.state.lock();
             if state.is_held_in(progress.leader_epoch) != Some(false) {
                 return Err("the leader has changed".to_owned());
             }

@@ -78,8 +78,7 @@ impl Replica {
             Role::Leader(leader) => leader.tombstone_followers().unfetched(self.clock.now(), lag_max),
             Role::Follower(_) | Role::None => Offset(i64::MAX),
         };
-        let unfetched_tombstones =
-            unfetched_tombstones.min(state.mirror.unreturned.unwrap_or(Offset(i64::MAX)));
+        let unfetched_tombstones = unfetched_tombstones.min(state.mirror.kept_tombstones_start());
         let limit = state.last_stable();
         let request = CleaningRequest { limit, unfetched_tombstones, map, rng };
         state.log.begin_cleaning(&request, &state.producers)

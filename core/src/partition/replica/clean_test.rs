@@ -55,7 +55,7 @@ async fn replicate_and_clean(bench: &Bench, nodes: &[NodeId]) {
 
 fn keys(replica: &Arc<Replica>) -> Vec<(i64, String)> {
     let mut keys = Vec::new();
-    let (mut from, end) = replica.with_log(|log, _| (log.start_offset(), log.end_offset()));
+    let (mut from, end) = replica.with_log(|log, _| (log.local_start(), log.end_offset()));
     while from < end {
         let request = crate::log::ReadRequest { from, below: end, max_bytes: 1 << 20, at_least_one: true };
         let region = replica.with_log(|log, _| log.read(request)).unwrap().region.unwrap();

@@ -36,10 +36,10 @@ impl Replica {
         let (high_watermark, cleaned_end) = (before.high_watermark, before.cleaned_end);
         let (epochs, producers) = (before.log.epochs().clone(), before.producers.clone());
         let (mirror, log_mirror) = (before.mirror.clone(), before.log.mirror());
-        let (tiers, is_backed_up) = (before.tiers.as_ref().map(|tiers| tiers.resumed()), before.is_backed_up);
+        let (tiering, is_backed_up) = (before.tiering.resumed(), before.is_backed_up);
         drop(before);
         let mut state = self.state.lock();
-        (state.role, state.mirror, state.tiers, state.is_backed_up) = (role, mirror, tiers, is_backed_up);
+        (state.role, state.mirror, state.tiering, state.is_backed_up) = (role, mirror, tiering, is_backed_up);
         state.log.set_mirror(log_mirror);
         state.high_watermark = high_watermark.min(state.log.end_offset());
         // The leader has received fetches of this process, so damage does not count as older than them.

@@ -87,11 +87,11 @@ impl FutureLog {
     /// [`CopyError`].
     pub fn copy_chunk(&mut self) -> Result<CopiedChunk, CopyError> {
         let (start, truncations, is_prefix) =
-            self.source.with_log(|log, _| (log.start_offset(), Truncations::of(log), self.is_prefix_of(log)));
+            self.source.with_log(|log, _| (log.local_start(), Truncations::of(log), self.is_prefix_of(log)));
         let from = if is_prefix { self.log.end_offset() } else { start };
         let read = self.read(from);
         // The batches were read without the lock.
-        if self.source.with_log(|log, _| Truncations::of(log) != truncations || log.start_offset() > from) {
+        if self.source.with_log(|log, _| Truncations::of(log) != truncations || log.local_start() > from) {
             return Ok(CopiedChunk { bytes: 0, has_more: true });
         }
         let (bytes, has_more) = read?;
@@ -112,7 +112,8 @@ impl FutureLog {
 
     /// The snapshots of a tiered log are uploaded, so they must include the producers of the records in the bucket.
     fn inherit_producers(&mut self, base: Offset) -> Result<(), CopyError> {
-        let producers = self.source.with_log(|log, _| log.is_tiered().then(|| log.producers_before(base)));
+        let producers =
+            self.source.with_log(|log, _| log.is_tiered().then(|| log.tiered_mut().producers_before(base)));
         if let Some(producers) = producers.transpose()?.filter(|producers| !producers.is_empty()) {
             self.log.write_producer_snapshot(&producers, base)?;
             self.producers = producers;
@@ -126,8 +127,8 @@ impl FutureLog {
             || (truncations.full == self.truncations.full
                 && source.epochs().epoch_for_offset(last) == self.log.epochs().epoch_for_offset(last));
         is_same_record
-            && self.log.start_offset() <= source.start_offset()
-            && (source.start_offset()..source.end_offset()).contains(&last)
+            && self.log.local_start() <= source.local_start()
+            && (source.local_start()..source.end_offset()).contains(&last)
     }
 
     /// Returns batches of the source, and whether more follow.
@@ -172,9 +173,9 @@ impl FutureLog {
         }
         self.log.raise_removed_tombstones_end(removed_end)?;
         self.log.write_producer_snapshot(&producers, source_end)?;
-        if let Some(write) = self.source.with_log(|log, _| log.tiers_write_for(&self.log)) {
-            let synced = self.log.begin_snapshot_sync(self.log.start_offset()).run();
-            self.log.finish_snapshot_sync(synced.and_then(|()| write.run()))?;
+        if let Some(write) = self.source.with_log(|log, _| log.tiered().checkpoint_for(&self.log)) {
+            let synced = self.log.tiered().begin_snapshot_sync(self.log.local_start()).run();
+            self.log.tiered_mut().finish_snapshot_sync(synced.and_then(|()| write.run()))?;
         }
         Ok(())
     }

@@ -98,7 +98,7 @@ impl Replica {
             None => false,
         };
         let current = state.leader_epoch();
-        let (start, end) = (state.log.start_offset(), state.log.end_offset());
+        let (start, end) = (state.log.local_start(), state.log.end_offset());
         let visible =
             isolation.map_or(end, |isolation| isolation.end(state.high_watermark, state.last_stable()));
         let found = match wanted {

@@ -45,7 +45,7 @@ impl Replica {
         }
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        if from < state.log.start_offset() || full_truncations != state.log.full_truncations() {
+        if from < state.log.local_start() || full_truncations != state.log.full_truncations() {
             return Ok(LocalRead::Diverged);
         }
         if last_epoch != LeaderEpoch::NONE {

@@ -72,12 +72,15 @@ impl Mirrored {
 
     /// Returns the size of the appended batches.
     fn copy(&self, batches: &[Vec<u8>], source_start: i64) -> Result<usize, MirrorError> {
-        let position = self.leader().mirror_position().unwrap();
-        Ok(self.leader().append_mirrored(&position, &batches.concat(), Offset(source_start))?.bytes)
+        let position = self.leader().mirror().position().unwrap();
+        Ok(self.leader().mirror().append(&position, &batches.concat(), Offset(source_start))?.bytes)
     }
 
     fn start_at(&self, offset: i64) {
-        self.leader().restart_mirror_at(&self.leader().mirror_position().unwrap(), Offset(offset)).unwrap();
+        self.leader()
+            .mirror()
+            .restart_at(&self.leader().mirror().position().unwrap(), Offset(offset))
+            .unwrap();
     }
 
     /// Returns the log start offset, the high watermark and the log end offset.
@@ -148,10 +151,12 @@ async fn batches_are_stored_unchanged_across_leader_changes_and_power_cuts() {
         NODES.into_iter().for_each(|node| copy.restart(node));
     }
     copy.assert_replicated(&batches).await;
-    let epochs: Vec<_> = copy.leader().epochs().iter().map(|entry| (entry.epoch.0, entry.start.0)).collect();
+    let epochs: Vec<_> =
+        copy.leader().mirror().epochs().iter().map(|entry| (entry.epoch.0, entry.start.0)).collect();
     assert_eq!(epochs, [(0, 6), (3, 12), (7, far + 2)]);
-    let below =
-        |offset| copy.leader().last_batch_below(Offset(offset)).unwrap().map(|last| last.base_offset.0);
+    let below = |offset| {
+        copy.leader().mirror().last_batch_below(Offset(offset)).unwrap().map(|last| last.base_offset.0)
+    };
     assert_eq!(
         [4, 5, 12, 13, far, i64::MAX].map(below),
         [None, Some(4), Some(6), Some(12), Some(20), Some(far + 2)]
@@ -193,16 +198,16 @@ async fn a_response_for_an_older_position_or_epoch_is_never_appended() {
         |copy| copy.set(MirrorState::Stopped),
     ];
     for change in changes {
-        let position = copy.leader().mirror_position().unwrap();
+        let position = copy.leader().mirror().position().unwrap();
         change(&mut copy);
-        let appended = copy.leader().append_mirrored(&position, &foreign(2, 3, "b"), Offset(2));
+        let appended = copy.leader().mirror().append(&position, &foreign(2, 3, "b"), Offset(2));
         assert!(matches!(appended, Err(MirrorError::StalePosition)));
         assert!(matches!(
-            copy.leader().restart_mirror_at(&position, Offset(9)),
+            copy.leader().mirror().restart_at(&position, Offset(9)),
             Err(MirrorError::StalePosition)
         ));
     }
-    assert_eq!(NODES.map(|node| copy.at(node).mirror_position()), [None; 3]);
+    assert_eq!(NODES.map(|node| copy.at(node).mirror().position()), [None; 3]);
     copy.set(MirrorState::Mirroring);
     copy.copy(&[foreign(2, 3, "b")], 0).unwrap();
     copy.assert_replicated(&[foreign(0, 3, "a"), foreign(2, 3, "b")]).await;
@@ -281,12 +286,12 @@ async fn an_empty_or_overtaken_log_starts_at_a_higher_offset_durably() {
         copy.restart(NODES[0]);
         assert_eq!(copy.offsets(NODES[0]), [start; 3]);
         assert!(
-            copy.leader().replicated_end() < Offset(start)
-                && copy.leader().progress().has_first_records(true)
+            copy.leader().mirror().replicated_end() < Offset(start)
+                && copy.leader().progress().has_first_records(&copy.leader().state.lock().mirror)
         );
         copy.catch_up().await;
-        assert_eq!(copy.leader().replicated_end(), Offset(start));
-        assert!(!copy.leader().progress().has_first_records(true));
+        assert_eq!(copy.leader().mirror().replicated_end(), Offset(start));
+        assert!(!copy.leader().progress().has_first_records(&copy.leader().state.lock().mirror));
         // The second start is inside of the batch.
         let batches = [foreign(start / 2 * 2, 3, "a")];
         copy.copy(&batches, 0).unwrap();

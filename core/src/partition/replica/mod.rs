@@ -1,44 +1,38 @@
 //! A replica of a partition on this node: its log, its role and its producer states under one lock. Watchers follow its
 //! progress. A replica has no task: the node's tasks take long work from the [`WorkQueues`].
+//!
+//! Each role has a folder and a type: `Leader` and `Follower` exist only while the locked replica has that role, and `Mirror` and
+//! `Tiering` add to either. Their state is private to their folders. The other files apply to every role.
 
 mod alter_partition;
-mod attach;
 mod backup;
 mod clean;
 mod close;
 mod committed;
 mod damage;
-mod delete_records;
 mod evict;
 mod fetch_watchers;
 mod flush;
-mod follow;
-mod follow_tiers;
+mod follower;
 mod future_log;
 mod isolation;
 mod last_copy;
+mod leader;
 mod list_offsets;
 mod local_read;
+mod lock;
 mod mirror;
-mod mirror_epochs;
-mod mirror_state;
 mod offset_order;
 mod prefetch;
-mod produce;
 mod producers;
 mod progress;
 mod read;
 mod repair;
 mod reserve;
-mod resync;
 mod retention;
 mod sync;
 mod sync_state;
-mod tiered_retention;
-mod tiers;
-mod transactions;
-mod truncate;
-mod upload;
+mod tiering;
 mod waiters;
 
 use std::sync::{
@@ -58,34 +52,28 @@ use crate::{
     runtime::{Clock, Moment},
 };
 
-pub(crate) use attach::AttachError;
 use damage::DamageRecovery;
-pub use delete_records::DeleteRecordsError;
 pub(crate) use fetch_watchers::FetchWatch;
 use fetch_watchers::FetchWatchers;
 pub(crate) use flush::Flush;
-pub use follow::{FetchedData, FollowError, Position};
-pub(crate) use follow_tiers::TieredStart;
+pub use follower::{FetchedData, FollowError, Position};
 pub use future_log::{CopiedChunk, CopyError, FutureLog};
 pub use isolation::Isolation;
+pub use leader::{AckError, Acks, AppendedBatch, AppendedMarkers, DeleteRecordsError, ProduceError};
 pub(crate) use list_offsets::search_batch;
 pub use list_offsets::{FoundOffset, ListError, OffsetSpec};
 pub use local_read::LocalRead;
-pub(crate) use mirror::{MirrorError, MirrorPosition};
-pub(crate) use mirror_state::PartitionMirror;
-use mirror_state::ReplicaMirror;
-pub use produce::{AckError, Acks, AppendedBatch, ProduceError};
+use mirror::ReplicaMirror;
+pub(crate) use mirror::{MirrorError, MirrorPosition, PartitionMirror};
 pub use progress::Progress;
+pub(crate) use read::Located;
 pub use read::{FetchError, FetchQuery, LogReadResult, NotServed, Reader};
 pub(crate) use repair::RepairStep;
 use reserve::ReserveUse;
 pub use sync::FullSync;
 use sync_state::SyncState;
-pub(crate) use tiered_retention::Trigger;
-pub(crate) use tiers::Tiers;
-use tiers::{NOT_TIERED, ReplicaTiers};
-pub use transactions::AppendedMarkers;
-pub(crate) use upload::{Upload, UploadError};
+pub(crate) use tiering::{AttachError, TieredStart, Tiers, Trigger, Upload, UploadError};
+use tiering::{PublishedTiers, TieringState};
 pub(crate) use waiters::Interest;
 use waiters::Waiters;
 
@@ -116,10 +104,7 @@ pub struct Replica {
     resumed_end: AtomicI64,
     /// Set while a follower waits for the disk with its lock held, see [`Replica::lock_unless_truncating`].
     is_truncating: AtomicBool,
-    /// See [`Replica::local_start`].
-    local_start: AtomicI64,
-    /// The last result of [`Replica::tiers`].
-    last_tiers: Mutex<Option<Box<Tiers>>>,
+    published_tiers: PublishedTiers,
     in_alter_partition: AtomicBool,
     in_fetch_updates: AtomicBool,
     in_checkpoint: AtomicBool,
@@ -153,7 +138,7 @@ struct State {
     syncs: SyncState,
     reserve: ReserveUse,
     mirror: ReplicaMirror,
-    tiers: Option<Box<ReplicaTiers>>,
+    tiering: TieringState,
     /// See [`backup`].
     is_backed_up: bool,
     /// The partition epoch in the image of the settings, see [`Replica::reconfigure`].
@@ -202,7 +187,7 @@ impl Replica {
         producers.expire_recovered(clock.wall_ms(), settings.producer_expiration, log.active_start());
         producers.expire_before_gap(clock.wall_ms(), settings.producer_expiration);
         log.reconfigure(settings.log);
-        let high_watermark = log.start_offset();
+        let high_watermark = log.local_start();
         let damage_recovery = DamageRecovery::opened(log.unusable().is_some_and(Unusable::is_damage));
         let state = State {
             log,
@@ -214,7 +199,7 @@ impl Replica {
             syncs: SyncState::default(),
             reserve: ReserveUse::of(&topic),
             mirror: ReplicaMirror::default(),
-            tiers: None,
+            tiering: TieringState::default(),
             is_backed_up: false,
             settings_epoch: PartitionEpoch(0),
             has_unordered_offsets: false,
@@ -236,8 +221,7 @@ impl Replica {
             is_syncing: AtomicBool::new(false),
             resumed_end: AtomicI64::new(0),
             is_truncating: AtomicBool::new(false),
-            local_start: AtomicI64::new(NOT_TIERED),
-            last_tiers: Mutex::default(),
+            published_tiers: PublishedTiers::new(),
             in_alter_partition: AtomicBool::new(false),
             in_fetch_updates: AtomicBool::new(false),
             in_checkpoint: AtomicBool::new(false),
@@ -248,7 +232,7 @@ impl Replica {
     /// records at once; the log is never truncated to it.
     pub fn restore_high_watermark(&self, kept: Offset) {
         let mut state = self.state.lock();
-        state.high_watermark = kept.min(state.log.end_offset()).max(state.log.start_offset());
+        state.high_watermark = kept.min(state.log.end_offset()).max(state.log.local_start());
         self.publish(&state);
     }
 
@@ -286,14 +270,6 @@ impl Replica {
         self.state.lock().is_disk_full()
     }
 
-    /// Returns the ISR and the maximal ISR; `None` if this replica is not the leader.
-    #[must_use]
-    pub fn in_sync(&self) -> Option<(Vec<NodeId>, Vec<NodeId>)> {
-        let state = self.state.lock();
-        let Role::Leader(leader) = &state.role else { return None };
-        Some((leader.in_sync().current().to_vec(), leader.in_sync().maximal().to_vec()))
-    }
-
     /// Applies the partition's state in the metadata: the replica becomes leader or follower, or keeps its role.
     /// `active` returns the epoch of a broker that is neither fenced nor shutting down. State of an older leader epoch
     /// is ignored.
@@ -319,13 +295,13 @@ impl Replica {
             return;
         }
         let was_usable = state.log.unusable().is_none();
-        self.apply_mirror(state, wanted, mirror);
+        self.mirror().apply(state, wanted, mirror);
         self.repair(state, wanted);
         let is_repaired = !was_usable && state.log.unusable().is_none();
         let followed = state.following();
         let may_lead = !state.damage_recovery.may_lack_records && !state.awaits_resync();
         if wanted.leader_epoch > state.leader_epoch() || wanted.leader != self.node {
-            state.tiers.iter_mut().for_each(|tiers| tiers.remote = None);
+            state.tiering.end_leadership();
         }
         match &mut state.role {
             Role::Leader(leader) if wanted.leader == self.node && leader.epoch() == wanted.leader_epoch => {
@@ -356,7 +332,7 @@ impl Replica {
                 state.role = Role::Follower(following);
             }
         }
-        self.begin_mirror_role(state, now);
+        self.mirror().begin_role(state, now);
         if is_repaired || state.following() != followed {
             self.traffic.set_follower_lag(0);
             self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
@@ -436,27 +412,13 @@ impl Replica {
         let now = self.clock.now();
         let settings = self.settings.load();
         let Ok(mut guard) = self.lock_unless_truncating() else { return };
-        let (ack_end, high_watermark) = (guard.ack_end(&settings), guard.high_watermark);
-        // A leader with an unreadable log cannot judge the lag of others. No follower lags behind an empty log.
-        let detects_lag = guard.log.unusable().is_none() && guard.log.end_offset() > Offset(0);
-        if let Role::Leader(leader) = &mut guard.role {
-            if detects_lag {
-                leader.shrink(ack_end, now);
-            }
-            leader.check_positions(high_watermark);
-            leader.unknown_producers_mut().expire(now);
+        if let Some(mut leader) = guard.leader() {
+            leader.tick(&settings, now);
         }
-        self.abort_copied_transactions(&mut guard, now);
+        self.mirror().abort_copied_transactions(&mut guard, now);
         guard.log.age_cached_tail();
         guard.producers.expire(now, settings.producer_expiration);
         self.advance_and_notify(guard, now);
-    }
-
-    /// Does something with the log that changes no offset but the start: checkpoints, sizes, a snapshot at a clean end.
-    pub fn with_log<T>(&self, work: impl FnOnce(&mut Log, &ProducerStates) -> T) -> T {
-        let mut guard = self.state.lock();
-        let state = &mut *guard;
-        work(&mut state.log, &state.producers)
     }
 
     /// Completes each change under the lock: advances the high watermark, enqueues the replica for requests and syncs,
@@ -479,7 +441,7 @@ impl Replica {
             self.enqueue(&self.in_checkpoint, &self.queues.checkpoint);
         }
         self.request_sync(&mut guard, &settings);
-        self.request_retention(&mut guard);
+        self.tiering().request_retention(&mut guard);
         drop(guard); // Before the wake-ups.
     }
 
@@ -492,14 +454,12 @@ impl Replica {
 
     /// Returns whether the progress has changed.
     fn publish(&self, state: &State) -> bool {
-        if state.tiers.is_some() {
-            self.local_start.store(state.log.start_offset().0, Ordering::Release);
-        }
+        self.published_tiers.update(state);
         let (now, _wakeups) = (self.valid_progress(state), wakeups::defer());
         self.progress.send_if_modified(|before| {
-            let is_mirrored = state.mirror.state.is_some();
-            if before.has_first_records(is_mirrored) != now.has_first_records(is_mirrored) {
-                self.queues.first_records.set(self.partition, now.has_first_records(is_mirrored));
+            let has_first_records = now.has_first_records(&state.mirror);
+            if before.has_first_records(&state.mirror) != has_first_records {
+                self.queues.first_records.set(self.partition, has_first_records);
             }
             if now.is_out_of_service
                 && !before.is_out_of_service
@@ -535,9 +495,8 @@ impl State {
         if let Role::Follower(following) = self.role { Some(following) } else { None }
     }
 
-    /// Returns the ack end offset, see [`super`](crate::partition).
     fn ack_end(&self, settings: &Settings) -> Offset {
-        if settings.is_synced() { self.log.synced_end() } else { self.log.end_offset() }
+        ack_end(&self.log, settings)
     }
 
     /// Advances a leader's high watermark, and the last stable offset.
@@ -551,6 +510,11 @@ impl State {
         }
         self.producers.advance(self.high_watermark, now);
     }
+}
+
+/// Returns the ack end offset, see [`super`](crate::partition).
+fn ack_end(log: &Log, settings: &Settings) -> Offset {
+    if settings.is_synced() { log.synced_end() } else { log.end_offset() }
 }
 
 #[cfg(test)]

@@ -4,12 +4,14 @@
 //! Only a bug violates it, so no repair can rely on the state in memory. The replica leaves the ISR, and its files, checkpoints and
 //! objects in the bucket stay as they are until the next start recovers the log from them.
 
+use std::sync::Arc;
+
 use super::{Progress, Replica, State};
 
 impl Replica {
     /// Takes the replica out of service if its offsets are out of order. A failed change of a log that is out of service already may
     /// have left them so.
-    pub(super) fn check_offset_order(&self, state: &mut State) {
+    pub(super) fn check_offset_order(self: &Arc<Self>, state: &mut State) {
         let (start, stable, end) = (state.log.log_start(), state.last_stable(), state.log.end_offset());
         let (high_watermark, synced_end) = (state.high_watermark, state.log.synced_end());
         if ([start, stable, high_watermark, end].is_sorted() && synced_end <= end)
@@ -27,7 +29,7 @@ impl Replica {
         state.high_watermark = self.progress().high_watermark;
         // A test of what follows the assertion sets this in advance.
         let is_expected = std::mem::replace(&mut state.has_unordered_offsets, true);
-        self.refresh_tiers(state);
+        self.tiering().refresh(state);
         debug_assert!(is_expected, "{}-{}: {reason}", self.topic, self.partition.index);
     }
 

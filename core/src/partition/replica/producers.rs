@@ -1,16 +1,39 @@
-//! Snapshots and recovery of a replica's producer states.
+//! The producer states of a replica in any role: open transactions, snapshots and recovery.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use quorate_protocol::batch::MemoryRecords;
 
 use super::{Replica, State};
 use crate::{
     ids::Offset,
-    log::{AppendError, DirectBuffers, ReadError, producer_states::ProducerStates},
+    log::{
+        AppendError, DirectBuffers, Log, ReadError,
+        producer_states::{OpenTransaction, ProducerStates},
+    },
 };
 
 impl Replica {
+    /// Returns the open transactions, oldest first; none during a truncation.
+    #[must_use]
+    pub fn open_transactions(&self) -> Vec<OpenTransaction> {
+        if self.progress().open_transactions == 0 {
+            return Vec::new();
+        }
+        let now = self.clock.now();
+        self.inspect_log(|_, producers| producers.open_transactions(now).collect()).unwrap_or_default()
+    }
+
+    /// For metrics, which wait for no disk: `None` also while a blocked append holds the lock.
+    #[must_use]
+    pub fn oldest_open_transaction(&self) -> Option<OpenTransaction> {
+        const LOCK_TIMEOUT: Duration = Duration::from_millis(10);
+        if self.progress().open_transactions == 0 {
+            return None;
+        }
+        self.state.try_lock_for(LOCK_TIMEOUT)?.producers.open_transactions(self.clock.now()).next()
+    }
+
     /// Rebuilds the producer states after a truncation.
     pub(super) fn reload_producers(&self, state: &mut State) -> Result<(), ReadError> {
         state.producers = state.log.reload_producer_states_at(state.high_watermark)?;
@@ -25,6 +48,11 @@ impl Replica {
 }
 
 impl State {
+    /// See [`Progress::last_stable`](crate::partition::replica::Progress::last_stable).
+    pub(super) fn last_stable(&self) -> Offset {
+        self.producers.last_stable(self.high_watermark).max(self.log.local_start())
+    }
+
     /// Appends and applies batches that have their offsets: replicated ones, or markers.
     pub(super) fn append_records(&mut self, records: &MemoryRecords<'_>) -> Result<(), AppendError> {
         self.append_records_with(records, None)
@@ -36,22 +64,7 @@ impl State {
         records: &MemoryRecords<'_>,
         buffers: Option<&Arc<DirectBuffers>>,
     ) -> Result<(), AppendError> {
-        let end = self.log.end_offset();
-        let appended = self.log.append_with(records.headers(), &[records.bytes()], buffers)?;
-        if let Some(base) = appended.rolled {
-            self.snapshot_producers(base);
-        }
-        self.log.apply_appended(&mut self.producers, end, records);
-        Ok(())
-    }
-
-    /// Writes the snapshot of a segment that starts at `base`, before its first batch is applied.
-    pub(super) fn snapshot_producers(&mut self, base: Offset) {
-        if let Err(error) = self.log.write_producer_snapshot(&self.producers, base) {
-            tracing::warn!(
-                "the producer state snapshot was not written: {error}. The next start reads more batches."
-            );
-        }
+        append_records(&mut self.log, &mut self.producers, records, buffers)
     }
 
     /// Writes a snapshot at the log end if one is due. After a failure it stays due.
@@ -62,5 +75,30 @@ impl State {
         {
             tracing::debug!("the producer state snapshot was not written: {error}");
         }
+    }
+}
+
+/// See [`State::append_records_with`].
+pub(super) fn append_records(
+    log: &mut Log,
+    producers: &mut ProducerStates,
+    records: &MemoryRecords<'_>,
+    buffers: Option<&Arc<DirectBuffers>>,
+) -> Result<(), AppendError> {
+    let end = log.end_offset();
+    let appended = log.append_with(records.headers(), &[records.bytes()], buffers)?;
+    if let Some(base) = appended.rolled {
+        snapshot_producers(log, producers, base);
+    }
+    log.apply_appended(producers, end, records);
+    Ok(())
+}
+
+/// Writes the snapshot of a segment that starts at `base`, before its first batch is applied.
+pub(super) fn snapshot_producers(log: &mut Log, producers: &ProducerStates, base: Offset) {
+    if let Err(error) = log.write_producer_snapshot(producers, base) {
+        tracing::warn!(
+            "the producer state snapshot was not written: {error}. The next start reads more batches."
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! The state of a replica that its watchers read without the lock.
 
-use super::{Role, State};
+use super::{ReplicaMirror, Role, State};
 use crate::ids::{LeaderEpoch, Offset};
 
 /// Offsets and role of a replica.
@@ -34,12 +34,11 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// See [`FirstRecords`](crate::partition::first_records::FirstRecords). The log of a mirrored topic may start above 0 without
-    /// a record: its followers may be dormant until they have reported that log start offset.
-    pub(super) fn has_first_records(&self, is_mirrored: bool) -> bool {
-        let has_restarted =
-            is_mirrored && self.high_watermark == self.log_start && self.low_watermark == Offset(0);
-        self.leads && (self.high_watermark == Offset(0) || has_restarted) && self.log_end > Offset(0)
+    /// See [`FirstRecords`](crate::partition::first_records::FirstRecords).
+    pub(super) fn has_first_records(&self, mirror: &ReplicaMirror) -> bool {
+        self.leads
+            && (self.high_watermark == Offset(0) || mirror.has_restarted(self))
+            && self.log_end > Offset(0)
     }
 }
 

@@ -127,8 +127,8 @@ async fn a_failover_aborts_the_open_transactions_again_after_a_leader_change() {
     copy.elect(NODES[1]);
     copy.leader().tick();
     copy.catch_up().await;
-    assert_eq!(copy.leader().aborted_in_failover(), [ProducerId(2), ProducerId(3)]);
-    assert_eq!(copy.leader().epochs().last().unwrap().epoch, copy.state.leader_epoch);
+    assert_eq!(copy.leader().mirror().aborted_in_failover(), [ProducerId(2), ProducerId(3)]);
+    assert_eq!(copy.leader().mirror().epochs().last().unwrap().epoch, copy.state.leader_epoch);
     copy.restart(NODES[2]);
     copy.catch_up().await;
     for node in NODES {

@@ -1,6 +1,6 @@
 //! Reads for consumers and followers, and the check whether their logs diverge from the leader's.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use quorate_protocol::{
     errors::ErrorCode,
@@ -14,10 +14,8 @@ use crate::{
     log::{Fetched, LogSnapshot, ReadError, ReadKind, ReadRequest, SnapshotError},
     partition::{
         last_request::LastRequest,
-        leader::{FollowerError, FollowerFetch, LeaderState},
-        settings::Settings,
+        leader::{FollowerError, LeaderState},
     },
-    runtime::Moment,
 };
 
 use super::{Isolation, Replica, Role, State};
@@ -80,6 +78,16 @@ pub enum Reader {
     },
 }
 
+impl Reader {
+    fn kind(&self, isolation: Isolation) -> ReadKind {
+        match (self, isolation) {
+            (Self::Replica { .. }, _) => ReadKind::Batches,
+            (_, Isolation::ReadCommitted) => ReadKind::Committed,
+            (_, Isolation::ReadUncommitted) => ReadKind::Records,
+        }
+    }
+}
+
 /// A Fetch request for one partition.
 #[derive(Clone, Debug)]
 pub struct FetchQuery {
@@ -123,8 +131,25 @@ impl LogReadResult {
     }
 }
 
-/// The part of a read that runs without the lock.
-type PendingRead = (LogSnapshot, ReadRequest, ReadKind);
+/// The tier that has the batches of a read.
+#[derive(Clone, Debug)]
+pub(crate) enum Located {
+    /// They were read from the disk, or there are none yet.
+    Local(LogReadResult),
+    /// Only the bucket has those below `local_start`. `offsets` has no batches.
+    Remote { offsets: LogReadResult, local_start: Offset },
+}
+
+/// The result of the part of a read that holds the lock.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "it is only returned, and a box would cost each read an allocation"
+)]
+pub(super) enum ReadStep {
+    Done(Located),
+    /// The batches have to be read from the snapshot.
+    Deferred(LogReadResult, LogSnapshot, ReadRequest, ReadKind),
+}
 
 #[derive(Debug, Error)]
 pub enum FetchError {
@@ -198,6 +223,8 @@ impl Replica {
     /// As [`Replica::read`], with the isolation level of a consumer. Offsets, batches and aborted transactions are from one
     /// moment, so that neither a marker nor the log cleaner comes between them. Files are read without the lock.
     ///
+    /// It reads only the disk: for an offset that only the bucket has, the result has `has_more` and no batches.
+    ///
     /// # Errors
     /// [`FetchError`].
     pub fn read_with(
@@ -205,17 +232,41 @@ impl Replica {
         query: &FetchQuery,
         isolation: Isolation,
     ) -> Result<LogReadResult, FetchError> {
+        let (Located::Local(result) | Located::Remote { offsets: result, .. }) =
+            self.locate(query, isolation)?;
+        Ok(result)
+    }
+
+    /// As [`Replica::read_with`], for any topic.
+    pub(crate) fn locate(
+        self: &Arc<Self>,
+        query: &FetchQuery,
+        isolation: Isolation,
+    ) -> Result<Located, FetchError> {
+        self.locate_for(query, isolation, Offset(0))
+    }
+
+    /// As [`Replica::locate`], for a reader that has the records below `reader_local_start` only in the bucket.
+    pub(crate) fn locate_for(
+        self: &Arc<Self>,
+        query: &FetchQuery,
+        isolation: Isolation,
+        reader_local_start: Offset,
+    ) -> Result<Located, FetchError> {
         let mut snapshots_left = SNAPSHOTS_MAX;
         loop {
-            let (result, pending) = self.begin_read(query, isolation, snapshots_left > 0)?;
-            let Some((mut snapshot, request, kind)) = pending else { return Ok(result) };
+            let (result, mut snapshot, request, kind) =
+                match self.begin_read(query, isolation, reader_local_start, snapshots_left > 0)? {
+                    ReadStep::Done(located) => return Ok(located),
+                    ReadStep::Deferred(result, snapshot, request, kind) => (result, snapshot, request, kind),
+                };
             let read = snapshot.read(request, kind);
             let mut state = self.lock_unless_truncating()?;
             if state.is_stopped() {
                 return Err(NotServed::NotLeader.into());
             }
             match state.log.finish_read(&snapshot, read) {
-                Ok(read) => return Ok(result.with_batches(read)),
+                Ok(read) => return Ok(Located::Local(result.with_batches(read))),
                 Err(SnapshotError::Outdated) => snapshots_left -= 1,
                 Err(SnapshotError::Failed) => snapshots_left = 0,
             }
@@ -227,8 +278,9 @@ impl Replica {
         self: &Arc<Self>,
         query: &FetchQuery,
         isolation: Isolation,
+        reader_local_start: Offset,
         may_defer: bool,
-    ) -> Result<(LogReadResult, Option<PendingRead>), FetchError> {
+    ) -> Result<ReadStep, FetchError> {
         let now = self.clock.now();
         let mut guard = self.lock_unless_truncating()?;
         let state = &mut *guard;
@@ -248,7 +300,8 @@ impl Replica {
             removed_tombstones_end: None,
             cleaned_end: None,
         };
-        if let Some(diverging) = state.divergence(query)? {
+        let comparable_end = state.comparable_end(&query.reader).max(reader_local_start);
+        if let Some(diverging) = state.divergence(query, comparable_end)? {
             if let Reader::Replica { node, committed_end: Some(committed), .. } = query.reader
                 && state.must_yield_to(committed)
             {
@@ -256,23 +309,21 @@ impl Replica {
                 return Err(NotServed::NotLeader.into());
             }
             result.diverging = Some(diverging);
-            return Ok((result, None));
+            return Ok(ReadStep::Done(Located::Local(result)));
         }
         let end = state.log.end_offset();
         if query.from < log_start || query.from > end {
             return Err(FetchError::OutOfRange { requested: query.from, start: log_start, end });
         }
-        // The caller reads the bucket for a consumer. A follower gets an error from `exchange_tiers`.
-        if query.from < state.log.start_offset() {
-            if let (Role::Leader(leader), Reader::Replica { node, .. }) = (&mut state.role, &query.reader) {
-                leader.record_remote_fetch(*node);
-            }
-            return Ok((LogReadResult { has_more: true, ..result }, None));
+        let local_start = state.log.local_start();
+        if query.from < local_start {
+            let offsets = LogReadResult { has_more: true, ..result };
+            return Ok(ReadStep::Done(Located::Remote { offsets, local_start }));
         }
         let mut below = isolation.end(result.high_watermark, result.last_stable);
-        if matches!(query.reader, Reader::Replica { .. }) {
+        if let (Reader::Replica { .. }, Some(mut leader)) = (&query.reader, state.leader()) {
             let settings = self.settings.load();
-            state.record_fetch(query, &settings, now, &mut result)?;
+            leader.record_fetch(query, &settings, now, &mut result)?;
             state.advance(&settings, now);
             self.check_offset_order(state);
             result.high_watermark = state.high_watermark;
@@ -281,59 +332,19 @@ impl Replica {
         }
         let FetchQuery { from, max_bytes, at_least_one, .. } = *query;
         let request = ReadRequest { from, below, max_bytes, at_least_one };
-        let kind = match (&query.reader, isolation) {
-            (Reader::Replica { .. }, _) => ReadKind::Batches,
-            (_, Isolation::ReadCommitted) => ReadKind::Committed,
-            (_, Isolation::ReadUncommitted) => ReadKind::Records,
-        };
-        let snapshot = may_defer.then(|| state.log.begin_read(request, kind)).flatten();
+        let kind = query.reader.kind(isolation);
+        if let Some(snapshot) = may_defer.then(|| state.log.begin_read(request, kind)).flatten() {
+            self.advance_and_notify(guard, now);
+            return Ok(ReadStep::Deferred(result, snapshot, request, kind));
+        }
         let read = match kind {
-            _ if snapshot.is_some() => Ok(Fetched::default()),
             ReadKind::Batches => {
                 state.read_for_follower(request).map(|data| Fetched { data, aborted: Vec::new() })
             }
             ReadKind::Records | ReadKind::Committed => state.log.read_as(request, kind),
         };
         self.advance_and_notify(guard, now);
-        Ok((result.with_batches(read?), snapshot.map(|snapshot| (snapshot, request, kind))))
-    }
-
-    /// Returns a follower that can serve a consumer from an offset, and has sent a request within `contact_timeout`. `None`
-    /// for an empty partition, whose followers may be dormant.
-    pub fn preferred_read_replica(
-        &self,
-        from: Offset,
-        contact_timeout: Duration,
-        is_near: impl Fn(NodeId) -> bool,
-    ) -> Option<NodeId> {
-        let (now, state) = (self.clock.now(), self.lock_unless_truncating().ok()?);
-        let leader = state.leading(LeaderEpoch::NONE).ok().filter(|_| state.high_watermark > Offset(0))?;
-        leader.read_replica(from, |node, contact| now.since(contact) <= contact_timeout && is_near(node))
-    }
-
-    /// Returns whether this replica leads, and its high watermark waits for the follower.
-    #[must_use]
-    pub fn waits_for(&self, follower: NodeId) -> bool {
-        let Ok(state) = self.lock_unless_truncating() else { return false };
-        let ack_end = state.ack_end(&self.settings.load());
-        matches!(&state.role, Role::Leader(leader) if leader.waits_for(follower, ack_end, self.clock.now()))
-    }
-
-    /// Called when a follower has removed the partition from its fetch session.
-    pub fn left_session(&self, session: &LastRequest) {
-        if let Ok(mut state) = self.lock_unless_truncating()
-            && let Role::Leader(leader) = &mut state.role
-        {
-            leader.left_session(session);
-        }
-    }
-
-    /// See [`LeaderState::last_isr_contact`].
-    ///
-    /// # Errors
-    /// [`NotServed`].
-    pub fn last_isr_contact(&self, epoch: LeaderEpoch) -> Result<Option<Moment>, NotServed> {
-        self.lock_unless_truncating()?.leading(epoch).map(LeaderState::last_isr_contact)
+        Ok(ReadStep::Done(Located::Local(result.with_batches(read?))))
     }
 
     /// Returns the end offset of an epoch in the leader's log, for readers that search where their log diverges
@@ -353,49 +364,6 @@ impl Replica {
 }
 
 impl State {
-    /// Records the position of a follower, and adds the state of its copy of a compacted log to `result`.
-    fn record_fetch(
-        &mut self,
-        query: &FetchQuery,
-        settings: &Settings,
-        now: Moment,
-        result: &mut LogReadResult,
-    ) -> Result<(), FetchError> {
-        let Reader::Replica {
-            node,
-            broker_epoch,
-            log_start,
-            synced_end,
-            cleaned_end,
-            is_disk_full,
-            ref last_request,
-            ..
-        } = query.reader
-        else {
-            return Ok(());
-        };
-        let follower_end = synced_end
-            .or(settings.is_synced().then_some(Offset(0)))
-            .map_or(query.from, |end| end.min(query.from));
-        let (ack_end, high_watermark) = (self.ack_end(settings), self.high_watermark);
-        if let Role::Leader(leader) = &mut self.role {
-            let last_request = last_request.clone();
-            let fetch = FollowerFetch {
-                node,
-                broker_epoch,
-                end: follower_end,
-                log_start,
-                is_disk_full,
-                last_request,
-            };
-            leader.fetched(fetch, ack_end, high_watermark, now)?;
-        }
-        let cleaned_end = self.follower_cleaned_end(cleaned_end, query.from == log_start);
-        result.removed_tombstones_end = self.check_tombstones(node, query.from, cleaned_end, now)?;
-        result.cleaned_end = self.next_cleaned_end(query.from, cleaned_end);
-        Ok(())
-    }
-
     fn check_reader(&self, query: &FetchQuery) -> Result<(), FetchError> {
         if !matches!(query.reader, Reader::ConsumerOfAnyReplica) {
             let is_follower = matches!(query.reader, Reader::Replica { .. });
@@ -405,7 +373,7 @@ impl State {
             }
         } else if self.leading_or_following(query.leader_epoch)?.is_none()
             && query.from >= self.log.log_start()
-            && !matches!(self.divergence(query), Ok(None))
+            && !matches!(self.divergence(query, Offset(i64::MAX)), Ok(None))
         {
             return Err(FetchError::NotAvailable);
         }
@@ -461,47 +429,6 @@ impl State {
         Ok(leader)
     }
 
-    /// Returns the offset below which no record of this log supersedes one of the follower's. A reported end does not count
-    /// if it is that of other records, which an unclean election has truncated.
-    fn follower_cleaned_end(&self, reported: Option<EpochEndOffset>, is_empty: bool) -> Offset {
-        if is_empty {
-            return Offset(i64::MAX);
-        }
-        let in_this_log = |reported: EpochEndOffset| {
-            let own = self.log.end_offset_for_epoch(reported.epoch)?;
-            (own.epoch == reported.epoch).then_some(own.end.min(reported.end))
-        };
-        reported.and_then(in_this_log).unwrap_or(Offset(0))
-    }
-
-    /// Returns the cleaned end of a follower after it has appended records of this log; `None` once it has reached it.
-    fn next_cleaned_end(&self, from: Offset, cleaned_end: Offset) -> Option<EpochEndOffset> {
-        let end = Some(cleaned_end.min(self.log.first_dirty_offset())).filter(|end| from < *end)?;
-        Some(EpochEndOffset { epoch: self.log.epochs().epoch_for_offset(Offset(end.0 - 1))?, end })
-    }
-
-    /// Checks that a follower has all tombstones that were removed here, or copies the log. Returns their end for a
-    /// follower that has not reached it.
-    fn check_tombstones(
-        &mut self,
-        node: NodeId,
-        from: Offset,
-        cleaned_end: Offset,
-        now: Moment,
-    ) -> Result<Option<Offset>, FetchError> {
-        let Role::Leader(leader) = &mut self.role else { return Ok(None) };
-        let removed_end = self.log.removed_tombstones_end();
-        let position = (from, cleaned_end >= removed_end);
-        let has_all = leader.tombstone_followers_mut().fetched(node, position, removed_end, now);
-        // A member of the ISR had the tombstones, and keeps its records.
-        // A follower of a tiered topic would start at the tiered end offset again.
-        if !has_all && !leader.in_sync().maximal().contains(&node) && !self.log.is_tiered() {
-            let start = self.log.start_offset();
-            return Err(FetchError::LacksTombstones { requested: from, start, removed_end });
-        }
-        Ok(Some(removed_end).filter(|end| from < *end))
-    }
-
     /// Returns whether a follower outside of the ISR has only records that this log has deleted together with their
     /// epochs. They may have diverged, so the follower must delete them before it joins.
     fn is_unverifiable(&self, query: &FetchQuery) -> bool {
@@ -517,9 +444,13 @@ impl State {
 
     /// Returns the end offset of the last common epoch if the log of the reader diverges from this one (KIP-595). A request
     /// of a consumer without its last epoch is not checked.
-    fn divergence(&self, query: &FetchQuery) -> Result<Option<EpochEndOffset>, FetchError> {
+    fn divergence(
+        &self,
+        query: &FetchQuery,
+        comparable_end: Offset,
+    ) -> Result<Option<EpochEndOffset>, FetchError> {
         if query.last_epoch == LeaderEpoch::NONE {
-            return Ok(self.divergence_without_epochs(query));
+            return Ok(self.divergence_without_epochs(query, comparable_end));
         }
         let (start, end) = (self.log.log_start(), self.log.end_offset());
         let out_of_range = FetchError::OutOfRange { requested: query.from, start, end };
@@ -527,7 +458,7 @@ impl State {
         if query.from < start || self.is_unverifiable(query) {
             return Err(out_of_range);
         }
-        let own = EpochEndOffset { end: own.end.min(self.comparable_end(&query.reader)), ..own };
+        let own = EpochEndOffset { end: own.end.min(comparable_end), ..own };
         Ok((own.epoch < query.last_epoch || own.end < query.from).then_some(own))
     }
 
@@ -537,9 +468,8 @@ impl State {
         // Retention raises the start of the first epoch in the log. A position that has diverged must not match because of that.
         if let Role::Leader(leader) = &self.role
             && epoch < leader.epoch()
-            && !self.mirror.is_mirroring()
         {
-            own.end = own.end.min(leader.epoch_start());
+            own.end = own.end.min(self.own_epoch_start(leader));
         }
         Some(own)
     }

@@ -95,8 +95,10 @@ async fn no_file_is_read_under_the_lock_for_a_consumer_or_a_follower() {
             at_least_one: true,
         };
         fail_reads();
-        let (_, pending) = leader.begin_read(&query, Isolation::ReadUncommitted, true).unwrap();
-        let (mut snapshot, request, kind) = pending.unwrap();
+        let step = leader.begin_read(&query, Isolation::ReadUncommitted, Offset(0), true).unwrap();
+        let read::ReadStep::Deferred(_, mut snapshot, request, kind) = step else {
+            panic!("it was read under the lock")
+        };
         disk.heal();
         let read = snapshot.read(request, kind);
         fail_reads();

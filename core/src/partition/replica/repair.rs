@@ -1,12 +1,12 @@
 //! The long steps of a repair, which a task of the node runs: the copy of a damaged segment before its truncation, the restore of
-//! kept batches that no leader delivers, the deletion of kept segments, and the truncation of a [resync](super::resync).
+//! kept batches that no leader delivers, the deletion of kept segments, and the truncation of a mirror's resync.
 
 use std::{io, sync::Arc, time::Duration};
 
 use parking_lot::MutexGuard;
 use quorate_protocol::errors::ErrorCode;
 
-use super::{Position, Replica, Role, State, truncate::Truncating};
+use super::{Position, Replica, Role, State, lock::Truncating};
 use crate::{
     ids::{LeaderEpoch, Offset},
     partition::follower::check_replicated,
@@ -79,7 +79,7 @@ impl Replica {
             return RepairStep::Done;
         }
         let step = if let Some(end) = guard.pending_resync() {
-            self.resync_step(&mut guard, end)
+            self.mirror().resync_step(&mut guard, end)
         } else if guard.is_copy_pending() {
             self.copy_damaged_segment(&mut guard)
         } else if self.restore_kept_batches(&mut guard) {
@@ -99,14 +99,14 @@ impl Replica {
             return RepairStep::Waiting;
         }
         state.damage_recovery.work.copy = CopyState::Requested;
-        let copied = state.log.begin_tail_copy().and_then(|copy| {
+        let copied = state.log.kept().begin_tail_copy().and_then(|copy| {
             let Some(mut copy) = copy else { return Ok(()) };
             let result = MutexGuard::unlocked(state, || copy.run());
             if state.is_stopped() {
                 copy.discard();
                 return Ok(());
             }
-            state.log.finish_tail_copy(&copy, result)
+            state.log.kept().finish_tail_copy(&copy, result)
         });
         match copied {
             Ok(()) => {}
@@ -169,7 +169,7 @@ impl Replica {
             return Err("the log directory has too little free space".into());
         }
         let _truncating = Truncating::begin(self);
-        let Some(bytes) = state.log.read_kept(RESTORE_BYTES)? else { return Ok(()) };
+        let Some(bytes) = state.log.kept().read(RESTORE_BYTES)? else { return Ok(()) };
         let last_epoch = state.log.latest_epoch().unwrap_or(LeaderEpoch::NONE);
         state.append_records(&check_replicated(&bytes, state.log.end_offset(), last_epoch, epoch)?)?;
         self.expire_producers_before_gap(&mut state.producers);
@@ -182,17 +182,17 @@ impl Replica {
 /// No kept segment expires while retention waits for durable settings.
 fn release_kept_segments(state: &mut MutexGuard<'_, State>, has_durable_settings: bool) -> RepairStep {
     let mut step = RepairStep::Waiting;
-    if let Some(mut scan) = state.log.begin_kept_scan() {
+    if let Some(mut scan) = state.log.kept().begin_scan() {
         MutexGuard::unlocked(state, || scan.run());
         if state.is_stopped() {
             return step;
         }
-        state.log.finish_kept_scan(scan);
+        state.log.kept().finish_scan(scan);
         step = RepairStep::Progress;
     }
     let (high_watermark, is_complete) =
         (state.high_watermark, state.damage_recovery.membership.in_isr_or_elr);
-    state.log.release_kept_segments(high_watermark, is_complete && has_durable_settings);
+    state.log.kept().release(high_watermark, is_complete && has_durable_settings);
     step
 }
 
@@ -204,7 +204,7 @@ impl State {
     /// Requests the copy of a large damaged segment. Returns whether the truncation has to wait for it.
     pub(super) fn awaits_copy(&mut self) -> bool {
         let copy = &mut self.damage_recovery.work.copy;
-        if *copy == CopyState::None && self.log.damaged_bytes_to_copy() > INLINE_COPY_BYTES_MAX {
+        if *copy == CopyState::None && self.log.kept().damaged_bytes_to_copy() > INLINE_COPY_BYTES_MAX {
             *copy = CopyState::Requested;
         }
         self.is_copy_pending()

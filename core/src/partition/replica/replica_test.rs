@@ -194,7 +194,7 @@ impl Bench {
     fn log_of(&self, node: NodeId) -> Vec<u8> {
         self.at(node).with_log(|log, _| {
             let request = crate::log::ReadRequest {
-                from: log.start_offset(),
+                from: log.local_start(),
                 below: log.end_offset(),
                 max_bytes: u32::MAX,
                 at_least_one: true,

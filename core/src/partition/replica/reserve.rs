@@ -11,7 +11,7 @@ use quorate_protocol::{
 use super::State;
 use crate::{
     ids::Offset,
-    log::AppendClass,
+    log::{AppendClass, Log},
     metadata::internal_topics::{TRANSACTION_STATE, is_internal},
 };
 
@@ -38,6 +38,28 @@ impl ReserveUse {
         };
         Self { ordinary, cleanup, refused: ordinary, full_since: None, has_tombstones: false }
     }
+
+    /// Returns whether a leader has space for a valid batch.
+    pub(super) fn has_space_for(&mut self, log: &Log, batch: &[u8]) -> bool {
+        if !log.health().is_full_for(self.ordinary) {
+            return true;
+        }
+        let class = Batch::split_first(batch).map_or(self.ordinary, |(batch, _)| self.classify(log, &batch));
+        !log.health().is_full_for(class)
+    }
+
+    fn classify(&mut self, log: &Log, batch: &Batch<'_>) -> AppendClass {
+        let attributes = batch.header().attributes;
+        if attributes.is_control() {
+            return AppendClass::InternalCleanup;
+        }
+        // In a transaction, tombstones would block the log cleaner themselves.
+        if log.is_compacted() && !attributes.is_transactional() && has_only_tombstones(batch) {
+            self.has_tombstones = true;
+            return self.cleanup;
+        }
+        self.ordinary
+    }
 }
 
 impl State {
@@ -51,26 +73,16 @@ impl State {
         !self.log.health().is_full_for(self.reserve.cleanup)
     }
 
-    /// Returns whether a leader has space for a valid batch.
-    pub(super) fn has_space_for(&mut self, batch: &[u8]) -> bool {
-        if !self.log.health().is_full_for(self.reserve.ordinary) {
-            return true;
-        }
-        let class =
-            Batch::split_first(batch).map_or(self.reserve.ordinary, |(batch, _)| self.classify(&batch));
-        !self.log.health().is_full_for(class)
-    }
-
     /// Returns the size of the first batches of a fetch that a follower has space for.
     pub(super) fn bytes_with_space(&mut self, records: &MemoryRecords<'_>) -> usize {
         if !self.log.health().is_full_for(self.reserve.ordinary) {
             (self.reserve.full_since, self.reserve.refused) = (None, self.reserve.ordinary);
             return records.bytes().len();
         }
-        let frees_space = self.awaits_marker() || self.log.ends_before_kept_segments();
+        let frees_space = self.awaits_marker() || self.log.kept().exceed_log_end();
         let mut bytes = 0;
         for batch in records.batches() {
-            let class = match self.classify(&batch) {
+            let class = match self.reserve.classify(&self.log, &batch) {
                 class if frees_space && class == self.reserve.ordinary => self.reserve.cleanup,
                 class => class,
             };
@@ -109,19 +121,6 @@ impl State {
         }
         let full_since = *self.reserve.full_since.get_or_insert(end);
         first_open.is_some_and(|first| first < full_since)
-    }
-
-    fn classify(&mut self, batch: &Batch<'_>) -> AppendClass {
-        let attributes = batch.header().attributes;
-        if attributes.is_control() {
-            return AppendClass::InternalCleanup;
-        }
-        // In a transaction, tombstones would block the log cleaner themselves.
-        if self.log.is_compacted() && !attributes.is_transactional() && has_only_tombstones(batch) {
-            self.reserve.has_tombstones = true;
-            return self.reserve.cleanup;
-        }
-        self.reserve.ordinary
     }
 }
 

@@ -32,7 +32,9 @@ fn begin_resync(copy: &mut Mirrored) {
 
 fn end_resync(copy: &mut Mirrored) {
     while copy.leader().has_repair_work() {
-        assert!(copy.leader().take_alter_partition().is_none() && copy.leader().mirror_position().is_none());
+        assert!(
+            copy.leader().take_alter_partition().is_none() && copy.leader().mirror().position().is_none()
+        );
         assert_ne!(copy.leader().repair_step(), RepairStep::Waiting);
     }
     copy.apply(NODES[0]);

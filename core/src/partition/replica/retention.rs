@@ -16,8 +16,8 @@ impl Replica {
     /// # Errors
     /// As [`Log::delete_old_segments`](crate::log::Log::delete_old_segments).
     pub fn expire(self: &Arc<Self>) -> Result<DeletedSegments, ReadError> {
-        if self.local_start().is_some() {
-            return self.expire_tiers(Trigger::Interval);
+        if self.tiering().local_start().is_some() {
+            return self.tiering().expire(Trigger::Interval);
         }
         let (config, now_ms) = (self.settings.load().log, self.clock.wall_ms());
         if let Some(retention_ms) = config.retention_ms.filter(|_| config.deletes) {
@@ -26,7 +26,7 @@ impl Replica {
         let mut guard = self.state.lock();
         let expired = delete_expired(&mut guard, now_ms, || self.settings.load().is_durable);
         // A follower's high watermark may lie before what its leader has removed.
-        guard.high_watermark = guard.high_watermark.max(guard.log.start_offset());
+        guard.high_watermark = guard.high_watermark.max(guard.log.local_start());
         self.advance_and_notify(guard, self.clock.now());
         expired
     }
@@ -49,7 +49,7 @@ fn delete_expired(
     }
     if !state.is_stopped() && !has_durable_settings() {
         // DeleteRecords depends on no config, and frees space during a pause of the cleanup.
-        let start = state.log.start_offset().min(before).min(state.high_watermark);
+        let start = state.log.local_start().min(before).min(state.high_watermark);
         let deleted = state.log.delete_before(start)?;
         if deleted.segments > 0 {
             state.snapshot_producers_if_due();

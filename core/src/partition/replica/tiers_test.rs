@@ -68,14 +68,14 @@ impl Tiered {
         change(&mut self.bench.settings, &mut self.tiering);
         for replica in &self.replicas {
             replica.reconfigure(self.settings, PartitionEpoch(0));
-            replica.set_tiering(usage(Some(self.tiering), self.tiering.tiered_epoch));
+            replica.tiering().configure(usage(Some(self.tiering), self.tiering.tiered_epoch));
         }
     }
 
     fn attach(&mut self) -> Result<(), AttachError> {
         self.remote = Arc::new(self.remote.fenced(self.state.leader_epoch, 0).unwrap());
         let last = self.remote.segments().last().map(|last| &self.metas[&last.end]);
-        self.leader().attach(self.state.leader_epoch, self.remote.clone(), last)
+        self.leader().tiering().attach(self.state.leader_epoch, self.remote.clone(), last)
     }
 
     fn elect(&mut self, leader: NodeId) {
@@ -88,12 +88,12 @@ impl Tiered {
         for value in values {
             self.leader().append_as_leader(&batch(value), Acks::All).unwrap();
         }
-        self.leader().roll_to_free_space(1);
+        self.leader().tiering().roll_to_free_space(1);
         self.replicate(&NODES).await;
     }
 
     fn next_upload(&self) -> Option<Upload> {
-        self.leader().next_upload(self.state.leader_epoch).unwrap()
+        self.leader().tiering().next_upload(self.state.leader_epoch).unwrap()
     }
 
     /// Stores all due segments, and returns the tiered end offset.
@@ -118,7 +118,7 @@ impl Tiered {
 
     fn commit(&mut self, remote: RemoteLog) {
         self.remote = Arc::new(remote);
-        self.leader().committed(self.state.leader_epoch, self.remote.clone());
+        self.leader().tiering().committed(self.state.leader_epoch, self.remote.clone());
     }
 
     /// Stores all due segments, and applies the retention on all replicas.
@@ -147,16 +147,19 @@ impl Tiered {
         let Position { offset: from, leader_epoch, last_epoch, .. } = position;
         let query =
             FetchQuery { reader, from, leader_epoch, last_epoch, max_bytes: 1 << 20, at_least_one: true };
-        let read = match self.leader().read(&query) {
+        let local_start = follower.tiering().local_start().unwrap_or_default();
+        let read = match self.leader().locate_for(&query, Isolation::ReadUncommitted, local_start) {
             Err(FetchError::OutOfRange { start, .. }) => {
                 follower.truncate_fully_and_start_at(&position, start, false).unwrap();
                 return ErrorCode::OFFSET_OUT_OF_RANGE;
             }
             read => read.unwrap(),
         };
+        let is_remote = matches!(read, Located::Remote { .. });
+        let (Located::Local(read) | Located::Remote { offsets: read, .. }) = read;
         let topic = TopicRef::Id(TopicId::default());
         let wanted = FetchPartition {
-            local_start: follower.local_start(),
+            local_start: follower.tiering().local_start(),
             ..FetchPartition::new(topic.clone(), 0, from, 0)
         };
         let LogReadResult { high_watermark, log_start, diverging, .. } = read;
@@ -166,8 +169,8 @@ impl Tiered {
             diverging,
             ..FetchedPartition::failed(topic, 0, ErrorCode::NONE)
         };
-        self.leader().exchange_tiers(node, &wanted, &mut fetched);
-        if let Some(start) = follower.begin_tiered_start(&position, &fetched) {
+        self.leader().tiering().complete_response(node, &wanted, is_remote, &mut fetched);
+        if let Some(start) = follower.tiering().begin_start(&position, &fetched) {
             assert_eq!(follower.position(), None, "it does not fetch meanwhile");
             let end = start.last_segment(&self.remote).unwrap().end;
             if !self.is_bucket_down {
@@ -190,7 +193,7 @@ impl Tiered {
         self.disks[index(node)].crash(Crash::PowerLossDuringWriteback);
         change(&self.disks[index(node)]);
         self.bench.replicas[index(node)] = self.open(node, PageCache::Lost);
-        self.at(node).set_tiering(usage(Some(self.tiering), self.tiering.tiered_epoch));
+        self.at(node).tiering().configure(usage(Some(self.tiering), self.tiering.tiered_epoch));
         self.at(node).apply_partition_state(&self.state, broker_epoch_of);
         assert!(!self.at(node).progress().is_out_of_service);
     }
@@ -205,11 +208,11 @@ impl Tiered {
     /// Returns the log start offset, the local start and the log end offset.
     fn offsets(&self, node: NodeId) -> [i64; 3] {
         let progress = self.at(node).progress();
-        [progress.log_start.0, self.at(node).local_start().unwrap().0, progress.log_end.0]
+        [progress.log_start.0, self.at(node).tiering().local_start().unwrap().0, progress.log_end.0]
     }
 
     fn epochs(&self, node: NodeId) -> Vec<(i32, i64)> {
-        self.at(node).epochs().iter().map(|entry| (entry.epoch.0, entry.start.0)).collect()
+        self.at(node).mirror().epochs().iter().map(|entry| (entry.epoch.0, entry.start.0)).collect()
     }
 
     fn producers(&self, node: NodeId) -> Vec<u8> {
@@ -355,7 +358,7 @@ async fn an_upload_waits_for_its_transactions_and_has_their_later_aborts() {
     let mut tiered = Tiered::new();
     tiered.begin(7);
     tiered.segment(&["a"]).await;
-    assert!(tiered.next_upload().is_none() && !tiered.leader().tiers().unwrap().is_upload_due);
+    assert!(tiered.next_upload().is_none() && !tiered.leader().tiering().describe().unwrap().is_upload_due);
     let producers = tiered.producers(NODES[0]);
     tiered.end(7, TransactionResult::Abort);
     assert!(tiered.next_upload().is_none(), "the marker is not committed");
@@ -383,14 +386,14 @@ async fn a_new_leader_continues_inside_its_segment_and_rolls_an_idle_one() {
     tiered.attach().unwrap();
     assert_eq!(tiered.store(), 2, "its only segment is active");
     tiered.clock.sleep(Duration::from_hours(1)).await;
-    assert!(tiered.leader().tiers().unwrap().is_upload_due);
+    assert!(tiered.leader().tiering().describe().unwrap().is_upload_due);
     assert_eq!(tiered.store(), 3);
     assert_eq!(
         (tiered.metas[&Offset(3)].base(), tiered.metas[&Offset(3)].bytes()),
         (Offset(2), batch("c").len() as u64)
     );
     assert_eq!(
-        tiered.leader().tiers().map(|tiers| (tiers.pending_bytes, tiers.is_upload_due)),
+        tiered.leader().tiering().describe().map(|tiers| (tiers.pending_bytes, tiers.is_upload_due)),
         Some((0, false))
     );
 }
@@ -405,7 +408,7 @@ async fn uploads_wait_for_the_copy_lag_unless_the_disk_is_short_of_space() {
         assert_eq!(tiered.store(), end);
     }
     tiered.clock.sleep(Duration::from_secs(70)).await;
-    assert_eq!(tiered.leader().tiers().unwrap().lag.as_secs(), 10);
+    assert_eq!(tiered.leader().tiering().describe().unwrap().lag.as_secs(), 10);
     assert_eq!(tiered.store(), 3);
     tiered.replicate(&NODES).await;
 
@@ -443,7 +446,7 @@ async fn the_total_retention_counts_each_offset_once_and_runs_only_on_an_attache
 
     tiered.clock.sleep(Duration::from_hours(8 * 24)).await;
     assert_eq!(log_starts(&tiered), [2, 5, 2], "records expire also if they are not uploaded");
-    assert_eq!(tiered.leader().tiers().unwrap().local_bytes, 0);
+    assert_eq!(tiered.leader().tiering().describe().unwrap().local_bytes, 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -454,7 +457,7 @@ async fn delete_records_in_the_bucket_reaches_the_followers_and_survives_a_resta
     assert!(matches!(consume(tiered.leader(), 2), Err(FetchError::OutOfRange { start: Offset(3), .. })));
     tiered.replicate(&NODES).await;
     assert_eq!(tiered.leader().progress().low_watermark, Offset(3));
-    tiered.at(NODES[1]).store_tiers().unwrap();
+    tiered.at(NODES[1]).tiering().store_offsets().unwrap();
     tiered.restart(NODES[1], |_| {});
     assert_eq!((tiered.offsets(NODES[1]), tiered.epochs(NODES[1])), ([3, 4, 4], vec![(2, 3)]));
 }
@@ -462,10 +465,13 @@ async fn delete_records_in_the_bucket_reaches_the_followers_and_survives_a_resta
 #[tokio::test(start_paused = true)]
 async fn another_tiered_epoch_or_none_starts_at_the_local_start() {
     let mut tiered = Tiered::with_two_epochs().await;
-    tiered.at(NODES[2]).set_tiering(usage(None, 0));
+    tiered.at(NODES[2]).tiering().configure(usage(None, 0));
     assert_eq!(tiered.at(NODES[2]).progress().log_start, Offset(0), "the image has lost the tiered epoch");
-    tiered.at(NODES[2]).set_tiering(usage(None, 1));
-    assert_eq!((tiered.at(NODES[2]).progress().log_start, tiered.at(NODES[2]).tiers()), (Offset(4), None));
+    tiered.at(NODES[2]).tiering().configure(usage(None, 1));
+    assert_eq!(
+        (tiered.at(NODES[2]).progress().log_start, tiered.at(NODES[2]).tiering().describe()),
+        (Offset(4), None)
+    );
     tiered.segment(&["e"]).await;
     tiered.store();
     tiered.tiering.tiered_epoch = 2;
@@ -483,10 +489,10 @@ async fn another_tiered_epoch_or_none_starts_at_the_local_start() {
 async fn a_leader_with_unordered_offsets_no_longer_changes_the_bucket() {
     let tiered = Tiered::with_two_epochs().await;
     let leader = tiered.leader();
-    assert!(leader.tiers().unwrap().leader_epoch.is_some());
+    assert!(leader.tiering().describe().unwrap().leader_epoch.is_some());
     offset_order::violate(leader, |state| state.high_watermark = state.log.end_offset().plus(1));
     let _hanging_append = leader.state.lock();
-    assert_eq!(leader.tiers().unwrap().leader_epoch, None);
+    assert_eq!(leader.tiering().describe().unwrap().leader_epoch, None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -507,7 +513,12 @@ async fn a_rejected_log_start_deletes_nothing_and_reaches_no_follower() {
     let topic = TopicRef::Id(TopicId::default());
     let mut fetched = FetchedPartition::failed(topic.clone(), 0, ErrorCode::NONE);
     let log_start = fetched.log_start;
-    leader.exchange_tiers(NODES[1], &FetchPartition::new(topic, 0, Offset(2), 0), &mut fetched);
+    leader.tiering().complete_response(
+        NODES[1],
+        &FetchPartition::new(topic, 0, Offset(2), 0),
+        false,
+        &mut fetched,
+    );
     assert_eq!((fetched.log_start, fetched.tiers), (log_start, None));
 }
 

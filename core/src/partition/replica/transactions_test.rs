@@ -73,7 +73,7 @@ fn last_stable(bench: &Bench) -> [i64; 3] {
 
 /// The first offsets and the markers.
 fn aborted(replica: &Replica) -> Vec<(i64, i64)> {
-    let aborted = replica.with_log(|log, _| log.aborted_transactions(log.start_offset()..log.end_offset()));
+    let aborted = replica.with_log(|log, _| log.aborted_transactions(log.local_start()..log.end_offset()));
     aborted.unwrap().iter().map(|entry| (entry.first.0, entry.marker.0)).collect()
 }
 

@@ -58,14 +58,14 @@ impl LogScan {
         let suffix = topics::value_suffix(replica.partition.topic);
         let progress = replica.progress();
         let read = replica.with_log(|log, producers| {
-            let mut bytes = read_from(log, log.start_offset())?;
+            let mut bytes = read_from(log, log.local_start())?;
             bytes.splice(..0, remote.iter().copied());
-            let first = BatchHeader::parse(remote).map_or(log.start_offset(), |first| first.base_offset);
+            let first = BatchHeader::parse(remote).map_or(log.local_start(), |first| first.base_offset);
             let last_offset = |(id, producer): (ProducerId, &ProducerState)| {
                 producer.batches().last().map(|batch| (id, batch.last_offset))
             };
             let last_offsets = producers.iter().filter_map(last_offset).collect();
-            let aborted = log.aborted_transactions(log.start_offset()..log.end_offset()).ok()?;
+            let aborted = log.aborted_transactions(log.local_start()..log.end_offset()).ok()?;
             Some((
                 first.max(progress.log_start),
                 bytes,
@@ -308,7 +308,7 @@ pub(super) fn read_from(log: &mut Log, mut from: Offset) -> Option<Vec<u8>> {
 
 /// Visits the records of a log, with the header of their batch.
 pub(super) fn for_each_record(replica: &Replica, mut visit: impl FnMut(&BatchHeader, Record<'_>)) {
-    let bytes = replica.with_log(|log, _| read_from(log, log.start_offset())).unwrap_or_default();
+    let bytes = replica.with_log(|log, _| read_from(log, log.local_start())).unwrap_or_default();
     let start = replica.progress().log_start.0;
     for batch in Batches::of(&bytes).map_while(Result::ok) {
         let header = batch.header();

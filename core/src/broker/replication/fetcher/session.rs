@@ -242,7 +242,7 @@ impl FetchSessionHandler {
                 continue;
             };
             (slot.sent, slot.sent_local_start, slot.must_resend) =
-                (Some(position), slot.replica.local_start(), false);
+                (Some(position), slot.replica.tiering().local_start(), false);
             slot.sent_only_synced = slot.replica.is_topic_synced();
             self.forgotten.remove(&partition);
             requested.positions.push((partition, position));
@@ -306,7 +306,7 @@ impl FetchSessionHandler {
     fn apply(&mut self, partition: PartitionId, fetched: &FetchedPartition, now: Moment) {
         let Some(slot) = self.slots.get_mut(&partition) else { return };
         let Some(requested) = slot.response_position else { return };
-        if let Some(start) = slot.replica.begin_tiered_start(&requested, fetched) {
+        if let Some(start) = slot.replica.tiering().begin_start(&requested, fetched) {
             self.tiered_starts.push(start);
             // The partition leaves the session until the start has ended.
             return self.remove_if_moved(partition);
@@ -386,7 +386,7 @@ impl PartitionState {
         let same = |sent: Position| Position { high_watermark, committed_end, ..sent } == *position;
         !self.must_resend
             && self.sent.is_some_and(same)
-            && self.sent_local_start == self.replica.local_start()
+            && self.sent_local_start == self.replica.tiering().local_start()
             && self.sent_only_synced == self.replica.is_topic_synced()
     }
 

@@ -69,7 +69,7 @@ async fn attempt(
     let owned = start.clone();
     tasks.run_blocking(move || owned.complete(&remote, end, &last)).await.unwrap_or(Ok(()))?;
     let replica = &start.replica;
-    if replica.local_start() == Some(end) {
+    if replica.tiering().local_start() == Some(end) {
         let (topic, index) = (&replica.topic, replica.partition.index);
         tracing::info!(
             "{topic}-{index}: the local log starts at offset {end}; the bucket has the earlier records"

@@ -34,7 +34,7 @@ pub(crate) async fn run(storage: Arc<Storage>, directory: Arc<LogDirectory>) {
                 check_at = clock.now().plus(SPACE_CHECK_INTERVAL);
             }
             replica = directory.syncs.retention_queue.next() => {
-                log_maintenance::log_deletion(&replica, replica.expire_tiers(Trigger::Progress));
+                log_maintenance::log_deletion(&replica, replica.tiering().expire(Trigger::Progress));
                 tokio::task::yield_now().await;
             }
         }
@@ -52,7 +52,7 @@ fn check_space(storage: &Storage, directory: &LogDirectory) {
         return;
     }
     let mut tiered = log_maintenance::replicas(storage, directory);
-    tiered.retain(|replica| replica.local_start().is_some());
+    tiered.retain(|replica| replica.tiering().local_start().is_some());
     let freed = delete_oldest(&tiered, missing);
     if freed > 0 {
         tracing::info!(
@@ -63,19 +63,19 @@ fn check_space(storage: &Storage, directory: &LogDirectory) {
     }
     if freed < missing {
         let bytes = if health.is_full() { FULL_ROLL_BYTES } else { SHORT_ROLL_BYTES };
-        tiered.iter().for_each(|replica| replica.roll_to_free_space(bytes));
+        tiered.iter().for_each(|replica| replica.tiering().roll_to_free_space(bytes));
     }
 }
 
 /// Deletes uploaded segments, oldest first, until they have `bytes` together. Returns their size.
 fn delete_oldest(replicas: &[Arc<Replica>], bytes: u64) -> u64 {
-    let oldest = |at: usize| Some(Reverse((replicas.get(at)?.oldest_uploaded_ms()?, at)));
+    let oldest = |at: usize| Some(Reverse((replicas.get(at)?.tiering().oldest_uploaded_ms()?, at)));
     let (mut candidates, mut freed) = ((0..replicas.len()).filter_map(oldest).collect::<BinaryHeap<_>>(), 0);
     while freed < bytes
         && let Some(Reverse((_, at))) = candidates.pop()
         && let Some(replica) = replicas.get(at)
     {
-        match replica.delete_oldest_uploaded() {
+        match replica.tiering().delete_oldest_uploaded() {
             Ok(deleted) if deleted.segments > 0 => {
                 freed += deleted.bytes;
                 candidates.extend(oldest(at));

@@ -172,8 +172,10 @@ async fn write_once(
     // One at a time, so that the disk stays available for the syncs that producers wait for.
     let unsynced = sync_replicas(storage, directory, &due, 1).await.into_iter().next();
     // The checkpoints of the log directory have only the local start of a tiered log.
-    let unstored =
-        changed.iter().filter_map(|replica| replica.store_tiers().err()).map(|failure| failure.source);
+    let unstored = changed
+        .iter()
+        .filter_map(|replica| replica.tiering().store_offsets().err())
+        .map(|failure| failure.source);
     let unsynced = unstored.fold(unsynced, |first, error| first.or(Some(error)));
     if storage.has_failed(directory) {
         return CheckpointResult::DirectoryFailed;
@@ -232,7 +234,7 @@ fn collect_and_write(directory: &LogDirectory, running: &[Arc<Replica>]) -> io::
                 let first_dirty = log.is_compacted().then(|| log.first_dirty_offset());
                 Some(Checkpoint {
                     recovery_point,
-                    log_start: log.start_offset().min(log.written_end()),
+                    log_start: log.local_start().min(log.written_end()),
                     high_watermark,
                     first_dirty,
                 })
@@ -325,7 +327,10 @@ pub(super) fn delete_old_segments(replica: &Arc<Replica>) -> Option<i64> {
 }
 
 /// Logs the result of a retention, and returns its [`DeletedSegments::held_by_timestamp`].
-pub(super) fn log_deletion(replica: &Replica, expired: Result<DeletedSegments, ReadError>) -> Option<i64> {
+pub(super) fn log_deletion(
+    replica: &Arc<Replica>,
+    expired: Result<DeletedSegments, ReadError>,
+) -> Option<i64> {
     let (topic, index) = (&replica.topic, replica.partition.index);
     let expired = expired
         .inspect_err(|error| tracing::warn!(target: LOGGER, "{topic}-{index}: retention failed to remove segments: {error}"));
@@ -333,6 +338,7 @@ pub(super) fn log_deletion(replica: &Replica, expired: Result<DeletedSegments, R
     if segments > 0 {
         let start = replica.progress().log_start;
         let local = replica
+            .tiering()
             .local_start()
             .map(|start| format!(", local log start offset {start}"))
             .unwrap_or_default();

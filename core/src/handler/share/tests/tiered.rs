@@ -26,7 +26,9 @@ async fn a_group_starts_by_duration_in_the_bucket_and_its_dead_letters_have_copi
         let batch = BatchBuilder::new(Codec::None.into()).simple(timestamp, None, Some(value.as_bytes()));
         leader.append_as_leader(&batch.build().unwrap(), Acks::All).unwrap();
         cluster
-            .eventually("the disk has no record", || leader.local_start() == Some(Offset(offset + 1)))
+            .eventually("the disk has no record", || {
+                leader.tiering().local_start() == Some(Offset(offset + 1))
+            })
             .await;
     }
     let (broker, partition) = (cluster.broker(1), cluster.partition());

@@ -140,7 +140,7 @@ impl Observed {
         let is_truncated = last.truncations != now.truncations || now.log_end < cursor.end;
         if !is_same
             || is_truncated
-            || now.log_start.max(replica.with_log(|log, _| log.start_offset())) >= cursor.end
+            || now.log_start.max(replica.with_log(|log, _| log.local_start())) >= cursor.end
         {
             *cursor = Cursor { replica: identity, progress: now, end: now.log_start, last: None };
         }
@@ -158,7 +158,7 @@ impl Observed {
         *high_watermark = now.high_watermark.max(*high_watermark);
 
         let chains = self.chains.entry((replica.topic.clone(), id.index)).or_default();
-        let bytes = replica.with_log(|log, _| read_from(log, cursor.end.max(log.start_offset())));
+        let bytes = replica.with_log(|log, _| read_from(log, cursor.end.max(log.local_start())));
         let is_compacted = replica.settings().compacted;
         for batch in Batches::of(&bytes.unwrap_or_default()).map_while(Result::ok) {
             let header = batch.header();

@@ -44,7 +44,7 @@ pub(super) fn check(cluster: &mut SimulatedCluster, replicas: &[RunningReplica])
     for one in replicas {
         let (id, start) = (one.replica.partition, one.progress.log_start);
         let name = || format!("{}-{} on node {}", one.replica.topic, id.index, one.node);
-        let local_start = one.replica.with_log(|log, _| log.start_offset());
+        let local_start = one.replica.with_log(|log, _| log.local_start());
         let end = tiered_end(cluster, id, u32::MAX);
         ensure!(
             69,

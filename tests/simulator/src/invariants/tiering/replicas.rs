@@ -58,7 +58,7 @@ pub(super) fn check_member(
         headers.filter(|one| (now.log_start..now.log_end).contains(&one.last_offset())).collect();
     let (epochs, producers, local_start) = member
         .replica
-        .with_log(|log, producers| (log.epochs().clone(), producers.clone(), log.start_offset()));
+        .with_log(|log, producers| (log.epochs().clone(), producers.clone(), log.local_start()));
     // The end of tiering drops the epochs below the local log. If the leader has uploaded those records again, a replica gets
     // their epochs from the manifest when it leads.
     let retired = retired_end(cluster, log.id()).min(local_start);

@@ -26,7 +26,7 @@ impl VisibleBatches {
         if end >= now.high_watermark {
             return;
         }
-        let Some(bytes) = replica.with_log(|log, _| read_from(log, end.max(log.start_offset()))) else {
+        let Some(bytes) = replica.with_log(|log, _| read_from(log, end.max(log.local_start()))) else {
             return;
         };
         self.ends.extend(leadership.map(|key| (key, now.high_watermark)));

@@ -27,7 +27,7 @@ impl WholeLog {
         let leader = leader_of(cluster, id)?;
         let (local_start, local) = leader
             .replica
-            .with_log(|log, _| Some((log.start_offset(), read_from(log, log.start_offset())?)))?;
+            .with_log(|log, _| Some((log.local_start(), read_from(log, log.local_start())?)))?;
         let manifest = bucket::manifest(cluster, id).filter(|manifest| manifest.end() >= local_start);
         let start = manifest.map_or(local_start, |manifest| manifest.log_start().min(local_start));
         let start = start.max(leader.progress.log_start);

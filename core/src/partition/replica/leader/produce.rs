@@ -1,4 +1,4 @@
-//! The leader role: appends batches and waits for their acknowledgement.
+//! Appends the batches of producers, and waits for their acknowledgement.
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use quorate_protocol::{
 };
 use thiserror::Error;
 
+use super::Leader;
 use crate::{
     ids::{LeaderEpoch, Offset},
     log::{
@@ -20,13 +21,12 @@ use crate::{
         producer_states::{SequenceCheck, SequenceError},
     },
     partition::{
+        replica::{Interest, Progress, Replica, Role, State, producers::snapshot_producers},
         transactions::{LeaderPosition, TransactionError, VerificationGuard, check_batch},
         unknown_producers::ProducingSince,
     },
     runtime::Moment,
 };
-
-use super::{Interest, Progress, Replica, Role, State};
 
 /// Replicas that must have a batch before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -269,17 +269,16 @@ impl Replica {
         let now = self.clock.now();
         let epoch = if let Origin::Coordinator(epoch) = origin { Some(epoch) } else { None };
         let mut guard = self.lock_for_append(epoch)?;
-        let position = self.leader_position(&guard, now);
-        let mut written = match guard.append(&produced, origin, mode, position) {
+        let mut leader = guard.leader().ok_or(ProduceError::NotLeader)?;
+        let position = leader.position(self.partition, now);
+        let mut written = match leader.append(&produced, origin, mode, position) {
             Ok(written) => written,
             Err(error) => return Err(self.append_failed(guard, error)),
         };
         if written.is_duplicate {
             return Ok(written);
         }
-        if let Role::Leader(leader) = &mut guard.role {
-            leader.unknown_producers_mut().remove(produced.header.producer_id);
-        }
+
         self.finish_append(guard, &mut written, produced.bytes.len(), now);
         Ok(written)
     }
@@ -330,7 +329,7 @@ impl Replica {
     }
 
     /// Starts the replication and the sync of appended batches.
-    pub(super) fn replicate(
+    pub(in crate::partition::replica) fn replicate(
         self: &Arc<Self>,
         mut guard: MutexGuard<'_, State>,
         written: &mut AppendedBatch,
@@ -380,17 +379,18 @@ impl Replica {
     }
 }
 
-impl State {
+impl Leader<'_> {
     /// Checks that the replica accepts appends. Returns an empty one at the log end.
-    pub(super) fn begin_append(&self, acks: Acks) -> Result<AppendedBatch, ProduceError> {
-        let leader_epoch = match &self.role {
-            Role::Leader(leader) if leader.is_recovering() => return Err(ProduceError::NotLeader),
-            Role::Leader(leader) if acks == Acks::All && !leader.can_acknowledge() => {
-                return Err(ProduceError::NotEnoughReplicas);
-            }
-            Role::Leader(leader) => leader.epoch(),
-            _ => return Err(ProduceError::NotLeader),
-        };
+    pub(in crate::partition::replica) fn begin_append(
+        &self,
+        acks: Acks,
+    ) -> Result<AppendedBatch, ProduceError> {
+        if self.state.is_recovering() {
+            return Err(ProduceError::NotLeader);
+        }
+        if acks == Acks::All && !self.state.can_acknowledge() {
+            return Err(ProduceError::NotEnoughReplicas);
+        }
         // The producer states of a damaged log are unknown.
         if let Some(reason) = self.log.unusable() {
             return Err(ProduceError::Storage(reason.clone().into()));
@@ -400,7 +400,7 @@ impl State {
             end: self.log.end_offset(),
             append_time_ms: None,
             log_start: self.log.log_start(),
-            leader_epoch,
+            leader_epoch: self.state.epoch(),
             truncations: self.log.truncations(),
             is_duplicate: false,
             is_throttled: false,
@@ -409,12 +409,8 @@ impl State {
 
     /// Returns false if an earlier batch of an unknown producer may be missing.
     pub(super) fn is_next(&mut self, header: &BatchHeader, connection: ProducingSince, now: Moment) -> bool {
-        match &mut self.role {
-            Role::Leader(leader) if self.producers.is_unknown(header) => {
-                leader.unknown_producers_mut().is_next(header, connection, now)
-            }
-            _ => true,
-        }
+        !self.producers.is_unknown(header)
+            || self.state.unknown_producers_mut().is_next(header, connection, now)
     }
 
     fn append(
@@ -436,13 +432,13 @@ impl State {
             Origin::Coordinator(_) => Ok(SequenceCheck::Append),
         };
         // The handler refuses the retry if the topic is read-only in its image too, which may be newer.
-        if !self.mirror.is_writable() {
+        if !self.writers.has_producers {
             return Err(ProduceError::NotLeader);
         }
         let mut written = self.begin_append(acks)?;
         let is_log_append_time = produced.header.attributes.is_log_append_time();
         written.append_time_ms = is_log_append_time.then_some(produced.header.max_timestamp);
-        if !self.has_space_for(&produced.bytes) {
+        if !self.reserve.has_space_for(self.log, &produced.bytes) {
             return Err(ProduceError::DiskFull);
         }
         if let Ok(SequenceCheck::Duplicate(before)) = sequence {
@@ -455,14 +451,15 @@ impl State {
             });
         }
         if produced.header.attributes.is_transactional() {
-            check_batch(&self.producers, &produced.header, guard, position)?;
+            check_batch(self.producers, &produced.header, guard, position)?;
         }
         sequence?;
         let (header, appended) = self.write(produced, written.leader_epoch)?;
         if let Some(base) = appended.rolled {
-            self.snapshot_producers(base);
+            snapshot_producers(self.log, self.producers, base);
         }
         self.producers.apply_data(&header);
+        self.state.unknown_producers_mut().remove(header.producer_id);
         written.end = appended.end;
         Ok(written)
     }

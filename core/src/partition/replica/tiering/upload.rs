@@ -1,23 +1,26 @@
 //! The next segment that the leader of a tiered partition uploads.
 
-use std::{ops::Range, sync::Arc};
+use std::ops::Range;
 
 use bytes::Bytes;
 use parking_lot::MutexGuard;
 use quorate_protocol::{batch::Batches, outgoing::FileRegion};
 use thiserror::Error;
 
-use super::{Replica, State};
+use super::Tiering;
 use crate::{
     ids::{LeaderEpoch, Offset},
     log::{
         CopyLag, DiskFailure, PrefetchTarget, ReadError, ReadPace, ReadRequest, SegmentUpload, UploadBacklog,
     },
-    partition::tier_settings::TierSettings,
+    partition::{
+        replica::{State, producers::snapshot_producers},
+        tier_settings::TierSettings,
+    },
     tiered::segment::AbortedEntry,
 };
 
-/// One step of [`Replica::verify_upload`] reads this much.
+/// One step of [`Tiering::verify_upload`] reads this much.
 const VERIFY_BYTES: u32 = 1 << 20;
 
 /// The batches from the tiered end offset to the end of a closed segment. All of them are committed, and so are the markers of
@@ -47,19 +50,26 @@ pub(crate) enum UploadError {
     Storage(#[from] ReadError),
 }
 
-impl Replica {
+impl Tiering<'_> {
     /// Returns the next upload of the leader of `epoch`; `None` if none is due, or the manifest has yet to follow the log start
     /// offset. Blocks.
-    pub(crate) fn next_upload(self: &Arc<Self>, epoch: LeaderEpoch) -> Result<Option<Upload>, UploadError> {
-        let settings =
-            self.state.lock().tiers.as_ref().map(|tiers| tiers.settings).ok_or(UploadError::NotLeader)?;
+    pub(crate) fn next_upload(&self, epoch: LeaderEpoch) -> Result<Option<Upload>, UploadError> {
+        let settings = self
+            .replica
+            .state
+            .lock()
+            .tiering
+            .tiers
+            .as_ref()
+            .map(|tiers| tiers.settings)
+            .ok_or(UploadError::NotLeader)?;
         if !settings.copy_lag.is_none() {
-            self.prefetch(PrefetchTarget::MaxTimestamps(i64::MAX), ReadPace::Full);
+            self.replica.prefetch(PrefetchTarget::MaxTimestamps(i64::MAX), ReadPace::Full);
         }
-        let mut guard = self.state.lock();
+        let mut guard = self.replica.state.lock();
         let upload = self.find_upload(&mut guard, epoch, &settings);
         if upload.is_err() && !guard.is_stopped() {
-            self.advance_and_notify(guard, self.clock.now());
+            self.replica.advance_and_notify(guard, self.replica.clock.now());
         }
         upload
     }
@@ -71,7 +81,7 @@ impl Replica {
         settings: &TierSettings,
     ) -> Result<Option<Upload>, UploadError> {
         let (base, now_ms) =
-            (state.attached(epoch).ok_or(UploadError::NotLeader)?.end(), self.clock.wall_ms());
+            (state.attached(epoch).ok_or(UploadError::NotLeader)?.end(), self.replica.clock.wall_ms());
         state.log.unusable().cloned().map_or(Ok(()), |reason| Err(ReadError::from(reason)))?;
         if settings.is_copy_disabled || base < state.log.log_start() {
             return Ok(None);
@@ -84,7 +94,7 @@ impl Replica {
         }
         let mut from = base;
         while let Some(source) =
-            state.log.begin_upload(from).filter(|source| source.offsets.end <= state.last_stable())
+            state.log.tiered().begin_upload(from).filter(|source| source.offsets.end <= state.last_stable())
         {
             let read = MutexGuard::unlocked(state, || source.read());
             state.attached(epoch).ok_or(UploadError::NotLeader)?;
@@ -99,12 +109,13 @@ impl Replica {
     }
 
     /// Reads and verifies the batches of an upload that has failed its checksums, so that damage is repaired like any other. Blocks.
-    pub(crate) fn verify_upload(self: &Arc<Self>, offsets: Range<Offset>) {
-        self.state.lock().log.forget_verified(&offsets);
+    pub(crate) fn verify_upload(&self, offsets: Range<Offset>) {
+        self.replica.state.lock().log.tiered_mut().forget_verified(&offsets);
         let mut from = offsets.start;
         while from < offsets.end {
-            self.prefetch(PrefetchTarget::Batches { from, max_bytes: VERIFY_BYTES }, ReadPace::Stepwise);
-            let mut guard = self.state.lock();
+            self.replica
+                .prefetch(PrefetchTarget::Batches { from, max_bytes: VERIFY_BYTES }, ReadPace::Stepwise);
+            let mut guard = self.replica.state.lock();
             if guard.is_stopped() {
                 return;
             }
@@ -114,7 +125,7 @@ impl Replica {
                 max_bytes: VERIFY_BYTES,
                 at_least_one: true,
             });
-            self.advance_and_notify(guard, self.clock.now());
+            self.replica.advance_and_notify(guard, self.replica.clock.now());
             let bytes = read.ok().and_then(|read| read.region?.read().ok()).unwrap_or_default();
             match Batches::of(&bytes).map_while(Result::ok).last().map(|last| last.header().next_offset()) {
                 Some(next) if next > from => from = next,
@@ -128,28 +139,29 @@ impl State {
     /// A disk that is short of space does not wait for `remote.copy.lag.ms` or `remote.copy.lag.bytes`.
     pub(super) fn upload_backlog(&self, settings: &TierSettings, now_ms: i64) -> UploadBacklog {
         let lag = if self.log.health().is_short_of_space() { CopyLag::NONE } else { settings.copy_lag };
-        self.log.upload_backlog(self.first_pending(), self.last_stable(), lag, now_ms)
+        self.log.tiered().upload_backlog(self.first_pending(), self.last_stable(), lag, now_ms)
     }
 
     /// Returns whether the active segment has reached `quorate.tiered.segment.ms`. Its age counts from its first write, because
     /// old timestamps would roll every batch.
     pub(super) fn is_roll_due(&self, settings: &TierSettings, now_ms: i64) -> bool {
-        let (bytes, since_ms) = self.log.active_extent();
+        let (bytes, since_ms) = self.log.tiered().active_extent();
         bytes > 0
             && self.first_pending() < self.log.end_offset()
             && now_ms.saturating_sub(since_ms) >= settings.segment_ms
     }
 
     pub(super) fn roll_for_upload(&mut self) -> Result<(), DiskFailure> {
-        if self.log.roll_unless_empty()? {
-            self.snapshot_producers(self.log.end_offset());
+        if self.log.tiered_mut().roll_unless_empty()? {
+            let end = self.log.end_offset();
+            snapshot_producers(&mut self.log, &self.producers, end);
         }
         Ok(())
     }
 
     /// The first offset that is neither uploaded nor deleted.
     pub(super) fn first_pending(&self) -> Offset {
-        self.log.tiered_end().unwrap_or_default().max(self.log.start_offset())
+        self.log.tiered().end().unwrap_or_default().max(self.log.local_start())
     }
 
     fn upload_of(&self, Range { start: base, end }: Range<Offset>, read: SegmentUpload) -> Upload {
@@ -171,7 +183,7 @@ impl State {
         let first = ReadRequest { from: offsets.start, below: offsets.end, max_bytes: 0, at_least_one: true };
         let repeated = self.log.read(first).and_then(|_| self.log.aborted_transactions(offsets.clone()));
         let source = std::io::Error::other(reason.to_owned());
-        let repeated = repeated.and_then(|_| self.log.producers_before(offsets.end));
+        let repeated = repeated.and_then(|_| self.log.tiered_mut().producers_before(offsets.end));
         repeated.err().unwrap_or_else(|| DiskFailure { path: self.log.dir().to_owned(), source }.into())
     }
 }

@@ -1,17 +1,18 @@
-//! Transactions in a replica: verification guards, the append of markers, and the last stable offset.
+//! Transactions on a leader: verification guards, and the append of markers.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use quorate_protocol::{
     batch::{BatchHeader, MemoryRecords, patch_position},
-    transaction::{Marker, TransactionVersion},
+    transaction::{Marker, TransactionResult, TransactionVersion},
 };
 
-use super::{Acks, AppendedBatch, ProduceError, Replica, Role, State};
+use super::Leader;
 use crate::{
-    ids::{LeaderEpoch, Offset, ProducerId},
+    ids::{LeaderEpoch, Offset, PartitionId, ProducerId},
     log::{AppendClass, AppendError, producer_states::OpenTransaction},
     partition::{
+        replica::{Acks, AppendedBatch, ProduceError, Replica, producers::append_records},
         transactions::{
             IdleSince, LeaderPosition, TransactionError, VerificationGuard, check_markers, open_epoch,
         },
@@ -42,18 +43,21 @@ impl Replica {
         epoch: i16,
         version: TransactionVersion,
     ) -> Result<Option<VerificationGuard>, ProduceError> {
-        let state = self.lock_for_append(None)?;
-        state.begin_append(Acks::Leader)?;
-        let is_open = open_epoch(&state.producers, producer, epoch)? == Some(epoch);
-        let taken = || self.leader_position(&state, self.clock.now());
+        let mut state = self.lock_for_append(None)?;
+        let leader = state.leader().ok_or(ProduceError::NotLeader)?;
+        leader.begin_append(Acks::Leader)?;
+        let is_open = open_epoch(leader.producers, producer, epoch)? == Some(epoch);
+        let taken = || leader.position(self.partition, self.clock.now());
         Ok((!is_open).then(|| VerificationGuard { producer, epoch, version, taken: taken() }))
     }
 
     /// Records a batch whose verification has failed with a retriable error, so that no later one is appended before it. See
     /// [`unknown_producers`](crate::partition::unknown_producers).
     pub fn defer_batch(&self, connection: ProducingSince, header: &BatchHeader) {
-        if let Ok(mut state) = self.lock_unless_truncating() {
-            state.is_next(header, connection, self.clock.now());
+        if let Ok(mut state) = self.lock_unless_truncating()
+            && let Some(mut leader) = state.leader()
+        {
+            leader.is_next(header, connection, self.clock.now());
         }
     }
 
@@ -80,67 +84,42 @@ impl Replica {
         idle: Option<IdleSince>,
     ) -> Result<AppendedMarkers, ProduceError> {
         let mut state = self.lock_for_append(epoch)?;
-        if state.mirror.is_copy() {
+        let mut leader = state.leader().ok_or(ProduceError::NotLeader)?;
+        if !leader.writers.has_coordinators {
             return Err(ProduceError::NotLeader);
         }
-        let mut written = state.begin_append(Acks::All)?;
+        let mut written = leader.begin_append(Acks::All)?;
         if let Some(idle) = idle
             && !markers
                 .iter()
-                .all(|marker| idle.holds(&state.producers, marker.producer, state.leader_epoch()))
+                .all(|marker| idle.holds(leader.producers, marker.producer, written.leader_epoch))
         {
             return Err(TransactionError::OutdatedGuard.into());
         }
-        let (results, new) = check_markers(&state.producers, markers);
+        let (results, new) = check_markers(leader.producers, markers);
         if new.is_empty() {
             return Ok(AppendedMarkers { results, written: AppendedBatch { is_duplicate: true, ..written } });
         }
-        if state.log.health().is_full_for(AppendClass::InternalCleanup) {
+        if leader.log.health().is_full_for(AppendClass::InternalCleanup) {
             return Err(ProduceError::DiskFull);
         }
         let end = written.base_offset.0.checked_add_unsigned(new.len() as u64);
         written.end = Offset(end.ok_or(ProduceError::OffsetsUsedUp)?);
-        match state.write_markers(&new, self.clock.wall_ms()) {
+        match leader.write_markers(&new, self.clock.wall_ms()) {
             Ok(bytes) => self.finish_append(state, &mut written, bytes, self.clock.now()),
             Err(error) => return Err(self.append_failed(state, error.into())),
         }
         Ok(AppendedMarkers { results, written })
     }
-
-    /// Returns the open transactions, oldest first; none during a truncation.
-    #[must_use]
-    pub fn open_transactions(&self) -> Vec<OpenTransaction> {
-        if self.progress().open_transactions == 0 {
-            return Vec::new();
-        }
-        let now = self.clock.now();
-        self.inspect_log(|_, producers| producers.open_transactions(now).collect()).unwrap_or_default()
-    }
-
-    /// For metrics, which wait for no disk: `None` also while a blocked append holds the lock.
-    #[must_use]
-    pub fn oldest_open_transaction(&self) -> Option<OpenTransaction> {
-        const LOCK_TIMEOUT: Duration = Duration::from_millis(10);
-        if self.progress().open_transactions == 0 {
-            return None;
-        }
-        self.state.try_lock_for(LOCK_TIMEOUT)?.producers.open_transactions(self.clock.now()).next()
-    }
-
-    pub(super) fn leader_position(&self, state: &State, time: Moment) -> LeaderPosition {
-        let (leader_epoch, log_end) = (state.leader_epoch(), state.log.end_offset());
-        LeaderPosition { partition: self.partition, leader_epoch, log_end, time }
-    }
 }
 
-impl State {
-    /// See [`Progress::last_stable`](super::Progress::last_stable).
-    pub(super) fn last_stable(&self) -> Offset {
-        self.producers.last_stable(self.high_watermark).max(self.log.start_offset())
+impl Leader<'_> {
+    pub(super) fn position(&self, partition: PartitionId, time: Moment) -> LeaderPosition {
+        LeaderPosition { partition, leader_epoch: self.state.epoch(), log_end: self.log.end_offset(), time }
     }
 
     /// Returns the size of the batches.
-    pub(super) fn write_markers(
+    pub(in crate::partition::replica) fn write_markers(
         &mut self,
         markers: &[Marker],
         timestamp_ms: i64,
@@ -148,16 +127,22 @@ impl State {
         let mut bytes = Vec::new();
         for (marker, delta) in markers.iter().zip(0..) {
             let mut batch = marker.batch(timestamp_ms);
-            patch_position(&mut batch, self.log.end_offset().plus(delta), self.leader_epoch())?;
+            patch_position(&mut batch, self.log.end_offset().plus(delta), self.state.epoch())?;
             bytes.extend(batch);
         }
-        self.append_records(&MemoryRecords::parse(&bytes, |_| Ok::<_, AppendError>(()))?)?;
+        let records = MemoryRecords::parse(&bytes, |_| Ok::<_, AppendError>(()))?;
+        append_records(self.log, self.producers, &records, None)?;
         for marker in markers {
             self.producers.note_version(marker);
-            if let Role::Leader(leader) = &mut self.role {
-                leader.unknown_producers_mut().remove(marker.producer);
-            }
+            self.state.unknown_producers_mut().remove(marker.producer);
         }
         Ok(bytes.len())
     }
+}
+
+/// Returns the marker with which a leader ends a transaction in place of its coordinator.
+pub(in crate::partition::replica) fn marker_of(open: OpenTransaction, result: TransactionResult) -> Marker {
+    let (OpenTransaction { producer, producer_epoch, coordinator_epoch, .. }, version) =
+        (open, TransactionVersion::V0);
+    Marker { producer, producer_epoch, coordinator_epoch: coordinator_epoch.max(0), result, version }
 }

@@ -10,13 +10,16 @@ use parking_lot::MutexGuard;
 use quorate_protocol::transaction::TransactionResult;
 use thiserror::Error;
 
-use super::{OpenTransaction, Replica, Role, State, mirror_state::marker_of, truncate::Truncating};
+use super::Tiering;
 use crate::{
     ids::{LeaderEpoch, Offset},
     log::{RemoteRange, producer_states::ProducerStates},
-    metadata::{image::Partition, mirror::MirrorState, restore::is_loss_between},
+    metadata::{image::Partition, restore::is_loss_between},
+    partition::replica::{OpenTransaction, Role, State, leader::marker_of, lock::Truncating},
     tiered::{manifest::RemoteLog, segment::SegmentMeta},
 };
+
+const LOGGER: &str = "quorate_core::partition::replica::attach";
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub(crate) enum AttachError {
@@ -35,21 +38,21 @@ fn storage(error: impl std::fmt::Display) -> AttachError {
     AttachError::Storage(error.to_string())
 }
 
-impl Replica {
+impl Tiering<'_> {
     /// Takes the manifest that the leader of `epoch` has fenced. A held leader also needs the metadata of its `last` segment.
     /// Blocks.
     pub(crate) fn attach(
-        self: &Arc<Self>,
+        &self,
         epoch: LeaderEpoch,
         remote: Arc<RemoteLog>,
         last: Option<&SegmentMeta>,
     ) -> Result<(), AttachError> {
-        let mut guard = self.state.lock();
+        let mut guard = self.replica.state.lock();
         let is_held = guard.is_held_for(epoch, &remote)?;
         let mut result = guard.check_remote_records(&remote);
         if result.is_ok() {
             // The start of a copy may have skipped forward on the previous leader alone.
-            let has_skipped = guard.mirror.is_copy() && remote.segments().is_empty();
+            let has_skipped = !guard.mirror.has_own_history() && remote.segments().is_empty();
             result = match is_held || has_skipped {
                 true => self.yield_to_bucket(&mut guard, epoch, &remote, last),
                 false => guard.check_continues(&remote),
@@ -61,38 +64,38 @@ impl Replica {
         let state = &mut *guard;
         match &result {
             Ok(()) => {
-                state.log.confirm_manifest(range_of(&remote));
+                state.log.tiered_mut().confirm_manifest(range_of(&remote));
                 state.high_watermark = state.high_watermark.max(remote.end());
             }
-            Err(AttachError::Mismatch(_)) => state.log.distrust_tiered_end(),
+            Err(AttachError::Mismatch(_)) => state.log.tiered_mut().distrust_end(),
             Err(AttachError::NotLeader | AttachError::Storage(_)) => {}
         }
         // A log that begins after the end of the bucket cannot contradict it with new records.
         if let (Ok(()) | Err(AttachError::Mismatch(_)), Role::Leader(leader), Some(tiers)) =
-            (&result, &mut state.role, &mut state.tiers)
+            (&result, &mut state.role, &mut state.tiering.tiers)
         {
             tiers.remote = result.is_ok().then_some(remote);
             leader.release();
             leader.request_positions();
         }
-        self.refresh_tiers(&guard);
-        self.advance_and_notify(guard, self.clock.now());
+        self.refresh(&guard);
+        self.replica.advance_and_notify(guard, self.replica.clock.now());
         result
     }
 
     /// Takes the manifest after a commit. The followers learn its end with their next response.
-    pub(crate) fn committed(self: &Arc<Self>, epoch: LeaderEpoch, remote: Arc<RemoteLog>) {
-        let mut guard = self.state.lock();
+    pub(crate) fn committed(&self, epoch: LeaderEpoch, remote: Arc<RemoteLog>) {
+        let mut guard = self.replica.state.lock();
         let state = &mut *guard;
         if state.attached(epoch).is_none_or(|attached| attached.owner() != remote.owner()) {
             return;
         }
-        state.log.confirm_tiers(remote.log_start(), remote.end());
-        if let (Role::Leader(leader), Some(tiers)) = (&mut state.role, &mut state.tiers) {
+        state.log.tiered_mut().confirm(remote.log_start(), remote.end());
+        if let (Role::Leader(leader), Some(tiers)) = (&mut state.role, &mut state.tiering.tiers) {
             tiers.remote = Some(remote);
             leader.request_positions();
         }
-        self.advance_and_notify(guard, self.clock.now());
+        self.replica.advance_and_notify(guard, self.replica.clock.now());
     }
 
     /// Makes the log continue the bucket, and ends the transactions whose outcome only the bucket has.
@@ -108,8 +111,9 @@ impl Replica {
         }
         if let Err(AttachError::Mismatch(reason)) = state.check_continues(remote) {
             self.keep_diverged_records(state, epoch, remote)?;
-            let (topic, index, end) = (&self.topic, self.partition.index, remote.end());
+            let (topic, index, end) = (&self.replica.topic, self.replica.partition.index, remote.end());
             tracing::info!(
+                target: LOGGER,
                 "{topic}-{index}: the log continues at the tiered end offset {end}, because {reason}"
             );
             self.restart_after(state, range_of(remote), last).map_err(AttachError::Storage)?;
@@ -117,21 +121,24 @@ impl Replica {
             if let Role::Leader(leader) = &mut state.role {
                 leader.restart_at(end);
             }
-            self.begin_mirror_role(state, self.clock.now());
+            self.replica.mirror().begin_role(state, self.replica.clock.now());
         }
-        // The source of a copy supplies its markers.
-        let has_source = state.mirror.is_copy() && state.mirror.state != Some(MirrorState::FailingOver);
-        let Some(last) = last.filter(|_| !has_source) else { return Ok(()) };
+
+        let Some(last) = last.filter(|_| !state.mirror.supplies_markers()) else { return Ok(()) };
         // No segment is uploaded before the transactions that begin in it have ended.
         let decide = |open: OpenTransaction| {
             let mut later_aborts = last.aborted().iter().filter(|aborted| aborted.last >= remote.end());
             let is_aborted = later_aborts.any(|aborted| aborted.producer == open.producer);
             marker_of(open, TransactionResult::from_committed(!is_aborted))
         };
-        let open = state.producers.open_transactions(self.clock.now());
+        let open = state.producers.open_transactions(self.replica.clock.now());
         let markers: Vec<_> = open.filter(|open| open.first < remote.end()).map(decide).collect();
         if !markers.is_empty() {
-            state.write_markers(&markers, self.clock.wall_ms()).map_err(storage)?;
+            state
+                .leader()
+                .ok_or(AttachError::NotLeader)?
+                .write_markers(&markers, self.replica.clock.wall_ms())
+                .map_err(storage)?;
         }
         Ok(())
     }
@@ -145,10 +152,10 @@ impl Replica {
     ) -> Result<(), String> {
         let snapshot = last.map(|last| &last.producer_snapshot()[..]);
         snapshot.map(ProducerStates::decode).transpose().map_err(|error| error.to_string())?;
-        let _truncating = Truncating::begin(self);
-        state.log.restart_after(remote, snapshot).map_err(|error| error.to_string())?;
+        let _truncating = Truncating::begin(self.replica);
+        state.log.tiered_mut().restart_after(remote, snapshot).map_err(|error| error.to_string())?;
         (state.high_watermark, state.cleaned_end) = (remote.end, None);
-        self.reload_producers(state).map_err(|error| error.to_string())
+        self.replica.reload_producers(state).map_err(|error| error.to_string())
     }
 
     /// Copies committed records into a stray if the bucket has others in their place. Releases the lock meanwhile.
@@ -169,10 +176,11 @@ impl Replica {
         };
         state.log.sync_stray(&stray).map_err(storage)?;
         tracing::error!(
+            target: LOGGER,
             "{}-{}: the bucket has other records from offset {from} on than this uncleanly elected leader. Its records are kept \
              in {}: remove it when they are not needed",
-            self.topic,
-            self.partition.index,
+            self.replica.topic,
+            self.replica.partition.index,
             stray.dir.display()
         );
         Ok(())
@@ -182,17 +190,18 @@ impl Replica {
 impl State {
     /// Returns whether a new leader with this state has to wait for the manifest. A sole replica is elected cleanly also after the
     /// loss of its files. It then has an empty directory, and one that has never been written has none.
-    pub(super) fn awaits_manifest(&self, wanted: &Partition) -> bool {
+    pub(in crate::partition::replica) fn awaits_manifest(&self, wanted: &Partition) -> bool {
         // A cluster that is restored onto empty disks has no trace of its logs.
         let may_have_existed = self.log.has_dir() || is_loss_between(LeaderEpoch(0), wanted.leader_epoch);
         let may_be_lost =
             wanted.replicas.len() == 1 && self.log.end_offset() == Offset(0) && may_have_existed;
-        self.tiers.as_ref().is_some_and(|tiers| !tiers.is_frozen) && (wanted.recovering || may_be_lost)
+        self.tiering.tiers.as_ref().is_some_and(|tiers| !tiers.is_frozen)
+            && (wanted.recovering || may_be_lost)
     }
 
     /// Returns whether the leader is held, or the reason why it cannot attach this manifest.
     fn is_held_for(&self, epoch: LeaderEpoch, remote: &RemoteLog) -> Result<bool, AttachError> {
-        let tiered_epoch = self.tiers.as_ref().map(|tiers| tiers.settings.tiered_epoch);
+        let tiered_epoch = self.tiering.tiers.as_ref().map(|tiers| tiers.settings.tiered_epoch);
         match &self.role {
             Role::Leader(leader)
                 if leader.epoch() == epoch && tiered_epoch == Some(remote.owner().tiered_epoch) =>
@@ -205,8 +214,8 @@ impl State {
 
     /// Checks that the bucket has the records that were deleted from the disk.
     fn check_remote_records(&self, remote: &RemoteLog) -> Result<(), AttachError> {
-        let (end, local_start) = (remote.end(), self.log.start_offset());
-        if self.log.has_remote_only_records() && end < local_start {
+        let (end, local_start) = (remote.end(), self.log.local_start());
+        if self.log.tiered().has_remote_only_records() && end < local_start {
             let reason =
                 format!("the bucket ends at offset {end}, and the records below {local_start} were uploaded");
             return Err(AttachError::Mismatch(reason));
@@ -234,7 +243,7 @@ impl State {
     /// Returns the first local offset that has another leader epoch in the bucket.
     fn first_divergence(&self, remote: &RemoteLog) -> Option<Offset> {
         let (own, other) = (self.log.epochs(), range_of(remote).epoch_cache());
-        let common = self.log.start_offset()..self.log.end_offset().min(remote.end());
+        let common = self.log.local_start()..self.log.end_offset().min(remote.end());
         let starts = own.entries().iter().chain(other.entries()).map(|entry| entry.start.max(common.start));
         let differs = |at: &Offset| {
             own.epoch_for_offset(*at).zip(other.epoch_for_offset(*at)).is_some_and(|(a, b)| a != b)

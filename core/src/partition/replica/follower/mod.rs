@@ -1,7 +1,10 @@
-//! The follower role: fetch position and append of fetched records.
+//! The follower role: appends the leader's batches, and truncates the log where it diverges.
+
+mod truncate;
 
 use std::sync::Arc;
 
+use parking_lot::MutexGuard;
 use quorate_protocol::{
     batch::{BatchHeader, MemoryRecords},
     fetch_response::{EpochEndOffset, FetchedPartition, LeaderTiers},
@@ -15,7 +18,7 @@ use crate::{
     partition::follower::{ReplicationError, check_replicated, high_watermark},
 };
 
-use super::{Replica, Role, State, truncate::Truncating};
+use super::{Replica, Role, State, lock::Truncating};
 
 /// Fetch position of a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,8 +96,11 @@ impl Replica {
     pub fn position(&self) -> Option<Position> {
         let state = self.state.lock();
         let Role::Follower(following) = state.role else { return None };
-        let is_starting = state.tiers.as_ref().is_some_and(|tiers| tiers.is_starting);
-        if following.leader == NodeId::NONE || state.log.unusable().is_some() || is_starting {
+
+        if following.leader == NodeId::NONE
+            || state.log.unusable().is_some()
+            || state.tiering.suspends_fetches()
+        {
             return None;
         }
         Some(Position {
@@ -140,94 +146,119 @@ impl Replica {
         let from = first.map_or(position.offset, |first| first.base_offset);
         // Checksums are computed without the lock, because nothing else appends to a follower.
         let records = check_replicated(response.records, from, position.last_epoch, position.leader_epoch);
-        let mut guard = self.state.lock();
-        let state = &mut *guard;
-        if let Err(ReplicationError::EpochFell { last, .. }) = records
-            && last == position.last_epoch
-            && state.check_following(position).is_ok()
+        let follower = Follower::lock(self, position)?;
+        match records {
+            Ok(records) => follower.append(records, response, tiers),
+            Err(error) => Err(follower.refuse(error, response)),
+        }
+    }
+}
+
+/// A locked follower that still has the position of a fetch. Only it applies the leader's response.
+pub(super) struct Follower<'a> {
+    replica: &'a Arc<Replica>,
+    pub(super) state: MutexGuard<'a, State>,
+    position: &'a Position,
+}
+
+impl<'a> Follower<'a> {
+    /// Takes the lock, unless the replica has another role, leader epoch or log end by now.
+    pub(super) fn lock(replica: &'a Arc<Replica>, position: &'a Position) -> Result<Self, FollowError> {
+        let state = replica.state.lock();
+        let is_current = state.following().is_some_and(|following| following.epoch == position.leader_epoch)
+            && state.log.end_offset() == position.offset;
+        is_current.then_some(Self { replica, state, position }).ok_or(FollowError::StalePosition)
+    }
+
+    /// Publishes the changes, and releases the lock.
+    pub(super) fn finish(self) {
+        self.replica.advance_and_notify(self.state, self.replica.clock.now());
+    }
+
+    /// Rejects invalid batches. If the first one has a lower leader epoch than this log, that of the log is damaged.
+    fn refuse(mut self, error: ReplicationError, response: &FetchedData<'_>) -> FollowError {
+        if let ReplicationError::EpochFell { last, .. } = error
+            && last == self.position.last_epoch
             && BatchHeader::parse(response.records).is_ok_and(|first| first.leader_epoch < last)
         {
-            state.log.mark_last_epoch_damaged();
+            self.state.log.mark_last_epoch_damaged();
         }
-        let mut records = match records {
-            Ok(records) => records,
-            Err(error) => return Err(self.append_failed(guard, error.into())),
-        };
-        state.check_following(position)?;
+        self.replica.append_failed(self.state, error.into())
+    }
+
+    fn append(
+        mut self,
+        mut records: MemoryRecords<'_>,
+        response: &FetchedData<'_>,
+        tiers: Option<LeaderTiers>,
+    ) -> Result<(), FollowError> {
         let lag = |state: &State| response.high_watermark.0.saturating_sub(state.log.end_offset().0);
-        let bytes = state.bytes_with_space(&records);
+        let bytes = self.state.bytes_with_space(&records);
         if bytes == 0 && !records.headers().is_empty() {
-            self.traffic.set_follower_lag(lag(state));
+            self.replica.traffic.set_follower_lag(lag(&self.state));
             // A higher log start offset lets retention free space.
-            state.follow_offsets(response, tiers);
-            self.advance_and_notify(guard, self.clock.now());
+            self.follow_offsets(response, tiers);
+            self.finish();
             return Err(FollowError::DiskFull);
         }
         if let Some(prefix) = records.bytes().get(..bytes).filter(|_| bytes < records.bytes().len()) {
             records = MemoryRecords::parse(prefix, |_| Ok::<_, ReplicationError>(()))?;
         }
-        if let Some(first) = first {
-            let _truncating = Truncating::begin(self);
-            state.begin_inside_batch(&first)?;
+        if let Some(first) = response.batch_around(self.position.offset) {
+            let _truncating = Truncating::begin(self.replica);
+            self.begin_inside_batch(&first)?;
         }
         if let Some(end) = response.removed_tombstones_end {
-            state.log.raise_removed_tombstones_end(end).map_err(AppendError::Disk)?;
+            self.state.log.raise_removed_tombstones_end(end).map_err(AppendError::Disk)?;
         }
         if !records.headers().is_empty() {
-            let buffers = self.direct_buffers(state);
-            if let Err(error) = state.append_records_with(&records, buffers.as_ref()) {
-                return Err(self.append_failed(guard, error.into()));
+            let buffers = self.direct_buffers();
+            if let Err(error) = self.state.append_records_with(&records, buffers.as_ref()) {
+                return Err(self.replica.append_failed(self.state, error.into()));
             }
-            self.expire_producers_before_gap(&mut state.producers);
-            state.cleaned_end = response.cleaned_end;
-            self.traffic.replicated(response.records.len());
+            self.replica.expire_producers_before_gap(&mut self.state.producers);
+            self.state.cleaned_end = response.cleaned_end;
+            self.replica.traffic.replicated(response.records.len());
         }
-        self.traffic.set_follower_lag(lag(state));
-        state.follow_offsets(response, tiers);
-        self.advance_and_notify(guard, self.clock.now());
+        self.replica.traffic.set_follower_lag(lag(&self.state));
+        self.follow_offsets(response, tiers);
+        self.finish();
         Ok(())
     }
 
     /// Returns the buffers for direct writes if fetched batches count only when they are synced, and nothing reads them soon.
     /// Coordinators read the internal topics, and the log cleaner the compacted ones.
-    fn direct_buffers(&self, state: &State) -> Option<Arc<DirectBuffers>> {
-        let settings = self.settings.load();
-        let is_unread = !settings.compacted && !is_internal(&self.topic);
-        state.syncs.directory.as_ref().filter(|_| settings.is_synced() && is_unread)?.direct_buffers.clone()
-    }
-}
-
-impl State {
-    /// Checks that the leader epoch and the log end are still those of the fetch.
-    pub(super) fn check_following(&self, position: &Position) -> Result<(), FollowError> {
-        match &self.role {
-            Role::Follower(following)
-                if following.epoch == position.leader_epoch && self.log.end_offset() == position.offset =>
-            {
-                Ok(())
-            }
-            _ => Err(FollowError::StalePosition),
-        }
+    fn direct_buffers(&self) -> Option<Arc<DirectBuffers>> {
+        let settings = self.replica.settings.load();
+        let is_unread = !settings.compacted && !is_internal(&self.replica.topic);
+        self.state
+            .syncs
+            .directory
+            .as_ref()
+            .filter(|_| settings.is_synced() && is_unread)?
+            .direct_buffers
+            .clone()
     }
 
     /// The leader's log starts inside of its first batch, because the first records were deleted. The response has the
     /// whole batch: an empty log starts at its base offset.
     fn begin_inside_batch(&mut self, first: &BatchHeader) -> Result<(), FollowError> {
-        if self.log.log_start() == self.log.end_offset() {
-            self.log.truncate_fully_and_start_at(first.base_offset)?;
-            self.high_watermark = self.high_watermark.min(first.base_offset);
+        if self.state.log.log_start() == self.state.log.end_offset() {
+            self.state.log.truncate_fully_and_start_at(first.base_offset)?;
+            self.state.high_watermark = self.state.high_watermark.min(first.base_offset);
             return Ok(());
         }
-        let gap = ReplicationError::Gap { sent: first.base_offset, log_end: self.log.end_offset() };
+        let gap = ReplicationError::Gap { sent: first.base_offset, log_end: self.state.log.end_offset() };
         Err(gap.into())
     }
 
     fn follow_offsets(&mut self, response: &FetchedData<'_>, tiers: Option<LeaderTiers>) {
         // Many followers share this thread, so retention deletes the files.
-        if self.log.unusable().is_none() {
-            self.follow_log_start(response.log_start, tiers);
+        if self.state.log.unusable().is_none() {
+            self.state.follow_log_start(response.log_start, tiers);
         }
-        let (start, end) = (self.log.start_offset(), self.log.end_offset());
-        self.high_watermark = high_watermark(self.high_watermark, response.high_watermark, end).max(start);
+        let (start, end) = (self.state.log.local_start(), self.state.log.end_offset());
+        self.state.high_watermark =
+            high_watermark(self.state.high_watermark, response.high_watermark, end).max(start);
     }
 }

@@ -11,10 +11,11 @@ use quorate_protocol::{
     fetch_response::{FetchedPartition, LeaderTiers},
 };
 
-use super::{Position, Replica, Role, State};
+use super::Tiering;
 use crate::{
     ids::{NodeId, Offset},
     log::RemoteRange,
+    partition::replica::{Position, Replica, Role, State, follower::Follower},
     tiered::{
         manifest::{RemoteLog, RemoteSegment},
         segment::SegmentMeta,
@@ -34,51 +35,50 @@ pub(crate) struct TieredStart {
     target: Offset,
 }
 
-impl Replica {
+impl Tiering<'_> {
     /// Completes the response to a follower's fetch, and records its local start. Takes no lock unless the topic is tiered.
-    pub(crate) fn exchange_tiers(
+    pub(crate) fn complete_response(
         &self,
         follower: NodeId,
         wanted: &FetchPartition,
+        is_remote: bool,
         fetched: &mut FetchedPartition,
     ) {
         if self.local_start().is_none() || !fetched.error.is_none() || fetched.diverging.is_some() {
             return;
         }
-        let Ok(mut guard) = self.lock_unless_truncating() else { return };
+        let Ok(mut guard) = self.replica.lock_unless_truncating() else { return };
         let state = &mut *guard;
         if state.has_unordered_offsets {
             return;
         }
-        let (Role::Leader(leader), Some(tiers)) = (&mut state.role, &state.tiers) else { return };
+        let (Role::Leader(leader), Some(tiers)) = (&mut state.role, &state.tiering.tiers) else { return };
         leader.record_local_start(follower, wanted.local_start.unwrap_or_default());
-        let local_start = state.log.start_offset();
+        let local_start = state.log.local_start();
         // A leader that has just been confirmed may have lowered it since the read.
         fetched.log_start = state.log.log_start();
         fetched.tiers =
-            Some(LeaderTiers::new(tiers.settings.tiered_epoch, local_start, state.log.tiered_end()));
-        if (fetched.log_start..local_start).contains(&wanted.offset) && fetched.records.is_empty() {
+            Some(LeaderTiers::new(tiers.settings.tiered_epoch, local_start, state.log.tiered().end()));
+        if is_remote && fetched.log_start <= wanted.offset {
             fetched.error = ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE;
         }
     }
 
     /// Returns the start from the bucket that the response to a fetch from `position` calls for, in place of its records.
-    pub(crate) fn begin_tiered_start(
-        self: &Arc<Self>,
-        position: &Position,
-        fetched: &FetchedPartition,
-    ) -> Option<TieredStart> {
+    pub(crate) fn begin_start(&self, position: &Position, fetched: &FetchedPartition) -> Option<TieredStart> {
         let leader = fetched.tiers?;
         let tiered_end = leader.tiered_end.filter(|end| position.offset <= *end)?;
-        let mut guard = self.state.lock();
-        let state = &mut *guard;
-        state.check_following(position).ok()?;
-        let tiers =
-            state.tiers.as_mut().filter(|tiers| tiers.settings.tiered_epoch == leader.tiered_epoch)?;
+        let mut follower = Follower::lock(self.replica, position).ok()?;
+        let state = &mut *follower.state;
+        let tiers = state
+            .tiering
+            .tiers
+            .as_mut()
+            .filter(|tiers| tiers.settings.tiered_epoch == leader.tiered_epoch)?;
         let is_required = fetched.error == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE
-            || (state.log.lacks_remote_producers() && fetched.log_start < position.offset);
+            || (state.log.tiered().lacks_remote_producers() && fetched.log_start < position.offset);
         let is_preferred = tiers.settings.starts_at_tiered_end
-            && state.log.start_offset() == position.offset
+            && state.log.local_start() == position.offset
             && position.offset < tiered_end
             && tiers.copies_from != Some(position.offset);
         if !is_required && !is_preferred {
@@ -87,7 +87,7 @@ impl Replica {
         tiers.is_starting = true;
         let needed = leader.local_start.max(position.offset);
         Some(TieredStart {
-            replica: self.clone(),
+            replica: self.replica.clone(),
             tiered_epoch: leader.tiered_epoch,
             is_optional: !is_required,
             position: *position,
@@ -106,18 +106,18 @@ impl TieredStart {
     /// Starts the log at `end`, with the leader epochs and the producer states there. The change is synced, so it blocks. Does
     /// nothing if the follower has another position by now.
     pub(crate) fn complete(&self, remote: &RemoteLog, end: Offset, last: &SegmentMeta) -> Result<(), String> {
-        let (replica, mut guard) = (&self.replica, self.replica.state.lock());
-        let tiered_epoch = guard.tiers.as_ref().map(|tiers| tiers.settings.tiered_epoch);
-        if guard.check_following(&self.position).is_err() || tiered_epoch != Some(self.tiered_epoch) {
+        let Ok(mut follower) = Follower::lock(&self.replica, &self.position) else { return Ok(()) };
+        let tiered_epoch = follower.state.tiering.tiers.as_ref().map(|tiers| tiers.settings.tiered_epoch);
+        if tiered_epoch != Some(self.tiered_epoch) {
             return Ok(());
         }
         let log_start = self.log_start.max(remote.log_start()).min(end);
-        let restarted = replica.restart_after(
-            &mut guard,
+        let restarted = self.replica.tiering().restart_after(
+            &mut follower.state,
             RemoteRange { log_start, end, epochs: remote.epochs() },
             Some(last),
         );
-        replica.advance_and_notify(guard, replica.clock.now());
+        follower.finish();
         restarted
     }
 }
@@ -129,7 +129,7 @@ impl Drop for TieredStart {
         if state.is_stopped() {
             return;
         }
-        if let Some(tiers) = &mut state.tiers {
+        if let Some(tiers) = &mut state.tiering.tiers {
             (tiers.is_starting, tiers.copies_from) = (false, Some(self.position.offset));
         }
         replica.enqueue(&replica.in_fetch_updates, &replica.queues.fetch_updates);
@@ -138,15 +138,19 @@ impl Drop for TieredStart {
 
 impl State {
     /// Takes over the log start offset of a leader whose log continues this one, and the tiered end offset if it has one.
-    pub(super) fn follow_log_start(&mut self, log_start: Offset, leader: Option<LeaderTiers>) {
-        let tiered_epoch = self.tiers.as_ref().map(|tiers| tiers.settings.tiered_epoch);
+    pub(in crate::partition::replica) fn follow_log_start(
+        &mut self,
+        log_start: Offset,
+        leader: Option<LeaderTiers>,
+    ) {
+        let tiered_epoch = self.tiering.tiers.as_ref().map(|tiers| tiers.settings.tiered_epoch);
         match leader
             .filter(|leader| Some(leader.tiered_epoch) == tiered_epoch)
             .map(|leader| leader.tiered_end)
         {
-            Some(Some(end)) => self.log.confirm_tiers(log_start, end.max(log_start)),
+            Some(Some(end)) => self.log.tiered_mut().confirm(log_start, end.max(log_start)),
             // The leader may have lost its checkpoint, and take its local start for the log start offset.
-            Some(None) if self.log.tiered_end().is_some() => {}
+            Some(None) if self.log.tiered().end().is_some() => {}
             Some(None) | None => self.log.raise_log_start(log_start),
         }
     }

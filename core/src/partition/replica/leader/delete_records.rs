@@ -5,8 +5,10 @@ use std::sync::Arc;
 use quorate_protocol::errors::ErrorCode;
 use thiserror::Error;
 
-use super::{NotServed, Replica};
 use crate::ids::{LeaderEpoch, Offset};
+use crate::partition::replica::{NotServed, Replica};
+
+const LOGGER: &str = "quorate_core::partition::replica::delete_records";
 
 #[derive(Debug, Error)]
 pub enum DeleteRecordsError {
@@ -35,7 +37,7 @@ impl DeleteRecordsError {
 
 impl Replica {
     /// Raises a leader's log start offset to `before`, or to the high watermark if it is `None`, and returns that offset.
-    /// The followers raise theirs with their next fetch: all have when [`Progress::low_watermark`](super::Progress) reaches
+    /// The followers raise theirs with their next fetch: all have when [`Progress::low_watermark`](crate::partition::replica::Progress) reaches
     /// it. Retention deletes the files.
     ///
     /// # Errors
@@ -44,7 +46,7 @@ impl Replica {
         let mut guard = self.lock_unless_truncating()?;
         guard.leading(LeaderEpoch::NONE)?;
         let config = self.settings.load().log;
-        if (config.compaction.is_some() && !config.deletes) || !guard.mirror.is_writable() {
+        if (config.compaction.is_some() && !config.deletes) || !guard.mirror.writers().has_producers {
             return Err(DeleteRecordsError::PolicyViolation);
         }
         let high_watermark = guard.high_watermark;
@@ -58,6 +60,7 @@ impl Replica {
         if before > start {
             let (topic, index) = (&self.topic, self.partition.index);
             tracing::info!(
+                target: LOGGER,
                 "{topic}-{index}: DeleteRecords raised the log start offset from {start} to {before}"
             );
         }

@@ -1,18 +1,28 @@
-//! The effects of a topic's mirror state on its replicas. The state changes only together with the leader epoch, so a follower
-//! has the promotion before it fetches a batch of that epoch.
+//! The mirror role: a replica whose log is or was a copy of another cluster's. A topic's mirror state changes only together with the
+//! leader epoch, so a follower has the promotion before it fetches a batch of that epoch.
 
-use quorate_protocol::{
-    fetch_response::EpochEndOffset,
-    transaction::{Marker, TransactionResult, TransactionVersion},
+mod append;
+mod epochs;
+mod resync;
+
+use std::sync::Arc;
+
+use quorate_protocol::{fetch_response::EpochEndOffset, transaction::TransactionResult};
+
+pub(crate) use append::{MirrorError, MirrorPosition};
+
+use super::{
+    Acks, OpenTransaction, Progress, Replica, Role, State,
+    leader::{Writers, marker_of},
 };
-
-use super::{Acks, OpenTransaction, Replica, Role, State};
 use crate::{
     ids::{LeaderEpoch, Offset, PartitionId, ProducerId},
     log::{AppendClass, MirrorConfig},
     metadata::{Image, image::Partition, mirror::MirrorState},
     runtime::Moment,
 };
+
+const LOGGER: &str = "quorate_core::partition::replica::mirror_state";
 
 /// Limits the producers that the report of a failover lists for a partition.
 const ABORTED_MAX: usize = 1000;
@@ -50,50 +60,86 @@ impl PartitionMirror {
 /// A replica's part in a mirror.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReplicaMirror {
-    pub(super) state: Option<MirrorState>,
-    /// Set while a resync has elected this replica, see [`super::resync`].
-    pub(super) truncate_to: Option<Offset>,
+    state: Option<MirrorState>,
+    /// Set while a resync has elected this replica, see [`resync`].
+    truncate_to: Option<Offset>,
     /// The log start offset in the last response of the source in this leader epoch.
-    pub(super) source_start: Offset,
-    pub(super) aborted: Vec<ProducerId>,
+    source_start: Offset,
+    aborted: Vec<ProducerId>,
     /// The first offset that the source lacks while the way back is open. The cleaner keeps the tombstones from there on.
-    pub(super) unreturned: Option<Offset>,
+    unreturned: Option<Offset>,
 }
 
 impl ReplicaMirror {
-    pub(super) fn is_mirroring(&self) -> bool {
+    fn is_mirroring(&self) -> bool {
         self.state == Some(MirrorState::Mirroring)
     }
 
-    pub(super) fn is_copy(&self) -> bool {
+    fn is_copy(&self) -> bool {
         self.state.is_some_and(MirrorState::is_copy)
     }
 
-    pub(super) fn is_writable(&self) -> bool {
-        self.state.is_none_or(MirrorState::is_writable)
+    /// False for a copy. Its source decides the leader epochs, the log start offset and the retention, so a truncation loses nothing.
+    pub(super) fn has_own_history(&self) -> bool {
+        !self.is_copy()
+    }
+
+    /// Returns whether the markers of the open transactions will be copied.
+    pub(super) fn supplies_markers(&self) -> bool {
+        self.is_copy() && self.state != Some(MirrorState::FailingOver)
+    }
+
+    pub(super) fn writers(&self) -> Writers {
+        Writers {
+            has_producers: self.state.is_none_or(MirrorState::is_writable),
+            has_coordinators: !self.is_copy(),
+        }
+    }
+
+    /// Returns the offset from which the log cleaner keeps all tombstones.
+    pub(super) fn kept_tombstones_start(&self) -> Offset {
+        self.unreturned.unwrap_or(Offset(i64::MAX))
+    }
+
+    /// Returns whether the log has started above 0 without a record. Followers may be dormant until they have reported that start.
+    pub(super) fn has_restarted(&self, progress: &Progress) -> bool {
+        self.state.is_some()
+            && progress.high_watermark == progress.log_start
+            && progress.low_watermark == Offset(0)
     }
 }
 
+/// The operations of a mirror on a replica.
+pub(crate) struct Mirror<'a> {
+    replica: &'a Arc<Replica>,
+}
+
 impl Replica {
+    pub(crate) fn mirror(self: &Arc<Self>) -> Mirror<'_> {
+        Mirror { replica: self }
+    }
+}
+
+impl Mirror<'_> {
     /// Precedes the change of the role.
-    pub(super) fn apply_mirror(&self, state: &mut State, wanted: &Partition, mirror: PartitionMirror) {
+    pub(super) fn apply(&self, state: &mut State, wanted: &Partition, mirror: PartitionMirror) {
         if wanted.leader_epoch > state.leader_epoch() {
             state.mirror.source_start = Offset(0);
         }
         (state.mirror.state, state.mirror.unreturned) = (mirror.state, mirror.unreturned);
         state.mirror.truncate_to =
-            mirror.truncate_to.filter(|_| wanted.recovering && wanted.leader == self.node);
+            mirror.truncate_to.filter(|_| wanted.recovering && wanted.leader == self.replica.node);
         let before = state.log.mirror();
         state.log.set_mirror(mirror.log_config());
         let has_passed = mirror.promotion.is_some_and(|at| state.log.latest_epoch() >= Some(at.epoch));
         if has_passed && before.promotion != mirror.promotion && state.log.unusable().is_none() {
             // An error takes the log out of service.
-            let _ = self.reload_producers(state);
+            let _ = self.replica.reload_producers(state);
         }
     }
 
     /// Follows the change of the role.
-    pub(super) fn begin_mirror_role(&self, state: &mut State, now: Moment) {
+    pub(super) fn begin_role(&self, state: &mut State, now: Moment) {
         if state.mirror.is_mirroring() {
             state.mirror.aborted.clear();
             state.log.remove_empty_epoch();
@@ -114,7 +160,9 @@ impl Replica {
         if !is_failover && promotion.is_none() {
             return;
         }
-        let Ok(written) = state.begin_append(Acks::Leader) else { return };
+        let Some(Ok(written)) = state.leader().map(|leader| leader.begin_append(Acks::Leader)) else {
+            return;
+        };
         let is_copied = |open: &OpenTransaction| {
             let epoch = state.log.epochs().epoch_for_offset(open.first);
             is_failover || epoch.zip(promotion).is_some_and(|(epoch, promotion)| epoch < promotion.epoch)
@@ -126,13 +174,16 @@ impl Replica {
         {
             return;
         }
-        let (topic, index, count) = (&self.topic, self.partition.index, markers.len());
-        if let Err(error) = state.write_markers(&markers, self.clock.wall_ms()) {
+        let (topic, index, count) = (&self.replica.topic, self.replica.partition.index, markers.len());
+        let Some(mut leader) = state.leader() else { return };
+        if let Err(error) = leader.write_markers(&markers, self.replica.clock.wall_ms()) {
             return tracing::warn!(
+                target: LOGGER,
                 "{topic}-{index}: the open transactions of the source were not aborted: {error}"
             );
         }
         tracing::warn!(
+            target: LOGGER,
             "{topic}-{index}: aborted {count} transactions that were open in the copy of the source"
         );
         let room = ABORTED_MAX.saturating_sub(state.mirror.aborted.len());
@@ -141,11 +192,4 @@ impl Replica {
             leader.appended(written.base_offset, state.log.end_offset(), now);
         }
     }
-}
-
-/// Returns the marker with which a leader ends a transaction in place of its coordinator.
-pub(super) fn marker_of(open: OpenTransaction, result: TransactionResult) -> Marker {
-    let (OpenTransaction { producer, producer_epoch, coordinator_epoch, .. }, version) =
-        (open, TransactionVersion::V0);
-    Marker { producer, producer_epoch, coordinator_epoch: coordinator_epoch.max(0), result, version }
 }

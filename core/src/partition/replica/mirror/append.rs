@@ -1,17 +1,18 @@
 //! The leader of a mirrored partition: appends the batches of the source unchanged, and follows its log start offset.
 
-use std::sync::Arc;
-
 use parking_lot::MutexGuard;
 use quorate_protocol::batch::{Batch, BatchError, BatchHeader, Batches, MemoryRecords};
 use thiserror::Error;
 
-use super::{Acks, AppendedBatch, Replica, Role, State, truncate::Truncating};
+use super::Mirror;
 use crate::{
     ids::{LeaderEpoch, Offset, ProducerId},
     log::{AppendError, EpochEntry, ReadError, TruncateError},
     metadata::mirror::EPOCH_DISTANCE_MIN,
-    partition::follower::{ReplicationError, check_replicated},
+    partition::{
+        follower::{ReplicationError, check_replicated},
+        replica::{Acks, AppendedBatch, Role, State, lock::Truncating},
+    },
 };
 
 /// The position from which a leader fetches from the source.
@@ -35,7 +36,7 @@ impl MirrorPosition {
     }
 }
 
-/// The result of [`Replica::append_mirrored`].
+/// The result of [`Mirror::append`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MirroredAppend {
     /// The size of the appended batches; 0 if the response has no whole batch after the log end.
@@ -74,10 +75,10 @@ pub(crate) enum MirrorError {
     Read(#[from] ReadError),
 }
 
-impl Replica {
+impl Mirror<'_> {
     /// Returns `None` unless the replica is the serving leader of a mirroring topic.
-    pub(crate) fn mirror_position(&self) -> Option<MirrorPosition> {
-        self.lock_unless_truncating().ok()?.mirror_position()
+    pub(crate) fn position(&self) -> Option<MirrorPosition> {
+        self.replica.lock_unless_truncating().ok()?.mirror_position()
     }
 
     /// Appends the batches of the source's response to a fetch from `position`, and follows its log start offset as far as the
@@ -85,8 +86,8 @@ impl Replica {
     ///
     /// Batches below the log end are skipped. The append ends before an incomplete or invalid batch, or one without space: that
     /// is an error only if it is the first. It may wait for an fsync at a gap, and if an empty log starts inside of a batch.
-    pub(crate) fn append_mirrored(
-        self: &Arc<Self>,
+    pub(crate) fn append(
+        &self,
         position: &MirrorPosition,
         records: &[u8],
         source_log_start: Offset,
@@ -95,7 +96,7 @@ impl Replica {
         let records = check_mirrored(position, records);
         let (mut guard, mut written) = self.lock_at(position)?;
         let records = records?;
-        let appended = self.write_mirrored(&mut guard, &records);
+        let appended = self.write(&mut guard, &records);
         // A higher log start offset also frees space on a full disk.
         if matches!(appended, Ok(_) | Err(MirrorError::DiskFull)) {
             guard.mirror.source_start = source_log_start;
@@ -103,33 +104,29 @@ impl Replica {
         let (count, bytes) = appended.as_ref().map_or((0, 0), |appended| *appended);
         if bytes > 0 {
             written.end = guard.log.end_offset();
-            self.replicate(guard, &mut written, self.clock.now());
-            self.traffic.produced(count, bytes);
+            self.replica.replicate(guard, &mut written, self.replica.clock.now());
+            self.replica.traffic.produced(count, bytes);
         } else {
-            self.advance_and_notify(guard, self.clock.now());
+            self.replica.advance_and_notify(guard, self.replica.clock.now());
         }
         appended.map(|_| MirroredAppend { bytes, written })
     }
 
     /// Deletes all records, and starts the log at `offset`, durably. Does nothing unless that is beyond the log end. Blocks.
-    pub(crate) fn restart_mirror_at(
-        self: &Arc<Self>,
-        position: &MirrorPosition,
-        offset: Offset,
-    ) -> Result<(), MirrorError> {
+    pub(crate) fn restart_at(&self, position: &MirrorPosition, offset: Offset) -> Result<(), MirrorError> {
         let (mut guard, written) = self.lock_at(position)?;
         if offset <= position.log_end {
             return Ok(());
         }
         let restarted = self.restart_log(&mut guard, offset);
         let mut written = AppendedBatch { end: guard.log.end_offset(), ..written };
-        self.replicate(guard, &mut written, self.clock.now());
+        self.replica.replicate(guard, &mut written, self.replica.clock.now());
         restarted
     }
 
     /// Returns the leader epochs of the batches with their start offsets, oldest first; none during a truncation.
     pub(crate) fn epochs(&self) -> Vec<EpochEntry> {
-        let epochs = self.inspect_log(|log, _| {
+        let epochs = self.replica.inspect_log(|log, _| {
             log.epochs().entries().iter().copied().filter(|entry| entry.start < log.end_offset()).collect()
         });
         epochs.unwrap_or_default()
@@ -137,26 +134,26 @@ impl Replica {
 
     /// Returns the last batch that begins below `offset`; `None` if there is none, or it was deleted. May read from the disk.
     pub(crate) fn last_batch_below(&self, offset: Offset) -> Result<Option<BatchHeader>, MirrorError> {
-        let state = self.lock_unless_truncating().ok().filter(|state| !state.is_stopped());
+        let state = self.replica.lock_unless_truncating().ok().filter(|state| !state.is_stopped());
         Ok(state.ok_or(MirrorError::StalePosition)?.log.last_batch_below(offset)?)
     }
 
     /// Returns the offset that the whole ISR has reached. That is the high watermark, except after
-    /// [`Replica::restart_mirror_at`], which raises it before the followers have started their logs there.
+    /// [`Mirror::restart_at`], which raises it before the followers have started their logs there.
     pub(crate) fn replicated_end(&self) -> Offset {
-        let progress = self.progress();
+        let progress = self.replica.progress();
         if progress.high_watermark > progress.log_start {
             return progress.high_watermark;
         }
-        let Ok(state) = self.lock_unless_truncating() else { return Offset(0) };
+        let Ok(state) = self.replica.lock_unless_truncating() else { return Offset(0) };
         let Role::Leader(leader) = &state.role else { return Offset(0) };
-        let ack_end = state.ack_end(&self.settings.load());
-        leader.high_watermark(Offset(0), ack_end, self.clock.now()).min(state.high_watermark)
+        let ack_end = state.ack_end(&self.replica.settings.load());
+        leader.high_watermark(Offset(0), ack_end, self.replica.clock.now()).min(state.high_watermark)
     }
 
     /// Returns the producers whose transactions this replica has aborted as the leader of a failover.
     pub(crate) fn aborted_in_failover(&self) -> Vec<ProducerId> {
-        self.lock_unless_truncating().map(|state| state.mirror.aborted.clone()).unwrap_or_default()
+        self.replica.lock_unless_truncating().map(|state| state.mirror.aborted.clone()).unwrap_or_default()
     }
 
     /// Takes the lock if the replica is still at `position`, and returns an empty append there.
@@ -164,22 +161,18 @@ impl Replica {
         &self,
         position: &MirrorPosition,
     ) -> Result<(MutexGuard<'_, State>, AppendedBatch), MirrorError> {
-        let guard = self.state.lock();
+        let mut guard = self.replica.state.lock();
         let is_current = |now: MirrorPosition| {
             (now.leader_epoch, now.log_end) == (position.leader_epoch, position.log_end)
         };
-        match guard.begin_append(Acks::Leader) {
-            Ok(written) if guard.mirror_position().is_some_and(is_current) => Ok((guard, written)),
+        match guard.leader().map(|leader| leader.begin_append(Acks::Leader)) {
+            Some(Ok(written)) if guard.mirror_position().is_some_and(is_current) => Ok((guard, written)),
             _ => Err(MirrorError::StalePosition),
         }
     }
 
     /// Returns the number of records and the size of the batches that were appended.
-    fn write_mirrored(
-        &self,
-        state: &mut State,
-        records: &MemoryRecords<'_>,
-    ) -> Result<(u64, usize), MirrorError> {
+    fn write(&self, state: &mut State, records: &MemoryRecords<'_>) -> Result<(u64, usize), MirrorError> {
         let Some(first) = records.headers().first() else { return Ok((0, 0)) };
         let (start, end) = (state.log.log_start(), state.log.end_offset());
         if first.base_offset < end && start < end {
@@ -200,17 +193,17 @@ impl Replica {
         state.append_records(records)?;
         state.log.raise_log_start(start);
         state.high_watermark = state.high_watermark.max(start);
-        self.expire_producers_before_gap(&mut state.producers);
+        self.replica.expire_producers_before_gap(&mut state.producers);
         let count = records.headers().iter().map(|header| u64::try_from(header.count).unwrap_or(0)).sum();
         Ok((count, bytes))
     }
 
     fn restart_log(&self, state: &mut State, offset: Offset) -> Result<(), MirrorError> {
-        let _truncating = Truncating::begin(self);
+        let _truncating = Truncating::begin(self.replica);
         state.log.truncate_fully_and_start_at(offset)?;
         state.log.raise_log_start(offset);
         state.high_watermark = offset;
-        Ok(self.reload_producers(state)?)
+        Ok(self.replica.reload_producers(state)?)
     }
 }
 
@@ -227,7 +220,7 @@ impl State {
     }
 
     /// Raises a leader's log start offset to that of the source. As with DeleteRecords, it does not pass the high watermark.
-    pub(super) fn follow_source_start(&mut self) {
+    pub(in crate::partition::replica) fn follow_source_start(&mut self) {
         if self.mirror.source_start > self.log.log_start() && self.mirror_position().is_some() {
             self.log.raise_log_start(self.mirror.source_start.min(self.high_watermark));
         }

@@ -4,17 +4,21 @@
 //! Followers and the manifest follow it. Each replica deletes segments from its disk by the local retention, or earlier if the
 //! disk is short of space. It does so only below the log start offset, or below a tiered end offset that its checkpoint has.
 
-use std::sync::Arc;
-
 use parking_lot::MutexGuard;
 
-use super::{Replica, Role, State, tiers::store_tiers};
+use super::{Tiering, store_tiers};
 use crate::{
     ids::{LeaderEpoch, Offset},
     log::{DeletedSegments, PrefetchTarget, ReadError, ReadPace, Retention},
-    partition::{settings::Settings, tier_settings::TierSettings},
+    partition::{
+        replica::{Role, State},
+        settings::Settings,
+        tier_settings::TierSettings,
+    },
     tiered::manifest::RemoteLog,
 };
+
+const LOGGER: &str = "quorate_core::partition::replica::tiered_retention";
 
 /// A retention by age in ms, and by size in bytes.
 type Limits = (Option<i64>, Option<u64>);
@@ -29,31 +33,32 @@ pub(crate) enum Trigger {
     Progress,
 }
 
-impl Replica {
+impl Tiering<'_> {
     /// Applies the retention. Blocks.
-    pub(crate) fn expire_tiers(self: &Arc<Self>, trigger: Trigger) -> Result<DeletedSegments, ReadError> {
-        let (now_ms, mut guard) = (self.clock.wall_ms(), self.state.lock());
-        let (first_pending, settings) = (guard.first_pending(), self.settings.load_full());
-        let Some(tiers) = &mut guard.tiers else { return Ok(DeletedSegments::default()) };
+    pub(crate) fn expire(&self, trigger: Trigger) -> Result<DeletedSegments, ReadError> {
+        let (now_ms, mut guard) = (self.replica.clock.wall_ms(), self.replica.state.lock());
+        let (first_pending, settings) = (guard.first_pending(), self.replica.settings.load_full());
+        let Some(tiers) = &mut guard.tiering.tiers else { return Ok(DeletedSegments::default()) };
         tiers.is_retention_queued &= trigger == Trigger::Interval;
         let (tier_settings, is_total) =
             (tiers.settings, tiers.remote.is_some() && trigger == Trigger::Interval);
         MutexGuard::unlocked(&mut guard, || {
             if let Some(retention_ms) = tier_settings.local_retention_ms.or(settings.log.retention_ms) {
-                self.prefetch(
+                self.replica.prefetch(
                     PrefetchTarget::MaxTimestamps(now_ms.saturating_sub(retention_ms)),
                     ReadPace::Full,
                 );
             }
             if is_total && settings.log.retention_bytes.is_some() {
-                self.prefetch(PrefetchTarget::Batches { from: first_pending, max_bytes: 0 }, ReadPace::Full);
+                self.replica
+                    .prefetch(PrefetchTarget::Batches { from: first_pending, max_bytes: 0 }, ReadPace::Full);
             }
         });
         if !guard.is_served() {
             return Ok(DeletedSegments::default());
         }
-        let expired_end = guard.expired_end(&self.settings.load(), trigger, now_ms);
-        self.check_offset_order(&mut guard);
+        let expired_end = guard.expired_end(&self.replica.settings.load(), trigger, now_ms);
+        self.replica.check_offset_order(&mut guard);
         if !guard.is_served() {
             return self.finish_deletion(guard, Ok(DeletedSegments::default()));
         }
@@ -64,40 +69,41 @@ impl Replica {
     /// Returns the time of the newest record in the oldest local segment, if that is uploaded. Blocks.
     pub(crate) fn oldest_uploaded_ms(&self) -> Option<i64> {
         self.local_start()?;
-        self.prefetch(PrefetchTarget::MaxTimestamps(i64::MIN), ReadPace::Full);
-        let mut state = self.state.lock();
-        let limit = state.log.tiered_end().filter(|_| state.is_served())?;
-        state.log.whole_segments_end(limit.min(state.high_watermark))?;
-        state.log.oldest_segment().ok().map(|(newest_ms, _)| newest_ms)
+        self.replica.prefetch(PrefetchTarget::MaxTimestamps(i64::MIN), ReadPace::Full);
+        let mut state = self.replica.state.lock();
+        let limit = state.log.tiered().end().filter(|_| state.is_served())?;
+        state.log.tiered().whole_segments_end(limit.min(state.high_watermark))?;
+        state.log.tiered_mut().oldest_segment().ok().map(|(newest_ms, _)| newest_ms)
     }
 
     /// Deletes the oldest local segment if it is uploaded, whatever the local retention is. Blocks.
-    pub(crate) fn delete_oldest_uploaded(self: &Arc<Self>) -> Result<DeletedSegments, ReadError> {
-        let mut guard = self.state.lock();
-        if !guard.is_served() || guard.tiers.is_none() {
+    pub(crate) fn delete_oldest_uploaded(&self) -> Result<DeletedSegments, ReadError> {
+        let mut guard = self.replica.state.lock();
+        if !guard.is_served() || guard.tiering.tiers.is_none() {
             return Ok(DeletedSegments::default());
         }
-        let deleted = guard.log.oldest_segment().and_then(|(_, end)| self.delete_local(&mut guard, end));
+        let deleted =
+            guard.log.tiered_mut().oldest_segment().and_then(|(_, end)| self.delete_local(&mut guard, end));
         self.finish_deletion(guard, deleted)
     }
 
     /// Seals an active segment of at least `bytes`, so that it can be uploaded and deleted.
     pub(crate) fn roll_to_free_space(&self, bytes: u32) {
-        let mut state = self.state.lock();
-        let uploads = state.tiers.as_ref().is_some_and(|tiers| !tiers.settings.is_copy_disabled);
+        let mut state = self.replica.state.lock();
+        let uploads = state.tiering.tiers.as_ref().is_some_and(|tiers| !tiers.settings.is_copy_disabled);
         if uploads
             && state.is_served()
-            && state.log.active_extent().0 >= bytes
+            && state.log.tiered().active_extent().0 >= bytes
             && let Err(failure) = state.roll_for_upload()
         {
-            tracing::warn!("the active segment cannot be rolled for its upload: {failure}");
+            tracing::warn!(target: LOGGER, "the active segment cannot be rolled for its upload: {failure}");
         }
     }
 
-    /// Requests [`Replica::expire_tiers`] if more records can be deleted than at the last request.
-    pub(super) fn request_retention(self: &Arc<Self>, state: &mut State) {
-        let Some(tiers) = &mut state.tiers else { return };
-        let tiered_end = state.log.tiered_end().unwrap_or_default();
+    /// Requests [`Tiering::expire`] if more records can be deleted than at the last request.
+    pub(in crate::partition::replica) fn request_retention(&self, state: &mut State) {
+        let Some(tiers) = &mut state.tiering.tiers else { return };
+        let tiered_end = state.log.tiered().end().unwrap_or_default();
         let offsets =
             Some((state.log.log_start(), tiered_end.min(state.high_watermark).min(state.log.synced_end())));
         if std::mem::replace(&mut tiers.requested_retention, offsets) != offsets
@@ -105,20 +111,20 @@ impl Replica {
             && let Some(directory) = &state.syncs.directory
             && !std::mem::replace(&mut tiers.is_retention_queued, true)
         {
-            directory.retention_queue.push(self.clone());
+            directory.retention_queue.push(self.replica.clone());
         }
     }
 
     /// Deletes the segments below `wanted` that are deleted or uploaded. Releases the lock for the syncs that precede that.
     fn delete_local(
-        self: &Arc<Self>,
+        &self,
         state: &mut MutexGuard<'_, State>,
         wanted: Offset,
     ) -> Result<DeletedSegments, ReadError> {
         // On a full disk, the previous checkpoint may still permit a deletion.
         let stored = store_tiers(state);
-        let uploaded = wanted.min(state.log.tiered_end().unwrap_or_default());
-        if let Some(end) = state.log.whole_segments_end(uploaded) {
+        let uploaded = wanted.min(state.log.tiered().end().unwrap_or_default());
+        if let Some(end) = state.log.tiered().whole_segments_end(uploaded) {
             state.syncs.awaited_end = state.syncs.awaited_end.max(end);
         }
         let mut total = DeletedSegments::default();
@@ -128,7 +134,7 @@ impl Replica {
                 break;
             }
             (total.segments, total.bytes) = (total.segments + deleted.segments, total.bytes + deleted.bytes);
-            self.publish(state);
+            self.replica.publish(state);
         }
         Ok(stored.map(|()| total)?)
     }
@@ -147,14 +153,14 @@ impl Replica {
         if state.log.log_start() < end {
             restore_snapshot(state)?;
         }
-        let (snapshot, names) = (state.log.begin_snapshot_sync(end), state.log.begin_dir_sync());
+        let (snapshot, names) = (state.log.tiered().begin_snapshot_sync(end), state.log.begin_dir_sync());
         let synced = MutexGuard::unlocked(state, || snapshot.run());
         if state.is_stopped() {
             return Ok(DeletedSegments::default());
         }
         match names {
             Some(names) => state.log.finish_dir_sync(&names, synced)?,
-            None => state.log.finish_snapshot_sync(synced)?,
+            None => state.log.tiered_mut().finish_snapshot_sync(synced)?,
         }
         match self.deletable_end(state, end) == Some(end) && state.log.truncations() == truncations {
             true => state.log.delete_before(end),
@@ -166,16 +172,16 @@ impl Replica {
     /// because a power cut would leave an empty log without their producers.
     fn deletable_end(&self, state: &State, wanted: Offset) -> Option<Offset> {
         let log = &state.log;
-        let uploaded = match self.settings.load().is_durable {
-            true => log.stored_tiered_end().min(log.synced_end()).min(wanted),
+        let uploaded = match self.replica.settings.load().is_durable {
+            true => log.tiered().stored_end().min(log.synced_end()).min(wanted),
             false => Offset(0),
         };
-        let end = uploaded.min(state.high_watermark).max(log.start_offset().min(wanted));
-        log.whole_segments_end(end).filter(|_| state.is_served())
+        let end = uploaded.min(state.high_watermark).max(log.local_start().min(wanted));
+        log.tiered().whole_segments_end(end).filter(|_| state.is_served())
     }
 
     fn finish_deletion(
-        self: &Arc<Self>,
+        &self,
         mut guard: MutexGuard<'_, State>,
         deleted: Result<DeletedSegments, ReadError>,
     ) -> Result<DeletedSegments, ReadError> {
@@ -184,28 +190,28 @@ impl Replica {
         }
         if deleted.as_ref().is_ok_and(|deleted| deleted.segments > 0) {
             guard.snapshot_producers_if_due();
-            self.enqueue(&self.in_checkpoint, &self.queues.checkpoint);
+            self.replica.enqueue(&self.replica.in_checkpoint, &self.replica.queues.checkpoint);
             // The leader redirects no consumer to offsets below the local start.
             if matches!(guard.role, Role::Follower(_)) {
-                self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
+                self.replica.enqueue(&self.replica.in_fetch_updates, &self.replica.queues.fetch_updates);
             }
         }
-        self.advance_and_notify(guard, self.clock.now());
+        self.replica.advance_and_notify(guard, self.replica.clock.now());
         deleted
     }
 }
 
 /// Rebuilds the producer snapshot at the end of the oldest segment if a power cut has torn it. Releases the lock meanwhile.
 fn restore_snapshot(state: &mut MutexGuard<'_, State>) -> Result<(), ReadError> {
-    let Some(source) = state.log.begin_upload(state.log.start_offset()) else { return Ok(()) };
+    let Some(source) = state.log.tiered().begin_upload(state.log.local_start()) else { return Ok(()) };
     let (end, truncations) = (source.offsets.end, state.log.truncations());
     let missing = MutexGuard::unlocked(state, || source.missing_snapshot());
     if !state.is_served() || state.log.truncations() != truncations {
         return Ok(());
     }
     // The log repeats a failed read, and handles its cause.
-    let missing = missing.or_else(|_| state.log.producers_before(end).map(Some))?;
-    missing.map_or(Ok(()), |producers| Ok(state.log.restore_snapshot(&producers, end)?))
+    let missing = missing.or_else(|_| state.log.tiered_mut().producers_before(end).map(Some))?;
+    missing.map_or(Ok(()), |producers| Ok(state.log.tiered_mut().restore_snapshot(&producers, end)?))
 }
 
 impl State {
@@ -216,22 +222,24 @@ impl State {
         trigger: Trigger,
         now_ms: i64,
     ) -> Result<Offset, ReadError> {
-        let Some(tiers) = self.tiers.as_ref().map(|tiers| tiers.settings).filter(|_| settings.is_durable)
+        let Some(tiers) =
+            self.tiering.tiers.as_ref().map(|tiers| tiers.settings).filter(|_| settings.is_durable)
         else {
-            return Ok(self.log.start_offset());
+            return Ok(self.log.local_start());
         };
         if trigger == Trigger::Interval {
             self.apply_total_retention(settings, now_ms)?;
         }
         let TierSettings { local_retention_ms: age_ms_max, local_retention_bytes, .. } = tiers;
+        let local_start = self.log.local_start();
         // The total retention may have raised the start, and its segments are not deleted yet.
         let excess_bytes = match local_retention_bytes {
-            Some(max) => self.log.bytes_from(self.log.start_offset())?.saturating_sub(max),
+            Some(max) => self.log.tiered_mut().bytes_from(local_start)?.saturating_sub(max),
             None => 0,
         };
         let retention = Retention { now_ms, age_ms_max, excess_bytes, is_local: true };
-        let end = self.log.expired_end(self.log.start_offset(), self.high_watermark, retention)?;
-        if let Some(tiers) = self.tiers.as_mut().filter(|_| end > self.log.start_offset()) {
+        let end = self.log.tiered_mut().expired_end(local_start, self.high_watermark, retention)?;
+        if let Some(tiers) = self.tiering.tiers.as_mut().filter(|_| end > self.log.local_start()) {
             tiers.expired_end = end;
         }
         let has_expired = end == self.log.end_offset() && self.first_pending() < end;
@@ -240,15 +248,15 @@ impl State {
             && !tiers.is_copy_disabled
             && let Err(failure) = self.roll_for_upload()
         {
-            tracing::warn!("the active segment cannot be rolled for its upload: {failure}");
+            tracing::warn!(target: LOGGER, "the active segment cannot be rolled for its upload: {failure}");
         }
         Ok(end)
     }
 
     /// Raises the log start offset of a leader.
     fn apply_total_retention(&mut self, settings: &Settings, now_ms: i64) -> Result<(), ReadError> {
-        // The records of a copy expire in its source.
-        if !settings.log.deletes || self.mirror.is_copy() || self.leading(LeaderEpoch::NONE).is_err() {
+        if !settings.log.deletes || !self.mirror.has_own_history() || self.leading(LeaderEpoch::NONE).is_err()
+        {
             return Ok(());
         }
         let limits = (settings.log.retention_ms, settings.log.retention_bytes);
@@ -269,7 +277,9 @@ impl State {
     ) -> Result<Offset, ReadError> {
         let pending = remote.end().max(self.log.log_start());
         let excess_bytes = match bytes_max {
-            Some(max) => (remote.size_bytes() + self.log.bytes_from(pending)?).saturating_sub(max),
+            Some(max) => {
+                (remote.size_bytes() + self.log.tiered_mut().bytes_from(pending)?).saturating_sub(max)
+            }
             None => 0,
         };
         let start = remote.retention_start(now_ms, age_ms_max, excess_bytes).max(self.log.log_start());
@@ -277,7 +287,7 @@ impl State {
             return Ok(start);
         }
         let excess_bytes = excess_bytes.saturating_sub(remote.size_bytes());
-        self.log.expired_end(
+        self.log.tiered_mut().expired_end(
             pending,
             self.high_watermark,
             Retention { now_ms, age_ms_max, excess_bytes, is_local: false },
@@ -291,11 +301,12 @@ impl State {
         (age_ms_max, bytes_max): Limits,
         now_ms: i64,
     ) -> Result<Offset, ReadError> {
-        let age_ms_max = age_ms_max.filter(|max| now_ms.saturating_sub(self.log.last_write_ms(0)) > *max);
+        let age_ms_max =
+            age_ms_max.filter(|max| now_ms.saturating_sub(self.log.tiered().last_write_ms(0)) > *max);
         let excess_bytes = bytes_max.map_or(0, |max| self.log.size_bytes().saturating_sub(max));
         let (local_start, retention) =
-            (self.log.start_offset(), Retention { now_ms, age_ms_max, excess_bytes, is_local: false });
-        let end = self.log.expired_end(local_start, self.high_watermark, retention)?;
+            (self.log.local_start(), Retention { now_ms, age_ms_max, excess_bytes, is_local: false });
+        let end = self.log.tiered_mut().expired_end(local_start, self.high_watermark, retention)?;
         Ok(if end > local_start { end } else { self.log.log_start() })
     }
 }
