@@ -226,13 +226,27 @@ async fn the_objects_of_a_failed_upload_are_deleted_even_if_they_arrive_after_th
     cluster.bucket.inject(".meta", Fault::Late);
     cluster.upload("record").await;
     assert_eq!(cluster.unreferenced(), 1);
-    cluster.eventually("the abandoned key is deleted", || cluster.unreferenced() == 0).await;
+    cluster.clock.sleep(120 * SECOND).await;
+    cluster.eventually("an early sweep deletes the abandoned key", || cluster.unreferenced() == 0).await;
     cluster.clock.sleep(SECOND).await;
     cluster.bucket.apply_late("").await;
     assert_eq!(cluster.unreferenced(), 1);
     cluster.set_config((BROKER, ""), "quorate.tiered.sweep.interval.ms", "1000").await;
     cluster.eventually("a sweep finds it", || cluster.unreferenced() == 0).await;
-    assert_eq!(cluster.broker(1).upload_metrics().deleted_objects, 3);
+    assert_eq!(cluster.broker(1).upload_metrics().deleted_objects, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_whole_segment_of_a_failed_upload_stays_until_another_has_its_records() {
+    let cluster = TieredCluster::new(1, 1, &[]).await;
+    (0..1000).for_each(|_| cluster.bucket.inject(".meta", Fault::Late));
+    cluster.write("record").await;
+    cluster.eventually("the batches are stored", || cluster.unreferenced() > 0).await;
+    cluster.clock.sleep(SECOND).await;
+    cluster.bucket.apply_late("").await;
+    cluster.clock.sleep(120 * SECOND + 2 * DELETE_DELAY).await;
+    assert!(cluster.manifest().segments().is_empty());
+    assert_eq!(cluster.broker(1).upload_metrics().deleted_objects, 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -27,26 +27,21 @@ const PARTS_IN_FLIGHT_MAX: usize = 4;
 /// The size of a read with [`ReadPace::Stepwise`].
 const STEP_BYTES: usize = 128 << 10;
 
-/// The objects of an attempt, which are deleted when it fails or is cancelled.
+/// The batches of an attempt, which are deleted if it fails or is cancelled before their metadata is sent.
 pub(super) struct Uncommitted<'a> {
     context: &'a Context,
     owner: Owner,
-    names: Vec<ObjectName>,
+    log: Option<ObjectName>,
     /// The key and the id of an incomplete multipart upload.
     multipart: Option<(String, String)>,
 }
 
 impl<'a> Uncommitted<'a> {
     pub(super) fn new(context: &'a Context, owner: Owner) -> Self {
-        Self { context, owner, names: Vec::new(), multipart: None }
+        Self { context, owner, log: None, multipart: None }
     }
 
-    pub(super) fn keep(mut self) {
-        self.names.clear();
-    }
-
-    async fn put(&mut self, name: ObjectName, bytes: Bytes) -> Result<(), Problem> {
-        self.names.push(name);
+    async fn put(&self, name: ObjectName, bytes: Bytes) -> Result<(), Problem> {
         self.context.bucket.put(&name.key(self.owner), bytes, Condition::None).await?;
         Ok(())
     }
@@ -54,6 +49,7 @@ impl<'a> Uncommitted<'a> {
     async fn put_log(&mut self, name: ObjectName, reader: &mut Reader<'a>) -> Result<(), Problem> {
         if reader.rest.length <= PART_BYTES {
             let part = reader.next().await?;
+            self.log = Some(name);
             return self.put(name, part.bytes.clone()).await;
         }
         let (bucket, key) = (&self.context.bucket, name.key(self.owner));
@@ -62,7 +58,7 @@ impl<'a> Uncommitted<'a> {
         let parts = stream::try_unfold(reader, Reader::next_until_end);
         let sent = parts.map_ok(|part| part.put(self.context, &key, &id)).try_buffered(PARTS_IN_FLIGHT_MAX);
         let tags = sent.try_collect().boxed().await?;
-        self.names.push(name);
+        self.log = Some(name);
         bucket.complete_upload(&key, &id, tags).await?;
         self.multipart = None;
         Ok(())
@@ -74,7 +70,7 @@ impl Drop for Uncommitted<'_> {
         if let Some((key, id)) = self.multipart.take() {
             self.context.deletions.abort(key, id);
         }
-        self.context.deletions.add(self.owner, self.names.drain(..));
+        self.context.deletions.add(self.owner, self.log.take().into_iter());
     }
 }
 
@@ -123,6 +119,8 @@ async fn store_verified(
     if encoded.len() as u64 > META_BYTES_MAX {
         return Err(unreadable("its producer states and aborted transactions exceed 256 MiB"));
     }
+    // A restore or a repair may add a segment with both objects to the manifest, so only a sweep can decide that it is an orphan.
+    objects.log = None;
     objects.put(segment.name(ObjectKind::Meta), encoded).await?;
 
     let next = log.with_segment(segment, &upload.epochs)?;

@@ -314,10 +314,9 @@ impl Writer {
 
         let committed = self.committed()?;
         let mut objects = Uncommitted::new(&context, leadership.owner);
-        let log = upload::store(&mut objects, &leadership.replica, &committed.log, next, attempt).await?;
+        let stored = upload::store(&mut objects, &leadership.replica, &committed.log, next, attempt).await;
+        let log = stored.inspect_err(|_| leadership.has_orphans.store(true, Relaxed))?;
         self.proposal = Some(Proposal::after(committed, log));
-        // From now on only a sweep can decide that the objects are orphans.
-        objects.keep();
         Ok(())
     }
 }
