@@ -36,6 +36,15 @@ const PATHS: [&str; 23] = [
     "transactions that were open in the copy",
 ];
 
+/// A command counts once a node has logged its effect.
+pub(crate) const EFFECTS: [(Choice, &str); 5] = [
+    (Choice::Reassignments, "reassignment to the brokers"),
+    (Choice::TopicChurn, "deleted topic"),
+    (Choice::Switches, "a switch to generation"),
+    (Choice::Cordons, "set cordoned.log.dirs"),
+    (Choice::DirectoryMoves, ": moved to "),
+];
+
 /// The states, halts and other events of mirrors.
 const MIRROR_EVENTS: [&str; 18] = [
     "mirroring",
@@ -78,7 +87,8 @@ impl<S: Subscriber> Layer<S> for LogReader {
                 name => write!(line, " {name}={value:?}"),
             };
         });
-        self.paths.lock().extend(PATHS.into_iter().filter(|path| line.contains(path)).map(str::to_owned));
+        let known = PATHS.into_iter().chain(EFFECTS.map(|(_, effect)| effect));
+        self.paths.lock().extend(known.filter(|path| line.contains(path)).map(str::to_owned));
         if let Some(clock) = &self.clock {
             println!(
                 "{} ms {}{line}",

@@ -20,6 +20,8 @@ use super::{
 /// Interval at which invariants are checked.
 pub(super) const STEP: Duration = Duration::from_millis(20);
 
+pub(super) const HEALED: &str = "all faults are healed";
+
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Time in which a healed cluster must converge.
@@ -286,7 +288,7 @@ pub(super) async fn restart_nodes(cluster: &mut SimulatedCluster) -> Result<(), 
 
 pub(super) async fn heal(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     cluster.heal_links();
-    cluster.note("all faults are healed");
+    cluster.note(HEALED);
     for machine in cluster.machines.values() {
         machine.disk.heal();
         reset_sync_delay(&machine.disk, cluster.shared.seed);

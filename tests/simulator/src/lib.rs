@@ -71,6 +71,9 @@ pub fn run(options: Options) -> Report {
         cluster.report(options, violation)
     });
     report.paths.append(&mut paths.lock());
+    for (command, _) in coverage::EFFECTS.iter().filter(|(_, effect)| !report.paths.contains(*effect)) {
+        report.met.remove(command);
+    }
     report.violation = panics::violation().or(report.violation);
     quorate_core::planted::plant(None);
     invariants::assert_only(None);

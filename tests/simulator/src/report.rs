@@ -10,7 +10,7 @@ pub struct Report {
     pub options: Options,
     /// The numbers of the events that have occurred.
     pub events: Vec<u64>,
-    /// The choices of the world, without the faults that have not occurred.
+    /// The choices of the world, without the faults and commands that have had no effect.
     pub met: BTreeSet<Choice>,
     /// Digest of all disk writes, network packets and changes of the bucket with their times.
     pub trace: u64,
@@ -135,6 +135,8 @@ impl fmt::Display for Report {
              {removed_replicas} replicas removed, {generations} new generations, trace {:016x}",
             self.trace
         )?;
+        let idle = Vec::from_iter(self.options.world.choices().filter(|choice| !self.met.contains(choice)));
+        write!(f, "\n  without effect: {idle:?}; paths: {:?}", self.paths)?;
         if let Some(violation) = &self.violation {
             for (at_ms, fault) in &self.faults {
                 write!(f, "\n  {at_ms} ms: {fault}")?;

@@ -42,6 +42,6 @@ impl Topology {
     }
 
     pub(crate) fn bootstrap_servers(&self) -> Vec<String> {
-        self.brokers.iter().map(|node| format!("node{node}:9092")).collect()
+        self.brokers.iter().map(|node| format!("{}:9092", crate::node::name(*node))).collect()
     }
 }

@@ -111,7 +111,7 @@ fn exclusion(one: Choice, other: Choice) -> Option<&'static str> {
         (Mirror(_), ClassicGroup | ConsumerGroup | TopicChurn) => {
             "a migration has groups and deletions of its own"
         }
-        (Plays(Recovery) | Mirror(Migration::EpochJump), Store | Raftrs) => {
+        (Plays(Recovery) | Mirror(Migration::EpochJump), Store | Raftrs | Plays(TiredOperator(_))) => {
             "these lose their log to a tired operator"
         }
         (Plays(Recovery), Mirror(_)) => "`EpochJump` is the recovery of a source",

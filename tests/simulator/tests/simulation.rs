@@ -11,7 +11,7 @@ use quorate_simulator::{
     Counts, Gaps, Options, Report, Scenario, reduce, run,
 };
 
-/// Together they have every choice, and most of the pairs and paths. `UPDATE_SCENARIOS=1` selects them from `SIMULATION_SEEDS`.
+/// Together they have every choice and path, and most of the pairs. `UPDATE_SCENARIOS=1` selects them from `SIMULATION_SEEDS`.
 const FIXED_SEEDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/seeds.txt");
 const FIXED_COUNT: usize = 80;
 /// The seeds of `make simulate`.
@@ -57,6 +57,13 @@ fn no_invariant_is_violated() {
     let fixed = std::fs::read_to_string(FIXED_SEEDS).expect(FIXED_SEEDS);
     let fixed = fixed.split_whitespace().map(|seed| Options::draw(seed.parse().expect("a seed"), &[]));
     let mut reports = run_all(requested().unwrap_or_else(|| fixed.collect()));
+    if env::var_os("UPDATE_SCENARIOS").is_some() && requested().is_some() {
+        let is_replayed =
+            |report: &Report| report.options.world == Options::draw(report.options.seed, &[]).world;
+        assert!(reports.iter().all(is_replayed), "a fixed seed draws its whole world: unset SIMULATION_WITH");
+        let seeds = Gaps::cover(&reports, FIXED_COUNT).into_iter().map(|seed| format!("{seed}\n"));
+        std::fs::write(FIXED_SEEDS, String::from_iter(seeds)).expect(FIXED_SEEDS);
+    }
     if reports.len() >= SEEDS_FOR_ALL_PAIRS {
         // A pair that chance has missed is drawn on purpose, so that only one which cannot occur fails the test.
         for _ in 0..20 {
@@ -70,10 +77,23 @@ fn no_invariant_is_violated() {
         println!("{gaps}");
     }
     assert!(reports.len() < SEEDS_FOR_ALL_PAIRS || gaps == Gaps::default());
-    assert!(requested().is_some() || gaps.choices.is_empty(), "no fixed seed has {:?}", gaps.choices);
-    if env::var_os("UPDATE_SCENARIOS").is_some() && requested().is_some() {
-        let seeds = Gaps::cover(&reports, FIXED_COUNT).into_iter().map(|seed| format!("{seed}\n"));
-        std::fs::write(FIXED_SEEDS, String::from_iter(seeds)).expect(FIXED_SEEDS);
+    let Gaps { choices, paths, .. } = gaps;
+    assert!(
+        requested().is_some() || (choices.is_empty() && paths.is_empty()),
+        "no fixed seed has {choices:?} or {paths:?}"
+    );
+}
+
+#[test]
+fn the_text_of_a_run_is_read_back_and_a_damaged_one_is_refused() {
+    for seed in 0..300 {
+        let events = (seed % 3 > 0).then(|| Vec::from_iter((0..seed % 5).map(|event| event * seed)));
+        let options = Options { events, ..Options::draw(seed, &[]) };
+        let mut text = options.to_string();
+        assert_eq!(text.parse().as_ref(), Ok(&options));
+        assert_eq!(format!(" {}\r", text.replace(' ', " \t")).parse(), Ok(options));
+        text.insert(seed as usize * 7 % text.len(), '\u{e9}');
+        assert!(text.parse::<Options>().is_err_and(|error| error.contains('\u{e9}')), "{text}");
     }
 }
 

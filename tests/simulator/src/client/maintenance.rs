@@ -20,12 +20,13 @@ const BROKER: i8 = 4;
 
 /// Cordons one disk or one broker for a while.
 pub(super) async fn cordon(client: ClusterClient, history: SharedHistory) {
-    let brokers = Vec::from_iter(client.topology.brokers.iter().map(ToString::to_string));
+    let ids = client.topology.brokers.iter().map(ToString::to_string);
+    let brokers = Vec::from_iter(ids.zip(client.topology.bootstrap_servers()));
     let mut admin = Admin::new(Vec::new(), client, history);
     pause(&admin.client, 4000).await;
     let dirs = if admin.client.rng.below(2) == 0 { "*".to_owned() } else { any_dir(&admin.client) };
-    if let Some(broker) = admin.client.any_of(&brokers) {
-        admin.client.bootstrap = vec![format!("node{broker}:9092")];
+    if let Some((broker, address)) = admin.client.any_of(&brokers) {
+        admin.client.bootstrap = vec![address.clone()];
         admin.alter_configs((BROKER, broker), &[("cordoned.log.dirs", &dirs)]).await;
         pause(&admin.client, 3000).await;
         while admin.alter_configs((BROKER, broker), &[("cordoned.log.dirs", "")]).await.is_none() {

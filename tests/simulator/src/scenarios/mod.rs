@@ -126,7 +126,14 @@ impl Scenario {
     }
 
     pub(crate) async fn play(self, cluster: &mut SimulatedCluster) -> Result<(), Violation> {
-        cluster.met.insert(Choice::Plays(self));
+        let before = cluster.faults.len();
+        let played = self.inject(cluster).await;
+        let has_fault = cluster.faults.iter().skip(before).any(|(_, fault)| fault != crate::faults::HEALED);
+        cluster.met.extend(has_fault.then_some(Choice::Plays(self)));
+        played
+    }
+
+    async fn inject(self, cluster: &mut SimulatedCluster) -> Result<(), Violation> {
         let node = if matches!(self, Self::Recovery | Self::EmptiedVoters) {
             cluster.any_voter()
         } else {
