@@ -50,7 +50,8 @@ impl TiredOperator<'_> {
                 let without = others.iter().map(|node| node.0).collect();
                 self.run_command(&Command::Recover { without }, local).await?;
                 self.nodes.start(local, false).await?;
-                self.wait(3000, 5000).await?;
+                // The node waits 5 s for an absent majority.
+                self.wait(4000, 10_000).await?;
                 self.nodes.heal_links()?;
                 self.start(others).await?;
                 self.wait(2000, 8000).await?;
