@@ -71,8 +71,13 @@ pub(super) fn forget_removed(cluster: &mut SimulatedCluster) {
 }
 
 pub(super) fn check(cluster: &SimulatedCluster) -> Result<(), Violation> {
-    // The batches of a node that is down may be only in its WAL.
-    if cluster.machines.values().any(|machine| machine.process.is_none() || machine.has_io_errors) {
+    // The batches of a node that is down may be only in its WAL. Injected errors would hit the reads of this check.
+    let is_healed = cluster.history.lock().finishing;
+    if cluster
+        .machines
+        .values()
+        .any(|machine| machine.process.is_none() || (machine.has_io_errors && !is_healed))
+    {
         return Ok(());
     }
     for (id, (batches, _)) in

@@ -99,7 +99,10 @@ pub(super) fn step(cluster: &mut SimulatedCluster, before: &Image, after: &Image
     for new in after.brokers.values() {
         let old = before.brokers.get(&new.node);
         if old.is_none_or(|old| old.incarnation != new.incarnation) {
-            let is_other_disk = old.is_some_and(|old| old.directories != new.directories);
+            // A recovery erases the directories of an absent broker, whose sole replicas stay eligible.
+            let is_absent_sole =
+                old.is_some_and(|old| old.directories.is_empty()) && after.brokers.len() == 1;
+            let is_other_disk = !is_absent_sole && old.is_some_and(|old| old.directories != new.directories);
             check_registration(cluster, (new.node, new.incarnation), is_other_disk, after)?;
         }
     }

@@ -127,6 +127,8 @@ async fn fail_over(operator: &mut Operator) -> Result<(), Violation> {
     if operator.rng.below(3) > 0 {
         operator.sites.set_route(East, Route::Refused);
     }
+    let has_state = share_groups::has_state(&operator.sites.observe(), West);
+    operator.sites.lock().observed.misses_share_group = !has_state;
     operator.perform(West, Procedure::Failover).await?;
     operator.sites.set_route(East, Route::Intact);
     run_application(operator, West).await?;

@@ -85,6 +85,10 @@ pub(super) async fn run(shared: &Shared, site: Site, procedure: Procedure) -> Re
     if matches!(site.sites.migration, Migration::Failback | Migration::Return) {
         session.accepted.extend([DifferenceKind::Access, DifferenceKind::Configs]);
     }
+    if site.sites.migration == Migration::RecreatedTopic {
+        // A copy whose original is deleted keeps the ACLs that the source revokes.
+        session.accepted.extend([DifferenceKind::Access]);
+    }
     match procedure {
         Procedure::Create => {
             session.allows_everyone = site.sites.is_held.then_some(!site.sites.copies_access);

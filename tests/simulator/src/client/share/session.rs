@@ -85,10 +85,13 @@ impl Session {
             .with_forgotten_topics_data(forgotten.collect());
         self.partitions.clone_from(wanted);
         let sent = self.begin(acknowledgements);
-        let Ok(response) = self.connection.call(&request, timeout).await else {
+        let lock_end = self.recorder.clock.now().plus(crate::share_groups::LOCK_DURATION);
+        let response = self.connection.call(&request, timeout).await;
+        // A lock may also expire while the response waits for the acknowledgements of its request.
+        if response.is_err() || self.recorder.clock.now() >= lock_end {
             wanted.iter().for_each(|id| self.record(ShareEvent::FetchLost(*id, self.recorder.clock.now())));
-            return None;
-        };
+        }
+        let response = response.ok()?;
         for topic in &response.responses {
             for data in &topic.partitions {
                 let id = PartitionId { topic: TopicId(topic.topic_id), index: data.partition_index };

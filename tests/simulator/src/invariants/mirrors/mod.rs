@@ -44,6 +44,8 @@ pub(crate) struct Observed {
     pub(crate) events: BTreeSet<String>,
     /// The history of one cluster may fork from now on, so the two are no longer compared.
     pub(crate) may_fork: bool,
+    /// A failover has preceded the first import of the share group, which starts as a new one.
+    pub(crate) misses_share_group: bool,
     violation: Option<Violation>,
 }
 

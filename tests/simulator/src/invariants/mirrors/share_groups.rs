@@ -17,7 +17,9 @@ pub(crate) fn undelivered(state: &State, side: Side, ends: &[i64]) -> Result<Opt
     for cluster in Side::BOTH.map(|side| state.clusters.of(side)) {
         let topics =
             [OFFSETS, ORDERS, SHARE_STATE].map(|topic| cluster.image.topic(topic.name).map(|one| one.id));
-        if cluster.lossy.iter().any(|id| topics.contains(&Some(id.topic))) {
+        if state.observed.misses_share_group
+            || cluster.lossy.iter().any(|id| topics.contains(&Some(id.topic)))
+        {
             return Ok(None);
         }
         let history = &cluster.history.lock().shares;
@@ -40,6 +42,15 @@ pub(crate) fn undelivered(state: &State, side: Side, ends: &[i64]) -> Result<Opt
         }
     }
     Ok(None)
+}
+
+/// Returns whether a share coordinator in `side` is known to have a state.
+pub(crate) fn has_state(state: &State, side: Side) -> bool {
+    let cluster = state.clusters.of(side);
+    let ids = (0..).map_while(|index| {
+        cluster.partition_id(SHARE_STATE.name, index).filter(|id| cluster.image.partition(*id).is_some())
+    });
+    ids.filter_map(|id| cluster.leader(id)).any(|leader| leader.progress().log_end.0 > 0)
 }
 
 /// Returns the highest offset of each partition that a producer knows to be visible.

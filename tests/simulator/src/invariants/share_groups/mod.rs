@@ -97,6 +97,7 @@ fn observe_logs(cluster: &mut SimulatedCluster) {
 }
 
 fn apply(cluster: &mut SimulatedCluster, group: &'static str, event: ShareEvent) -> Result<(), Violation> {
+    tracing::debug!(group, ?event);
     let observed = &mut cluster.checker.shares;
     match event {
         ShareEvent::Fetched(exchange, deliveries) => {

@@ -81,6 +81,7 @@ impl Observed {
         let log = self.load(bytes).map_err(|error| Violation::new(72, format!("{key}: {error}")))?;
         let place = (log.owner().partition, log.owner().tiered_epoch);
         ensure!(70, keys::manifest(place.0, place.1) == key, "{key} is the manifest of {place:?}");
+        tracing::debug!("{key} has the offsets {} to {}", log.log_start(), log.end());
         let before = self.manifests.insert(place, log.clone());
         self.has_rebuilds |= log.takeover() != 0;
         check_chain(key, before.as_ref(), &log)?;
@@ -163,6 +164,7 @@ pub(super) fn check_changes(cluster: &mut SimulatedCluster, tiering: &Tiering) -
     for change in tiering.store.changes(observed.checked) {
         observed.checked += 1;
         let key = &change.key;
+        tracing::debug!(node = %change.origin.node, bytes = change.bytes.as_ref().map(|bytes| bytes.len()), "{key} has changed");
         let Some(prefix) = keys::parse_topic_prefix(key) else { continue };
         let is_removed = observed.removals.contains_key(&prefix);
         let Some(bytes) = &change.bytes else {
