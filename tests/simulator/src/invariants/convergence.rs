@@ -116,8 +116,7 @@ fn partitions_not_converged(cluster: &SimulatedCluster) -> Option<String> {
 
 fn surplus_directory(cluster: &SimulatedCluster) -> Option<String> {
     let image = cluster.expected.newest();
-    // A directory that a removal could not read stays until the next start.
-    cluster.machines.values().filter(|machine| !machine.has_io_errors).find_map(|machine| {
+    cluster.machines.values().find_map(|machine| {
         let entries = machine.entries();
         partitions(&image).find_map(|(id, partition)| {
             let own = format!("{}-{}", topic_of(&image, id)?.name, id.index);

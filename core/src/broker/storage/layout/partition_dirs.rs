@@ -21,7 +21,7 @@ use crate::{
         wal::{Replayed, WalNumber},
     },
     metadata::{Image, cordon, lost_topics::StoredLog, settings::is_cleanup_paused},
-    runtime::{Disk, Open, Runtime, is_path_error, replace_file},
+    runtime::{Disk, ErrorClass, Open, Runtime, is_path_error, replace_file},
 };
 
 const LOGGER: &str = "quorate_core::broker::storage::partition_dirs";
@@ -353,7 +353,14 @@ impl PartitionDirs {
         if disposal == Disposal::Stray {
             return Ok(STRAY);
         }
-        if let Some(id) = read_topic_id(self.disk(), path).map_err(|error| with_path(path, error))? {
+        let is_partition = image.topic(&name.0).is_some_and(|topic| topic.partition(name.1).is_some());
+        let is_replica = disposal == Disposal::Delete || is_partition;
+        let id = match read_topic_id(self.disk(), path) {
+            // A rename needs no read, and frees the name for the next replica.
+            Err(error) if is_replica && ErrorClass::of(&error) == ErrorClass::Unreadable => return Ok(STRAY),
+            id => id.map_err(|error| with_path(path, error))?,
+        };
+        if let Some(id) = id {
             if is_replaced(image, &name.0, id)
                 || reconciled_loss::is_pending(self.disk(), &directory.path, image)
             {
@@ -372,9 +379,8 @@ impl PartitionDirs {
             };
         }
         // A power cut may have interrupted the creation of a replica that was reassigned since.
-        let is_partition = image.topic(&name.0).is_some_and(|topic| topic.partition(name.1).is_some());
         match has_records(self.disk(), path)? {
-            false if disposal == Disposal::Delete || is_partition => Ok(DELETED),
+            false if is_replica => Ok(DELETED),
             true if self.may_be_torn(directory, name) => Ok(STRAY),
             _ => Err(invalid(format!("{} has no readable {PARTITION_METADATA}", path.display()))),
         }

@@ -1,5 +1,6 @@
 use super::*;
 use crate::{
+    broker::monitored_disk::MonitoredDisk,
     ids::{DirectoryId, Offset, TopicId},
     log::{Log, LogConfig},
     metadata::{
@@ -100,6 +101,21 @@ async fn a_partition_that_cannot_be_read_now_is_not_lost() {
     disk.inject(PARTITION_METADATA, Fault::Denied, 1);
     assert!(find_all(&disk, &directories).is_err());
     assert_eq!(find_all(&disk, &directories).unwrap(), [partition(7, 0)]);
+}
+
+#[tokio::test]
+async fn a_removed_replica_that_cannot_be_read_becomes_a_stray() {
+    let (disk, mut runtime) = disk();
+    runtime.disk = Arc::new(MonitoredDisk::new(runtime.disk, &["/a".into()]));
+    let dirs = open(&runtime, &["/a"], PageCache::Kept);
+    create(&dirs, 0);
+    disk.inject(PARTITION_METADATA, Fault::FailRead, u32::MAX);
+    let mut deleted = Vec::new();
+    let mut remove = |disposal| dirs.rename(&("orders".into(), 0), disposal, &Image::default(), &mut deleted);
+    assert!(remove(Disposal::LeftOver).is_err(), "the directory may be the operator's");
+    remove(Disposal::Delete).unwrap();
+    assert_eq!((deleted.len(), find(&dirs, 7).unwrap()), (0, None));
+    assert!(disk.list("/a".as_ref()).unwrap().iter().any(|name| name.ends_with("-stray")));
 }
 
 #[tokio::test]
