@@ -65,6 +65,7 @@ pub(super) async fn inject(
             let (reads, writes) = match variant {
                 0 => (0, 1),
                 1 => (u32::MAX, u32::MAX),
+                2 => (u32::MAX, 0),
                 _ => (1 << cluster.rng.below(4), 0),
             };
             let dir = any_log_dir(cluster);

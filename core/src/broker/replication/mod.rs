@@ -13,6 +13,7 @@ pub(crate) mod partitions;
 pub(crate) mod quota;
 mod reconciler;
 mod repairs;
+mod replacements;
 pub(crate) mod replica_state;
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use super::{
     loader::{IN_OFFLINE_DIRECTORY, Loader},
     moves::{Switch, mover},
     offline_partitions::{self, OfflinePartitions},
+    replacements::{self, Replacements},
     replica_state::{Action, Event, Loaded, Placement, ReplicaState, StateTable},
 };
 use crate::{
@@ -63,6 +64,7 @@ pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName
         not_durable: BTreeSet::new(),
         states: StateTable::new(stored),
         joins: IsrJoins::default(),
+        replacements: Replacements::default(),
         lost: BTreeSet::new(),
         offline: OfflinePartitions::load(&replication),
     };
@@ -71,6 +73,9 @@ pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName
         applied.borrow_and_update();
         reconciler.apply(&node.image_arc());
         reconciler.begin_joins();
+        for partition in reconciler.replacements.take_due(node.runtime.clock.now()) {
+            reconciler.continue_repair(partition);
+        }
         tokio::select! { biased;
             () = node.runtime.tasks.stopping() => return,
             loads = loader.completed.take() => {
@@ -92,6 +97,7 @@ pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName
             () = node.durable_metadata.wait_for(reconciler.configs_index),
                 if !reconciler.not_durable.is_empty() => reconciler.apply_durable_configs(),
             () = node.runtime.clock.sleep(JOIN_TIMEOUT), if reconciler.joins.has_waiting() => {}
+            () = node.runtime.clock.sleep(replacements::POLL_INTERVAL), if reconciler.replacements.has_postponed() => {}
             changed = applied.changed() => if changed.is_err() { return },
         }
     }
@@ -112,6 +118,7 @@ struct Reconciler {
     not_durable: BTreeSet<TopicId>,
     states: StateTable<Arc<Replica>>,
     joins: IsrJoins,
+    replacements: Replacements,
     /// The sole replicas of tiered topics whose directories are lost, until empty ones replace them.
     lost: BTreeSet<PartitionName>,
     offline: OfflinePartitions,
@@ -455,10 +462,25 @@ impl Reconciler {
             active(placed.image),
         );
         if replica.is_replaceable() {
-            self.handle(&(replica.topic.clone(), placed.id.index), Event::Replaceable(placed));
+            self.replace(replica, placed);
         } else if replica.has_repair_work() {
             self.replication.partitions.repairs.requested.push(replica.clone());
         }
+    }
+
+    fn replace(&mut self, replica: &Replica, placed: Placement<'_>) {
+        let (topic, index) = (&replica.topic, placed.id.index);
+        if replica.with_log(|log, _| log.is_unreadable())
+            && let Err(pause) = self.replacements.admit(placed.id, self.node.runtime.clock.now())
+        {
+            tracing::error!(
+                "{topic}-{index}: the disk cannot read the log after several replacements; check the disk. The replica stays \
+                 out of service for {} s",
+                pause.as_secs()
+            );
+            return replica.postpone_replacement();
+        }
+        self.handle(&(topic.clone(), index), Event::Replaceable(placed));
     }
 
     fn continue_repair(&mut self, id: PartitionId) {

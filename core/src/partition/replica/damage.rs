@@ -153,6 +153,14 @@ impl Replica {
         self.state.lock().damage_recovery.stage == Stage::Replaceable
     }
 
+    /// Lets the next state of the partition decide again: by then this replica may have the last copy.
+    pub(crate) fn postpone_replacement(&self) {
+        let stage = &mut self.state.lock().damage_recovery.stage;
+        if *stage == Stage::Replaceable {
+            *stage = Stage::PredatesEpoch;
+        }
+    }
+
     /// Truncates a damaged log at the damage if no record is lost by that: the replica is in neither ISR nor ELR, and
     /// follows a leader that has the records. It is truncated too if no replica is intact, and an unclean
     /// election makes it the leader with the readable records. A log that cannot be opened or read, or that was the last

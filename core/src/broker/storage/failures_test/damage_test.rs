@@ -345,6 +345,27 @@ async fn a_leader_with_an_unreadable_sector_keeps_running_and_fetches_the_record
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_disk_that_fails_only_reads_is_not_filled_with_strays() {
+    let cluster = SimulatedCluster::with_replicas(3, "2").await;
+    cluster.write("first").await;
+    let node = cluster.leader().await.0 % 3 + 1;
+    cluster.disks[&node].inject("orders-0/0", FailRead, u32::MAX);
+    for _ in 0..200 {
+        cluster.clock.sleep(Duration::from_secs(1)).await;
+        if let Some(replica) = cluster.broker(node).partitions.get(cluster.partition()) {
+            replica.with_log(|log, _| log.last_batch_below(Offset(1)).ok());
+            replica.tick();
+        }
+    }
+    let names = cluster.disks[&node].list("/data".as_ref()).unwrap();
+    assert_eq!(names.iter().filter(|name| name.ends_with("-stray")).count(), 3);
+    cluster.disks[&node].heal();
+    cluster.clock.sleep(Duration::from_secs(200)).await;
+    assert_eq!(cluster.state(&cluster.broker(node).image()).isr.len(), 3);
+    assert_eq!(values(&cluster.replica(node).unwrap()), ["first"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn read_errors_on_all_replicas_pass_without_a_loss() {
     for (replicas, seconds) in [(1, 4), (1, 40), (3, 4), (3, 40)] {
         let cluster = SimulatedCluster::with_replicas(replicas, "1").await;
