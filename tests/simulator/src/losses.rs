@@ -28,6 +28,22 @@ struct Loss {
     end: Offset,
     /// The last time at which one of those may have served.
     deposed_at: Option<Moment>,
+    /// The responses of those leaders have arrived, so `end` stays.
+    is_final: bool,
+}
+
+/// The lost offsets of one partition, for checks that run between two observations.
+#[derive(Clone, Default)]
+pub(crate) struct Lost(Vec<Range<Offset>>);
+
+impl Lost {
+    pub(crate) fn overlaps(&self, offsets: Range<i64>) -> bool {
+        self.0.iter().any(|lost| lost.start.0.max(offsets.start) < lost.end.0.min(offsets.end))
+    }
+
+    pub(crate) fn contains(&self, offset: i64) -> bool {
+        self.overlaps(offset..offset + 1)
+    }
 }
 
 /// A partition at one check.
@@ -46,6 +62,7 @@ impl Losses {
             start,
             end: Offset(i64::MAX),
             deposed_at: None,
+            is_final: false,
         });
     }
 
@@ -64,7 +81,8 @@ impl Losses {
             if loss.start.is_none() || seen.oldest_epoch.is_some_and(|oldest| oldest < loss.epoch) {
                 loss.deposed_at = None;
             }
-            if now.since(*loss.deposed_at.get_or_insert(now)) <= RESPONSE_DELAY {
+            loss.is_final = now.since(*loss.deposed_at.get_or_insert(now)) > RESPONSE_DELAY;
+            if !loss.is_final {
                 loss.end = seen.high_watermark;
             }
         }
@@ -85,6 +103,13 @@ impl Losses {
     /// producers, of keys, and of a coordinator.
     pub(crate) fn has_any(&self, id: PartitionId) -> bool {
         self.ranges(id).any(|lost| !lost.is_empty())
+    }
+
+    /// A loss that may still grow has no end.
+    pub(crate) fn of(&self, id: PartitionId) -> Lost {
+        let end = |loss: &Loss| if loss.is_final { loss.end } else { Offset(i64::MAX) };
+        let losses = self.losses.get(&id).into_iter().flatten();
+        Lost(losses.map(|loss| loss.start.unwrap_or_default()..end(loss)).collect())
     }
 
     fn ranges(&self, id: PartitionId) -> impl Iterator<Item = Range<Offset>> {
@@ -113,9 +138,14 @@ mod tests {
         observe(&mut losses, &[(0, 0), (1, 4)], 1, 7);
         losses.permit(id, LeaderEpoch(2), None);
         for (oldest, end) in [(1, 8), (1, 9), (2, 20)] {
+            assert!(losses.of(id).contains(25), "a response of the deposed leader may still arrive");
             observe(&mut losses, &[(0, 0), (2, 6)], oldest, end);
         }
         assert_eq!(Vec::from_iter((0..30).filter(|offset| losses.contains(id, *offset))), [4, 5, 6, 7, 8]);
         assert_eq!([3, 9, 10].map(|end| losses.surviving_end(id, Offset(end)).0), [3, 4, 10]);
+        assert_eq!(
+            [0..4, 8..12, 20..30].map(|offsets| losses.of(id).overlaps(offsets)),
+            [false, true, false]
+        );
     }
 }

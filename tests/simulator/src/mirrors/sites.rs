@@ -28,6 +28,7 @@ use crate::{
     Choice, Scenario,
     client::SharedHistory,
     invariants::{self, mirrors::Observed},
+    losses::Lost,
     node::Shared,
     topology::Topology,
 };
@@ -103,8 +104,8 @@ pub(crate) struct ClusterState {
     pub(crate) brokers: BTreeMap<NodeId, Arc<Broker>>,
     /// The newest image that a node has applied.
     pub(crate) image: Arc<Image>,
-    /// Partitions that may have lost records in an unclean election.
-    pub(crate) lossy: BTreeSet<PartitionId>,
+    /// The partitions that have had an unclean election.
+    pub(crate) lost: BTreeMap<PartitionId, Lost>,
     pub(crate) history: SharedHistory,
     /// The way of the other cluster's nodes to this one.
     pub(super) route: Route,

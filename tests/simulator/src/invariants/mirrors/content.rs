@@ -8,6 +8,7 @@ use super::{Pair, history::Chains, pairs};
 use crate::{
     Violation,
     invariants::{ensure, scan::LogScan},
+    losses::Lost,
     mirrors::{Side, State},
     topics::LATEST,
 };
@@ -32,7 +33,7 @@ pub(super) fn check_caught_up(state: &mut State, pair: &Pair) -> Result<(), Viol
     let is_halted = mirrors.partition(pair.id).is_some_and(|partition| partition.halt.is_some());
     let Some(other) = pair.other.as_ref().filter(|_| is_copy && !is_halted) else { return Ok(()) };
     if is_settled(&pair.scan) && is_settled(other) && pair.scan.batches.last() == other.batches.last() {
-        compare(55, &pair.name, &pair.scan, other)?;
+        compare(55, &pair.name, &pair.scan, other, &[])?;
     }
     Ok(())
 }
@@ -42,12 +43,14 @@ pub(super) fn check_caught_up(state: &mut State, pair: &Pair) -> Result<(), Viol
 pub(crate) fn check_moved(state: &State, side: Side) -> Result<bool, Violation> {
     let own = state.clusters.of(side);
     let pairs = pairs(state, side)?;
-    for pair in pairs.iter().filter(|pair| !pair.is_lossy && !pair.is_other_lossy) {
+    for pair in &pairs {
+        let lost = Vec::from_iter(pair.lost.iter().chain(&pair.other_lost));
         match pair.other.as_ref().filter(|other| is_settled(other)) {
             Some(other) if is_settled(&pair.scan) => {
-                compare(56, &pair.name, &pair.scan, other)?;
-                compare(55, &pair.name, &pair.scan, other)?;
+                compare(56, &pair.name, &pair.scan, other, &lost)?;
+                compare(55, &pair.name, &pair.scan, other, &lost)?;
             }
+            _ if !lost.is_empty() => {}
             None if pair.scan.batches.is_empty() => {}
             _ => return Ok(false),
         }
@@ -57,7 +60,7 @@ pub(crate) fn check_moved(state: &State, side: Side) -> Result<bool, Violation> 
         state.observed.history.high_watermarks.iter().filter(|((of, _), end)| *of == side && end.0 > 0);
     Ok(written.all(|((_, id), _)| {
         let is_moved = own.image.mirrors.topics.contains_key(&id.topic);
-        !is_moved || own.lossy.contains(id) || pairs.iter().any(|pair| pair.id == *id)
+        !is_moved || own.lost.contains_key(id) || pairs.iter().any(|pair| pair.id == *id)
     }))
 }
 
@@ -73,10 +76,26 @@ fn is_settled(scan: &LogScan) -> bool {
     scan.progress.high_watermark == scan.progress.log_end
 }
 
-fn compare(invariant: u32, name: &str, own: &LogScan, other: &LogScan) -> Result<(), Violation> {
-    let start = own.start.max(other.start);
+/// Returns whether a record, or one that decides whether it is returned, is lost: its marker, or a later one with its key.
+fn depends_on(scan: &LogScan, offset: i64, lost: &Lost) -> bool {
+    let batch = scan.batches.iter().find(|batch| batch.last_offset().0 >= offset);
+    let commit =
+        batch.and_then(|batch| scan.transactions.commit_offset(batch)).map_or(offset, |commit| commit.0);
+    lost.overlaps(offset..if scan.keyed.is_some() { i64::MAX } else { commit.max(offset).saturating_add(1) })
+}
+
+fn compare(
+    invariant: u32,
+    name: &str,
+    own: &LogScan,
+    other: &LogScan,
+    lost: &[&Lost],
+) -> Result<(), Violation> {
+    let (start, scans) = (own.start.max(other.start), [own, other]);
+    let is_excused = |offset| lost.iter().any(|lost| scans.iter().any(|scan| depends_on(scan, offset, lost)));
     let (own, other) = (returned(own, start), returned(other, start));
-    let offset = own.keys().chain(other.keys()).find(|offset| own.get(*offset) != other.get(*offset));
+    let mut offsets = own.keys().chain(other.keys());
+    let offset = offsets.find(|offset| own.get(*offset) != other.get(*offset) && !is_excused(**offset));
     let values = offset.map(|offset| (offset, own.get(offset), other.get(offset)));
     ensure!(
         invariant,

@@ -22,6 +22,7 @@ use super::{Violation, ensure, scan::LogScan};
 use crate::{
     cluster::SimulatedCluster,
     faults::STEP,
+    losses::Lost,
     mirrors::{Side, Sites, State},
 };
 
@@ -102,7 +103,8 @@ pub(crate) fn observe(state: &mut State) {
 pub(super) fn exchange(cluster: &mut SimulatedCluster) {
     let Some(site) = &cluster.shared.site else { return };
     let mut state = site.sites.observe();
-    state.clusters.of_mut(site.side).lossy.clone_from(cluster.expected.lossy());
+    let lost = cluster.expected.lossy().iter().map(|id| (*id, cluster.expected.losses.of(*id)));
+    state.clusters.of_mut(site.side).lost = lost.collect();
     let skipped = state.observed.history.skipped.iter().filter(|(side, ..)| *side == site.side);
     skipped.for_each(|(_, id, start)| cluster.expected.permit_skip(*id, *start));
 }
@@ -114,9 +116,9 @@ struct Pair {
     id: PartitionId,
     scan: LogScan,
     other: Option<LogScan>,
-    /// The partition may have lost records in an unclean election.
-    is_lossy: bool,
-    is_other_lossy: bool,
+    /// `None` without an unclean election.
+    lost: Option<Lost>,
+    other_lost: Option<Lost>,
 }
 
 /// Reads the logs of all leaders from start to end.
@@ -148,8 +150,8 @@ fn pairs(state: &State, side: Side) -> Result<Vec<Pair>, Violation> {
                 id,
                 scan,
                 other: other_leader.map_or(Ok(None), |leader| LogScan::of(&leader))?,
-                is_lossy: own.lossy.contains(&id),
-                is_other_lossy: other_id.is_some_and(|id| other.lossy.contains(&id)),
+                lost: own.lost.get(&id).cloned(),
+                other_lost: other_id.and_then(|id| other.lost.get(&id)).cloned(),
             });
         }
     }
@@ -172,7 +174,7 @@ fn check_halts(State { clusters, observed, .. }: &mut State) -> Result<(), Viola
         let (image, source) = (&clusters.of(side).image, clusters.of(side.other()));
         for (topic, index, halt) in halts(image) {
             let reason = halt.reason();
-            let has_lost = source.partition_id(topic, index).is_some_and(|id| source.lossy.contains(&id));
+            let has_lost = source.partition_id(topic, index).is_some_and(|id| source.lost.contains_key(&id));
             let has_cause =
                 observed.caused_halts.contains(&reason) || (reason == HaltReason::Diverged && has_lost);
             ensure!(60, has_cause, "{topic}-{index} in the {side} has halted without a cause: {halt:?}");

@@ -119,7 +119,7 @@ pub(crate) fn check(
         let cluster = state.clusters.of(side);
         let mut ids = [(OFFSETS.name, 0), (ORDERS.name, index)].into_iter();
         ids.any(|(topic, index)| {
-            cluster.partition_id(topic, index).is_some_and(|id| cluster.lossy.contains(&id))
+            cluster.partition_id(topic, index).is_some_and(|id| cluster.lost.contains_key(&id))
         })
     };
     let Some(id) = cluster.partition_id(ORDERS.name, index) else { return Ok(()) };

@@ -47,27 +47,17 @@ pub(crate) fn next_copied_batch(
     first.find(|batch| batch.base_offset.0 < end && reused.insert((place.clone(), batch.producer_id)))
 }
 
-pub(super) fn check(
-    state: &State,
-    Pair { name, side, id, scan, is_lossy, .. }: &Pair,
-) -> Result<(), Violation> {
+pub(super) fn check(state: &State, Pair { name, side, id, scan, lost, .. }: &Pair) -> Result<(), Violation> {
     let cluster = state.clusters.of(*side);
     let promotion = cluster.image.mirrors.partition(*id).and_then(|partition| partition.promotion);
-    let Some(promotion) = promotion.filter(|_| !is_lossy) else { return Ok(()) };
-    let mut copied = scan.batches.iter().filter(|batch| batch.leader_epoch.0 < promotion.leader_epoch);
-    let late = copied.clone().find(|batch| batch.next_offset().0 > promotion.end);
-    ensure!(57, late.is_none(), "{name} has copied {late:?} beyond {promotion:?}");
-    let is_open = |batch: &&BatchHeader| {
-        let is_data = batch.count > 0 && !batch.attributes.is_control();
-        is_data && scan.transactions.commit_offset(batch).is_some_and(|commit| commit.0 >= promotion.end)
-    };
-    let open = copied.find(is_open);
-    ensure!(57, open.is_none(), "{name}: the transaction of {open:?} was open at {promotion:?}");
-
+    let Some(promotion) = promotion else { return Ok(()) };
     let values = committed(scan, Offset(0));
     let history = cluster.history.lock();
     let outcomes = history.outcomes.get(&id.topic).into_iter().flatten();
-    for acked in outcomes.filter(|one| one.error.is_none() && one.partition == id.index) {
+    let is_lost = |offset| lost.as_ref().is_some_and(|lost| lost.contains(offset));
+    for acked in
+        outcomes.filter(|one| one.error.is_none() && one.partition == id.index && !is_lost(one.offset))
+    {
         let (offset, value, now) = (acked.offset, &acked.value, scan.progress);
         let is_stored = match values.get(&offset) {
             Some(stored) => stored == value,
@@ -85,6 +75,20 @@ pub(super) fn check(
             values.get(&offset)
         );
     }
+    // An unclean leader may lack markers and the states of producers, or have copied batches that were not committed.
+    if lost.is_some() {
+        return Ok(());
+    }
+    let mut copied = scan.batches.iter().filter(|batch| batch.leader_epoch.0 < promotion.leader_epoch);
+    let late = copied.clone().find(|batch| batch.next_offset().0 > promotion.end);
+    ensure!(57, late.is_none(), "{name} has copied {late:?} beyond {promotion:?}");
+    let is_open = |batch: &&BatchHeader| {
+        let is_data = batch.count > 0 && !batch.attributes.is_control();
+        is_data && scan.transactions.commit_offset(batch).is_some_and(|commit| commit.0 >= promotion.end)
+    };
+    let open = copied.find(is_open);
+    ensure!(57, open.is_none(), "{name}: the transaction of {open:?} was open at {promotion:?}");
+
     // Retention deletes the state of producers too.
     if cluster.partition_id(BRIEF.name, id.index) != Some(*id) {
         let mut seen = BTreeSet::new();

@@ -35,12 +35,8 @@ pub(super) fn check_kept(state: &State, pair: &Pair) -> Result<(), Violation> {
     let Some(promotion) = mirrored.and_then(|partition| partition.promotion) else { return Ok(()) };
     let own = pair.scan.batches.iter().find(|batch| batch.leader_epoch.0 >= promotion.leader_epoch);
     let end = own.map_or(pair.scan.progress.log_end, |batch| batch.base_offset);
-    ensure!(
-        56,
-        end.0 >= promotion.end || pair.is_lossy,
-        "{}: the copy ends at {end}: {promotion:?}",
-        pair.name
-    );
+    let is_lost = |offset| pair.lost.as_ref().is_some_and(|lost| lost.contains(offset));
+    ensure!(56, (end.0..promotion.end).all(is_lost), "{}: the copy ends at {end}: {promotion:?}", pair.name);
     Ok(())
 }
 
@@ -64,7 +60,7 @@ pub(super) fn check_ends(state: &State) -> Result<(), Violation> {
             ensure!(
                 56,
                 promotion.is_some_and(|promotion| last.next_offset().0 <= promotion.end)
-                    || source.lossy.contains(&leader.partition),
+                    || source.lost.contains_key(&leader.partition),
                 "{}-{index} has a record at offset {} in the source, and the {side} has {promotion:?}",
                 topic.name,
                 last.last_offset()

@@ -17,8 +17,7 @@ pub(crate) fn undelivered(state: &State, side: Side, ends: &[i64]) -> Result<Opt
     for cluster in Side::BOTH.map(|side| state.clusters.of(side)) {
         let topics =
             [OFFSETS, ORDERS, SHARE_STATE].map(|topic| cluster.image.topic(topic.name).map(|one| one.id));
-        if state.observed.misses_share_group
-            || cluster.lossy.iter().any(|id| topics.contains(&Some(id.topic)))
+        if state.observed.misses_share_group || cluster.lost.keys().any(|id| topics.contains(&Some(id.topic)))
         {
             return Ok(None);
         }
