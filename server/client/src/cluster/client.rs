@@ -1,13 +1,17 @@
-//! The connections of a command to a cluster: selects a broker, finds partition leaders, and retries until a timeout.
+//! The connections of a command to a cluster: selects a broker, and sends requests to it or to a named one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use futures_util::future::{BoxFuture, join_all};
-use quorate_consensus::runtime::{Moment, Runtime};
-use quorate_metadata::{configs::items, security::Operation};
+use futures_util::future::BoxFuture;
+use quorate_consensus::runtime::Runtime;
+use quorate_metadata::{
+    configs::items,
+    security::Operation,
+    version::{FEATURE, MetadataVersion},
+};
 use quorate_protocol::{
     apis::ApiKey,
     bodies::{
@@ -19,22 +23,18 @@ use quorate_protocol::{
 };
 
 use super::{
-    error::{ADD_LISTENER, AttemptError, LACKS_LISTENER, error_text},
-    failure::{FailureCause, Failures},
+    error::{AttemptError, earlier_release},
     metadata::{TopicDescription, describe, topics_request},
     pool::{OpenError, Pool, SelectedBroker, best_of},
-    topic_lookup::look_up_topics,
-    watchdog::{Silent, retriable},
+    retry::Failures,
+    watchdog::Silent,
 };
-use crate::{Error, config::ClientConfig};
+use crate::config::ClientConfig;
 
 /// Includes the time that a broker waits for records.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the active controller, below that of the request, so that its response arrives in time.
 pub(crate) const CONTROLLER_TIMEOUT_MS: i32 = 8000;
-const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-/// The attempts while a broker is unresponsive. They bridge the fencing of one that has exited, but not a session timeout.
-const UNRESPONSIVE_ATTEMPTS_MAX: usize = 3;
 
 /// The connections to the brokers of one cluster.
 pub struct ClusterClient {
@@ -44,7 +44,7 @@ pub struct ClusterClient {
     pub(crate) denial_remedy: Option<String>,
     pub(crate) bootstrap_servers: Vec<String>,
     /// The number of failed attempts. Each attempt starts with the next broker.
-    failed_attempts: usize,
+    pub(super) failed_attempts: usize,
     pub(crate) timeout: Duration,
     /// The number of requests that may have taken effect: without a response, or with REQUEST_TIMED_OUT.
     pub(crate) unknown_outcomes: usize,
@@ -53,58 +53,11 @@ pub struct ClusterClient {
     /// The brokers in the last response to Metadata.
     pub(crate) endpoints: BTreeMap<i32, String>,
     /// The topics that this command has requested by name and found.
-    described_topics: BTreeSet<String>,
+    pub(super) described_topics: BTreeSet<String>,
     /// The broker for all requests that any broker can answer, until an attempt fails.
     pub(super) selected: Option<SelectedBroker>,
     pub(super) silent: Silent,
     pub(super) failures: Failures,
-}
-
-/// The part of a [`ClusterClient::with_retries`] that does not depend on the caller, and is compiled once.
-struct Retry {
-    begun: Moment,
-    rebalance_wait_before: Duration,
-    unresponsive_attempts: usize,
-}
-
-impl Retry {
-    fn begin(client: &ClusterClient) -> Self {
-        Self {
-            begun: client.runtime.clock.now(),
-            rebalance_wait_before: client.rebalance_wait,
-            unresponsive_attempts: 0,
-        }
-    }
-
-    /// Returns the pause before the next attempt, or the final message.
-    fn back_off<'a>(
-        &mut self,
-        client: &'a mut ClusterClient,
-        error: AttemptError,
-    ) -> Result<BoxFuture<'a, ()>, Error> {
-        let error = Error::from(error);
-        client.failures.cause = Some(error.kind);
-        self.unresponsive_attempts += usize::from(!client.unresponsive_brokers().is_empty());
-        let deadline = self
-            .begun
-            .plus(client.timeout)
-            .plus(client.rebalance_wait.saturating_sub(self.rebalance_wait_before));
-        match error.kind {
-            FailureCause::Denied => {
-                let remedy = client.denial_remedy.as_deref().unwrap_or("'quorate acl why' names the rule");
-                Err(error.map(|problem| format!("{problem}; {remedy}")))
-            }
-            FailureCause::Unavailable
-                if client.runtime.clock.now() < deadline
-                    && self.unresponsive_attempts < UNRESPONSIVE_ATTEMPTS_MAX =>
-            {
-                client.selected = None;
-                client.failed_attempts += 1;
-                Ok(Box::pin(client.runtime.clock.sleep(RETRY_BACKOFF)))
-            }
-            _ => Err(error),
-        }
-    }
 }
 
 impl ClusterClient {
@@ -137,27 +90,6 @@ impl ClusterClient {
     /// Replaces the limit of each [`ClusterClient::with_retries`], and keeps the connections.
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
-    }
-
-    /// Repeats `attempt` until it succeeds, fails with a fatal error, or the timeout has passed. Each attempt starts with
-    /// another broker, as the previous one may be cut off from the cluster.
-    ///
-    /// # Errors
-    /// That of the last attempt.
-    pub async fn with_retries<T>(
-        &mut self,
-        mut attempt: impl AsyncFnMut(&mut Self) -> Result<T, AttemptError>,
-    ) -> Result<T, Error> {
-        let mut retry = Retry::begin(self);
-        loop {
-            match attempt(self).await {
-                Ok(value) => {
-                    self.failures.cause = None;
-                    return Ok(value);
-                }
-                Err(error) => retry.back_off(self, error)?.await,
-            }
-        }
     }
 
     /// Sends a request to a broker that knows the active controller, or to any broker if none does: others may have stale
@@ -208,6 +140,24 @@ impl ClusterClient {
         self.select_broker().await?.with_controller()?;
         self.failures.may_have_sent_change = true;
         self.send(request).await
+    }
+
+    /// As [`ClusterClient::send_to_controller`], for an API that came with the version `since`. A broker without it would
+    /// close the connection, and give no reason.
+    pub(crate) async fn send_own<R: RequestBody>(
+        &mut self,
+        request: &R,
+        since: MetadataVersion,
+        timeout: Duration,
+    ) -> Result<R::Response, AttemptError> {
+        let client = self.select_broker().await?.with_controller()?;
+        let level = client.supported_level(FEATURE, REQUEST_TIMEOUT).await;
+        if self.check_result(&client, level)? < since.level() {
+            return Err(earlier_release());
+        }
+        self.failures.may_have_sent_change = true;
+        let response = client.call(request, timeout).await;
+        self.check_result(&client, response)
     }
 
     /// Returns true if the selected broker knows the active controller.
@@ -302,17 +252,6 @@ impl ClusterClient {
         self.selected = None;
     }
 
-    /// As [`AttemptError::new`], for the result of a change of the metadata.
-    pub(crate) fn change_failed(
-        &mut self,
-        error: ErrorCode,
-        subject: &str,
-        message: Option<&str>,
-    ) -> AttemptError {
-        self.unknown_outcomes += usize::from(error == ErrorCode::REQUEST_TIMED_OUT);
-        AttemptError::new(error, subject, message)
-    }
-
     /// Learns the cluster id, with which all later connections are checked.
     ///
     /// # Errors
@@ -337,9 +276,8 @@ impl ClusterClient {
     }
 
     fn select(&mut self, broker: SelectedBroker) {
-        self.pool
-            .connections
-            .insert(broker.connection.client.endpoint().to_owned(), broker.connection.clone());
+        let connection = broker.connection.clone();
+        self.pool.connections.insert(connection.client.endpoint().to_owned(), connection);
         self.selected = Some(broker);
     }
 
@@ -371,84 +309,6 @@ impl ClusterClient {
         self.pool.may_try(&selected.connection.client, Operation::Describe).await.unwrap_or(false)
     }
 
-    /// Describes the named topics, or all topics. With `auto_create`, the broker creates a missing one if
-    /// `auto.create.topics.enable` is set. Waits while the brokers disagree on whether a topic exists.
-    ///
-    /// # Errors
-    /// [`AttemptError`], also for the error of a single topic.
-    pub async fn topics(
-        &mut self,
-        names: Option<&[String]>,
-        auto_create: bool,
-    ) -> Result<Vec<TopicDescription>, AttemptError> {
-        let request =
-            topics_request(names.map(<[String]>::to_vec)).with_allow_auto_topic_creation(auto_create);
-        let deadline = self.runtime.clock.now().plus(self.timeout);
-        loop {
-            let topics = self.metadata(&request).await?.into_iter();
-            let (name, error) =
-                match topics.map(|(name, topic)| topic.map_err(|error| (name, error))).collect() {
-                    Ok(topics) => {
-                        self.described_topics.extend(names.into_iter().flatten().cloned());
-                        return Ok(topics);
-                    }
-                    Err(failed) => failed,
-                };
-            let subject = format!("topic '{name}'");
-            if error != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION || auto_create {
-                return Err(AttemptError::new(error, &subject, None));
-            }
-            if !self.any_broker_has_topic(&name).await {
-                return Err(AttemptError::Fatal(error_text(error, &subject, None)));
-            }
-            let problem = format!(
-                "only some brokers have {subject}: check that a majority of the controllers is running, and that all \
-                 brokers reach them"
-            );
-            if self.described_topics.contains(&name) {
-                return Err(AttemptError::Retriable(problem));
-            }
-            if self.runtime.clock.now() >= deadline {
-                return Err(AttemptError::Fatal(problem));
-            }
-            // Another broker may only lack the deletion, so this is no failed attempt that moves on to the next one.
-            self.selected = None;
-            self.runtime.clock.sleep(RETRY_BACKOFF).await;
-        }
-    }
-
-    /// Asks all brokers of the last response to Metadata, and ignores those that do not respond in time.
-    async fn any_broker_has_topic(&self, name: &str) -> bool {
-        const TIMEOUT: Duration = Duration::from_secs(1);
-        let request = topics_request(Some(vec![name.to_owned()]));
-        let responses = self.endpoints.iter().map(async |(node, endpoint)| {
-            let response = async {
-                let client = self.pool.dial(endpoint, TIMEOUT).await.map_err(retriable)?.client;
-                client.call(&request, TIMEOUT).await.map_err(retriable)
-            };
-            self.watchdog(*node).run(response).await
-        });
-        let responses = join_all(responses).await.into_iter().flatten();
-        let own =
-            responses.filter(|response| response.cluster_id.as_deref() == self.pool.cluster_id.as_deref());
-        own.flat_map(|response| response.topics).any(|topic| topic.error_code == ErrorCode::NONE.0)
-    }
-
-    /// As [`ClusterClient::topics`], without the topics that do not exist.
-    ///
-    /// # Errors
-    /// [`AttemptError`].
-    pub async fn existing_topics<'n>(
-        &mut self,
-        names: impl IntoIterator<Item = &'n String>,
-    ) -> Result<Vec<TopicDescription>, AttemptError> {
-        let (topics, hidden) = look_up_topics(self, names).await?;
-        let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-        hidden
-            .first()
-            .map_or(Ok(topics), |name| Err(AttemptError::new(denied, &format!("topic '{name}'"), None)))
-    }
-
     /// The ids of all brokers that are not fenced.
     ///
     /// # Errors
@@ -456,25 +316,6 @@ impl ClusterClient {
     pub async fn brokers(&mut self) -> Result<Vec<i32>, AttemptError> {
         self.metadata(&topics_request(Some(Vec::new()))).await?;
         Ok(self.endpoints.keys().copied().collect())
-    }
-
-    /// Returns a running broker that the last response, with `topics`, omits because it lacks the listener of this connection.
-    /// The ISR of a partition with a leader has only running brokers.
-    pub(crate) fn broker_without_listener(&self, topics: &[TopicDescription]) -> Option<i32> {
-        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
-        let led = partitions.filter(|partition| partition.leader >= 0 || partition.lacks_listener);
-        led.flat_map(|partition| &partition.isr).copied().find(|node| !self.endpoints.contains_key(node))
-    }
-
-    /// Fails if there is a [`ClusterClient::broker_without_listener`], for commands that need to know all brokers.
-    ///
-    /// # Errors
-    /// [`AttemptError::Fatal`].
-    pub(crate) fn check_listeners(&self, topics: &[TopicDescription]) -> Result<(), AttemptError> {
-        match self.broker_without_listener(topics) {
-            Some(node) => Err(AttemptError::Fatal(format!("broker {node} {LACKS_LISTENER}: {ADD_LISTENER}"))),
-            None => Ok(()),
-        }
     }
 
     /// Requests metadata. Returns the description or the error of each topic, with its name.
@@ -505,17 +346,6 @@ impl ClusterClient {
             }
             (error, _) => error,
         })
-    }
-
-    /// As [`ClusterClient::topics`], for one topic.
-    ///
-    /// # Errors
-    /// [`AttemptError`].
-    pub async fn topic(&mut self, name: &str, auto_create: bool) -> Result<TopicDescription, AttemptError> {
-        let found = self.topics(Some(&[name.to_owned()]), auto_create).await?;
-        let missing =
-            || AttemptError::Retriable(format!("the response to Metadata does not contain topic '{name}'"));
-        found.into_iter().next().ok_or_else(missing)
     }
 
     fn update_endpoints(&mut self, response: &MetadataResponse) {

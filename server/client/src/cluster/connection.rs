@@ -37,14 +37,10 @@ impl BrokerConnection {
         // Boxed, so that the state of the handshakes is not a part of every request's future.
         let session = runtime.clock.timeout(2 * timeout, Box::pin(dialer.establish(connection, endpoint)));
         let session = session.await.map_err(elapsed)?.map_err(failed)?;
+        let names = (endpoint, client_id);
         Ok(Self {
-            client: Client::over(
-                session.connection,
-                &runtime.tasks,
-                runtime.clock.clone(),
-                (endpoint, client_id),
-            )
-            .negotiating(),
+            client: Client::over(session.connection, &runtime.tasks, runtime.clock.clone(), names)
+                .negotiating(),
             certificate: session.certificate,
             replace_at: session.lifetime.map(|lifetime| runtime.clock.now().plus(lifetime / 2)),
         })

@@ -17,7 +17,7 @@ use super::{
     client::{ClusterClient, REQUEST_TIMEOUT, endpoint},
     connection::BrokerConnection,
     error::AttemptError,
-    pool::CONNECT_TIMEOUT,
+    pool::{CONNECT_TIMEOUT, OpenError},
 };
 
 /// The reason why a broker has reported nothing.
@@ -63,9 +63,8 @@ pub(crate) async fn send_to_each<R: RequestBody>(
 ) -> Responses<R::Response> {
     let (pool, clock) = (&cluster.pool, &cluster.runtime.clock);
     let call = async |broker: &DescribeClusterBroker| {
-        let connection =
-            pool.open(&endpoint(&broker.host, broker.port)).await.map_err(|error| error.to_string())?;
-        let response = send(&connection, request).await.map_err(|error| error.to_string())?;
+        let connection = pool.open(&endpoint(&broker.host, broker.port)).await?;
+        let response = send(&connection, request).await?;
         Ok((connection, response))
     };
     let is_silent = |node| cluster.silent.late.contains(&node) || cluster.is_unresponsive(node);
@@ -73,7 +72,7 @@ pub(crate) async fn send_to_each<R: RequestBody>(
     let mut calls: FuturesUnordered<_> =
         awaited.into_iter().map(async |broker| (broker.broker_id.0, call(broker).await)).collect();
     let (mut results, mut deadline) =
-        (BTreeMap::<_, Result<_, String>>::new(), clock.now().plus(CONNECT_TIMEOUT));
+        (BTreeMap::<_, Result<_, OpenError>>::new(), clock.now().plus(CONNECT_TIMEOUT));
     while let Ok(Some((node, result))) = clock.timeout(deadline.since(clock.now()), calls.next()).await {
         if result.is_ok() {
             deadline = deadline.min(clock.now().plus(wait));
@@ -91,7 +90,7 @@ pub(crate) async fn send_to_each<R: RequestBody>(
                 cluster.pool.connections.insert(endpoint, connection);
                 response.ok_or(Absence::EarlierRelease)
             }
-            Some(Err(problem)) => Err(Absence::Failed(problem)),
+            Some(Err(error)) => Err(Absence::Failed(error.to_string())),
             None => {
                 cluster.silent.late.extend(cluster.is_partial().then_some(node));
                 Err(Absence::Late)

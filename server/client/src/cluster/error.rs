@@ -1,4 +1,4 @@
-//! Classifies Kafka's error codes, and describes them for the user.
+//! The errors of an attempt and of an operation. Classifies Kafka's error codes, and describes them for the user.
 
 use quorate_metadata::internal_topics::CONSUMER_OFFSETS;
 use quorate_protocol::errors::ErrorCode;
@@ -23,6 +23,10 @@ impl AttemptError {
         if code.is_none() { Ok(()) } else { Err(Self::new(code, subject, message)) }
     }
 
+    pub(crate) fn retriable(error: impl ToString) -> Self {
+        Self::Retriable(error.to_string())
+    }
+
     pub(crate) fn no_controller(reason: &str) -> Self {
         Self::Retriable(format!("no active controller: {reason}"))
     }
@@ -38,6 +42,80 @@ impl AttemptError {
             Self::Fatal(text)
         }
     }
+}
+
+/// The error of all functions that use a cluster, after their retries: a sentence for the user, with a kind for the caller. It
+/// may contain text of other clients.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+#[non_exhaustive]
+pub struct Error {
+    pub kind: FailureCause,
+    pub message: String,
+}
+
+impl Error {
+    pub(crate) fn new(kind: FailureCause, message: impl Into<String>) -> Self {
+        Self { kind, message: message.into() }
+    }
+
+    /// Adds context to the message, and keeps the kind.
+    #[must_use]
+    pub fn map(self, change: impl FnOnce(String) -> String) -> Self {
+        Self { message: change(self.message), ..self }
+    }
+}
+
+/// The errors of parsers and of checks are rejections.
+impl From<String> for Error {
+    fn from(message: String) -> Self {
+        Self::new(FailureCause::Rejected, message)
+    }
+}
+
+impl From<&str> for Error {
+    fn from(message: &str) -> Self {
+        Self::new(FailureCause::Rejected, message)
+    }
+}
+
+impl From<AttemptError> for Error {
+    fn from(error: AttemptError) -> Self {
+        match error {
+            AttemptError::Denied(message) => Self::new(FailureCause::Denied, message),
+            AttemptError::Retriable(message) => Self::new(FailureCause::Unavailable, message),
+            AttemptError::Fatal(message) => message.into(),
+        }
+    }
+}
+
+/// An operation that has retried is not repeated by an outer one.
+impl From<Error> for AttemptError {
+    fn from(error: Error) -> Self {
+        Self::Fatal(error.message)
+    }
+}
+
+impl From<Error> for String {
+    fn from(error: Error) -> Self {
+        error.message
+    }
+}
+
+/// The kind of an [`Error`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FailureCause {
+    /// The client lacks a permission.
+    Denied,
+    /// A broker, a leader or the active controller was not available until the timeout.
+    Unavailable,
+    /// A repetition would fail in the same way.
+    Rejected,
+    /// The logs of two clusters differ, so that records cannot be copied to the same offsets.
+    Diverged,
+    /// The standard output takes nothing more.
+    OutputClosed,
 }
 
 pub(crate) fn is_denial(error: ErrorCode) -> bool {
@@ -114,6 +192,12 @@ pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>)
         (false, Some(message)) => format!("{known} ({message})"),
         (false, None) => known,
     }
+}
+
+pub(crate) fn earlier_release() -> AttemptError {
+    AttemptError::Fatal(
+        "the cluster has nodes of an earlier release, which lack this command: upgrade all nodes".to_owned(),
+    )
 }
 
 pub(crate) fn no_coordinator(subject: &str, topic: &str) -> String {

@@ -10,7 +10,7 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use crate::Error;
+use super::error::{AttemptError, Error};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicDescription {
@@ -43,11 +43,10 @@ impl TopicDescription {
         topics.get(topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).ok()?)
     }
 
-    pub(crate) fn leader(&self, index: i32) -> Result<i32, super::AttemptError> {
-        let leader = self
-            .partition(index)
-            .map_or(Err(ErrorCode::LEADER_NOT_AVAILABLE), PartitionDescription::reachable_leader);
-        leader.map_err(|error| super::AttemptError::new(error, &subject(&self.name, index), None))
+    pub(crate) fn leader(&self, index: i32) -> Result<i32, AttemptError> {
+        let partition = self.partition(index).ok_or(ErrorCode::LEADER_NOT_AVAILABLE);
+        let leader = partition.and_then(PartitionDescription::reachable_leader);
+        leader.map_err(|error| AttemptError::new(error, &subject(&self.name, index), None))
     }
 
     pub(crate) fn by_name(topics: &[Self]) -> BTreeMap<&String, &Self> {
@@ -61,11 +60,9 @@ impl TopicDescription {
     /// Returns all partitions, or the one of `--partition`.
     pub fn select(&self, only: Option<i32>) -> Result<&[PartitionDescription], String> {
         let Some(index) = only else { return Ok(&self.partitions) };
-        let found = self.partition(index);
         let (name, count) = (&self.name, self.partitions.len());
-        found
-            .map(std::slice::from_ref)
-            .ok_or_else(|| format!("topic '{name}' has no partition {index}; it has {count}, from 0"))
+        let missing = || format!("topic '{name}' has no partition {index}; it has {count}, from 0");
+        self.partition(index).map(std::slice::from_ref).ok_or_else(missing)
     }
 
     /// Returns the partitions with these indexes, or all if there are none.

@@ -92,8 +92,7 @@ impl Pool {
                 OpenError::Rejected(_) => AttemptError::Fatal(error.to_string()),
                 _ => AttemptError::Retriable(error.to_string()),
             })?;
-            let negotiated = connection.client.negotiate(CONNECT_TIMEOUT).await;
-            negotiated.map_err(|error| AttemptError::Retriable(error.to_string()))?;
+            connection.client.negotiate(CONNECT_TIMEOUT).await.map_err(AttemptError::retriable)?;
             self.connections.insert(endpoint.to_owned(), connection.clone());
             Ok(connection.client)
         })
@@ -163,19 +162,13 @@ impl Pool {
         limit: Option<Duration>,
     ) -> Result<SelectedBroker, OpenError> {
         let connection = self.open(endpoint).await?;
+        let describe = || describe_quorum::missing_controller(&connection.client);
         let described = match (self.may_try(&connection.client, Operation::Describe).await, limit) {
-            (Ok(true), None) => describe_quorum::missing_controller(&connection.client).await,
-            (Ok(true), Some(limit)) => {
-                match self
-                    .runtime
-                    .clock
-                    .timeout(limit, describe_quorum::missing_controller(&connection.client))
-                    .await
-                {
-                    Ok(described) => described,
-                    Err(_) => return self.with_late_controller(endpoint, limit).await,
-                }
-            }
+            (Ok(true), None) => describe().await,
+            (Ok(true), Some(limit)) => match self.runtime.clock.timeout(limit, describe()).await {
+                Ok(described) => described,
+                Err(_) => return self.with_late_controller(endpoint, limit).await,
+            },
             (skipped, _) => skipped.map(|_| None),
         };
         let (problem, responds) = match described {

@@ -1,6 +1,6 @@
 //! Finds the failures of a connection that security settings cause. A retry does not help against them.
 
-use std::{fmt, io, time::Duration};
+use std::{io, time::Duration};
 
 use quorate_consensus::runtime::Runtime;
 use quorate_protocol::{bodies::SaslHandshakeRequest, client::ClientError, errors::ErrorCode};
@@ -14,18 +14,13 @@ use crate::dial::Dialer;
 /// For each step of a test connection to a listener that has just closed another one.
 const TEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{finding}; {remedy}")]
 pub(crate) struct Rejection {
     /// `tls` or `login`.
     pub(crate) step: &'static str,
     pub(crate) finding: String,
     pub(crate) remedy: String,
-}
-
-impl fmt::Display for Rejection {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}; {}", self.finding, self.remedy)
-    }
 }
 
 impl Rejection {

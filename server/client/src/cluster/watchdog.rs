@@ -81,8 +81,8 @@ impl ClusterClient {
         self.forget_unresponsive();
         let (pool, request) = (&self.pool, topics_request(Some(Vec::new())));
         let ping = async |endpoint: &String| {
-            let connection = pool.open(endpoint).await.map_err(retriable)?;
-            connection.client.call(&request, REQUEST_TIMEOUT).await.map_err(retriable)?;
+            let connection = pool.open(endpoint).await.map_err(AttemptError::retriable)?;
+            connection.client.call(&request, REQUEST_TIMEOUT).await.map_err(AttemptError::retriable)?;
             Ok((endpoint.clone(), connection))
         };
         let watched = self.endpoints.iter().filter(|(node, _)| self.is_partial() && nodes.contains(node));
@@ -218,15 +218,10 @@ impl Probes {
 
     fn check(&self) -> Result<(), AttemptError> {
         let unresponsive = self.unresponsive.lock();
-        match self.brokers.iter().find(|(node, _)| unresponsive.contains_key(node)) {
-            Some((node, endpoint)) => Err(retriable(format!("broker {node} at {endpoint} does not respond"))),
-            None => Ok(()),
-        }
+        let found = self.brokers.iter().find(|(node, _)| unresponsive.contains_key(node));
+        let Some((node, endpoint)) = found else { return Ok(()) };
+        Err(AttemptError::Retriable(format!("broker {node} at {endpoint} does not respond")))
     }
-}
-
-pub(super) fn retriable(error: impl std::fmt::Display) -> AttemptError {
-    AttemptError::Retriable(error.to_string())
 }
 
 #[cfg(test)]
@@ -254,7 +249,7 @@ mod tests {
         assert!(cluster.watchdog(2).run(async { Ok(()) }).await.is_err());
         assert_eq!(cluster.unresponsive_brokers(), [2].into());
         cluster.set_probe_timeout(None);
-        assert!(cluster.unless_unresponsive::<()>(2, Err(retriable("late"))).is_err());
+        assert!(cluster.unless_unresponsive::<()>(2, Err(AttemptError::retriable("late"))).is_err());
     }
 
     #[tokio::test]
