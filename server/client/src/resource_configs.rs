@@ -171,7 +171,7 @@ impl Config {
 /// Returns all configs of a resource, by the precedence of their sources and then by key. The cluster has only those that
 /// are set.
 pub async fn describe(cluster: &mut ClusterClient, resource: &Resource) -> Result<Vec<Config>, AttemptError> {
-    Listener::Broker.describe(cluster, resource).await
+    Listener::Broker.describe(cluster, resource, false).await.map(|(_, configs)| configs)
 }
 
 /// Applies all changes or none. A key without a value is deleted, so that the resource inherits it.
@@ -219,31 +219,21 @@ pub(crate) enum Listener {
 }
 
 impl Listener {
+    /// As [`describe`]. `with_defaults` adds the keys that the cluster does not set. Those have the values of one node, whose id
+    /// is returned too.
     pub(crate) async fn describe(
         self,
         cluster: &mut ClusterClient,
         resource: &Resource,
-    ) -> Result<Vec<Config>, AttemptError> {
-        self.describe_as(cluster, resource, resource).await
-    }
-
-    /// As [`Listener::describe`] for the cluster, with the keys that it does not set. Those have the values of one node, whose
-    /// id is returned too.
-    pub(crate) async fn describe_whole_cluster(
-        self,
-        cluster: &mut ClusterClient,
-    ) -> Result<(i32, Vec<Config>), AttemptError> {
-        let node = self.nodes(cluster).await?.into_iter().find_map(|(node, address)| address.and(Some(node)));
-        let node = node.ok_or_else(|| AttemptError::Retriable("no broker is ready".to_owned()))?;
-        Ok((node, self.describe_as(cluster, &Resource::Broker(node), &Resource::Cluster).await?))
-    }
-
-    async fn describe_as(
-        self,
-        cluster: &mut ClusterClient,
-        requested: &Resource,
-        shown: &Resource,
-    ) -> Result<Vec<Config>, AttemptError> {
+        with_defaults: bool,
+    ) -> Result<(Option<i32>, Vec<Config>), AttemptError> {
+        let mut defaults_node = None;
+        if with_defaults && *resource == Resource::Cluster {
+            let ready = self.nodes(cluster).await?.into_iter().find(|(_, address)| address.is_some());
+            let (node, _) = ready.ok_or_else(|| AttemptError::retriable("no broker is ready"))?;
+            defaults_node = Some(node);
+        }
+        let requested = &defaults_node.map_or_else(|| resource.clone(), Resource::Broker);
         let request = configs_request(requested.codes().0, [requested.name()], None)
             .with_include_synonyms(true)
             .with_include_documentation(true);
@@ -256,16 +246,16 @@ impl Listener {
             let error = ErrorCode(result.error_code);
             if let (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Resource::Topic(name)) = (error, requested) {
                 if self == Self::Controller {
-                    return Err(AttemptError::Fatal(error_text(error, &shown.to_string(), None)));
+                    return Err(AttemptError::Fatal(error_text(error, &resource.to_string(), None)));
                 }
                 // This ends the retries, unless the broker only lags behind the creation.
                 cluster.topic(name, false).await?;
             }
-            AttemptError::check(error, &shown.to_string(), result.error_message.as_deref())?;
-            configs.extend(result.configs.iter().map(|config| Config::new(config, shown)));
+            AttemptError::check(error, &resource.to_string(), result.error_message.as_deref())?;
+            configs.extend(result.configs.iter().map(|config| Config::new(config, resource)));
         }
         configs.sort_unstable_by(|a, b| (a.precedence(), &a.key).cmp(&(b.precedence(), &b.key)));
-        Ok(configs)
+        Ok((defaults_node, configs))
     }
 
     pub(crate) async fn alter(

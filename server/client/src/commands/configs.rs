@@ -69,12 +69,7 @@ async fn describe(
     cluster: &mut ClusterClient,
 ) -> Result<(Option<i32>, Vec<Config>), Error> {
     let (listener, resource) = (target.listener(), target.resource());
-    if with_defaults && resource == Resource::Cluster {
-        let (node, configs) =
-            cluster.with_retries(async |cluster| listener.describe_whole_cluster(cluster).await).await?;
-        return Ok((Some(node), configs));
-    }
-    Ok((None, cluster.with_retries(async |cluster| listener.describe(cluster, &resource).await).await?))
+    cluster.with_retries(async |cluster| listener.describe(cluster, &resource, with_defaults).await).await
 }
 
 fn print(resource: &Resource, configs: &[Config], node: Option<i32>, out: &mut Printer) {
@@ -90,9 +85,8 @@ fn print(resource: &Resource, configs: &[Config], node: Option<i32>, out: &mut P
     if !configs.is_empty() {
         out.print(Output::table("configs", ["KEY", "VALUE", "SOURCE", "BROKER KEY"], rows));
     }
-    if let Some(node) =
-        node.filter(|_| configs.iter().any(|config| !config.is_override && !config.is_default()))
-    {
+    let is_inherited = |config: &Config| !config.is_override && !config.is_default();
+    if let Some(node) = node.filter(|_| configs.iter().any(is_inherited)) {
         errorln!("quorate: the broker file is that of node {node}; --broker selects another");
     }
 }
@@ -100,7 +94,7 @@ fn print(resource: &Resource, configs: &[Config], node: Option<i32>, out: &mut P
 /// Brokers accept any key, so this points out those that may be mistyped. A stopped broker cannot be described.
 async fn delete(target: &ConfigTarget, keys: &[String], cx: &mut Context<'_>) -> Result<(), Error> {
     let resource = target.resource();
-    let before = target.listener().describe(cx.cluster, &resource).await.ok();
+    let before = target.listener().describe(cx.cluster, &resource, false).await.ok().map(|(_, all)| all);
     let changes = Vec::from_iter(keys.iter().map(|key| (key.as_str(), None)));
     target.listener().alter(cx.cluster, &resource, &changes).await?;
     cx.out.set(identity(&resource).fields);
