@@ -13,14 +13,15 @@ use quorate_metadata::{
 
 use super::args::{
     AclCommand, BrokerCommand, ClientCommand, ClusterArgs, ConfigCommand, FeatureCommand, GroupCommand,
-    MirrorCommand, QuorumCommand, QuotaCommand, TokenCommand, TopicCommand, TransactionCommand,
-    TransactionTarget, UserCommand,
+    MirrorCommand, MoveOptions, QuorumCommand, QuotaCommand, ResetScope, TokenCommand, TopicCommand,
+    TransactionCommand, TransactionTarget, UserCommand,
 };
 use crate::{
     Error,
     acls::{add_command, add_pattern_command},
     cluster::ClusterClient,
     config::profiles::Selection,
+    resource_configs::Resource,
     terminal::confirmation::confirm,
 };
 
@@ -30,75 +31,59 @@ pub(super) const DOCTOR_PREFIX: &str = "quorate-doctor-";
 /// The beginning of the remedy in the message of a denial.
 pub(super) const DENIAL_REMEDY: &str = "unless an ACL denies it, an administrator can allow it";
 
-pub(super) struct Access<'a> {
+pub(super) struct Access {
     cluster: ClusterArgs,
     /// Operations as `--operation` takes them, on resources.
-    permissions: Vec<(&'static str, ResourceType, Names<'a>)>,
+    permissions: Vec<(&'static str, ResourceType, Names)>,
     /// The command deletes or replaces something, and has no question of its own.
     is_destructive: bool,
     /// The command changes the cluster, although its permissions do not show that.
     is_change: bool,
 }
 
-enum Names<'a> {
+enum Names {
     All,
-    One(&'a str),
-    Prefix(&'a str),
+    One(String),
+    Prefix(&'static str),
 }
 
-impl<'a> Access<'a> {
-    pub(super) fn of(command: &'a ClientCommand) -> Self {
-        Self::of_permissions(command).destructive(is_destructive(command))
-    }
-
-    fn of_permissions(command: &'a ClientCommand) -> Self {
+impl Access {
+    pub(super) fn of(command: &ClientCommand) -> Self {
         use ClientCommand as C;
         match command {
             C::Topic(command) => Self::of_topic(command),
             C::Produce(args) => Self::to(&args.cluster).on("Write,Create", Topic, [&args.topic]),
-            C::Consume(args) => Self::to(&args.cluster).on("Read", Topic, [&args.topic]).on(
-                "Read",
-                Group,
-                args.group.iter().chain(&args.share),
-            ),
+            C::Consume(args) => {
+                let groups = args.group.iter().chain(&args.share);
+                Self::to(&args.cluster).on("Read", Topic, [&args.topic]).on("Read", Group, groups)
+            }
             C::Group(command) => Self::of_group(command),
             C::Transaction(command) => Self::of_transaction(command),
-            C::Broker(BrokerCommand::Drain { args, .. }) => Self::of_reassignment(&args.cluster),
-            C::Broker(BrokerCommand::DrainOthers(args)) => Self::of_reassignment(&args.reassign.cluster),
-            C::Broker(BrokerCommand::UnregisterOthers(args)) => Self::of_unregistration(&args.cluster),
-            C::Broker(BrokerCommand::Cordon(args) | BrokerCommand::Uncordon(args)) => {
-                Self::to(&args.cluster).on_all("AlterConfigs", Cluster)
-            }
-            C::Broker(BrokerCommand::AcceptLoss(args)) => Self::to(&args.cluster).on_all("Alter", Cluster),
-            C::Broker(BrokerCommand::CanStop(args)) => Self::of_description(&args.cluster),
-            C::Broker(BrokerCommand::Disks(args)) => {
-                Self::to(&args.cluster).on_all("Describe", Cluster).on("Describe", Topic, &args.topics)
-            }
-            C::Broker(BrokerCommand::MoveReplica(args)) => {
-                Self::to(&args.cluster).on_all("Alter", Cluster).on("Describe", Topic, [&args.topic])
-            }
+            C::Broker(command) => Self::of_broker(command),
             C::Feature(FeatureCommand::Describe(cluster)) => Self::to(cluster),
-            C::Feature(FeatureCommand::Upgrade { cluster, .. }) => Self::to(cluster).on_all("Alter", Cluster),
-            C::Rebalance(args) => Self::of_reassignment(&args.reassign.cluster),
-            C::Broker(BrokerCommand::Unregister { cluster, .. })
-            | C::User(UserCommand::Delete { cluster, .. } | UserCommand::Import { cluster, .. }) => {
-                Self::to(cluster).on_all("Alter", Cluster)
+            C::Feature(FeatureCommand::Upgrade { cluster, dry_run }) => {
+                Self::altering(cluster).destructive(!dry_run)
             }
-            C::User(UserCommand::Create { args, .. } | UserCommand::Password(args)) => {
-                Self::to(&args.cluster).on_all("Alter", Cluster)
+            C::Rebalance(args) => {
+                Self::of_reassignment(&args.reassign.cluster).destructive(!args.reassign.dry_run)
             }
-            C::Acl(AclCommand::Add(args) | AclCommand::Remove { args, .. }) => {
-                Self::to(&args.cluster).on_all("Alter", Cluster)
+            C::User(UserCommand::Create { args, .. }) => Self::altering(&args.cluster),
+            C::User(UserCommand::Password(args)) => Self::altering(&args.cluster).destructive(true),
+            C::User(UserCommand::Delete { cluster, .. }) => Self::altering(cluster).destructive(true),
+            C::User(UserCommand::Import { cluster, replace, .. }) => {
+                Self::altering(cluster).destructive(*replace)
             }
             C::User(UserCommand::List(cluster)) | C::Acl(AclCommand::List { cluster, .. }) => {
                 Self::to(cluster).on_all("Describe", Cluster)
             }
+            C::Acl(AclCommand::Add(args)) => Self::altering(&args.cluster).destructive(args.deny),
+            C::Acl(AclCommand::Remove { args, .. }) => Self::altering(&args.cluster).destructive(true),
             C::Acl(AclCommand::Why(args)) => {
                 Self::to(&args.cluster).on_all("Describe,DescribeConfigs", Cluster)
             }
             C::Quota(QuotaCommand::List(cluster)) => Self::to(cluster).on_all("DescribeConfigs", Cluster),
             C::Quota(QuotaCommand::Set { cluster, .. } | QuotaCommand::Delete { cluster, .. }) => {
-                Self::to(cluster).on_all("AlterConfigs", Cluster)
+                Self::to(cluster).on_all("AlterConfigs", Cluster).destructive(true)
             }
             C::Migrate(args) => Self::of_mirror(&args.mirror.cluster),
             C::Mirror(MirrorCommand::Status(args)) => Self::to(&args.cluster).on_all("Describe", Cluster),
@@ -110,24 +95,22 @@ impl<'a> Access<'a> {
     }
 
     pub(super) fn of_quorum(command: &QuorumCommand) -> Self {
-        let cluster = match command {
-            QuorumCommand::Status(cluster) => return Self::to(cluster).on_all("Describe", Cluster),
-            QuorumCommand::AddVoter(args) => &args.cluster,
-            QuorumCommand::RemoveVoter(args) => &args.cluster,
-            QuorumCommand::Backup(args) => &args.cluster,
-            QuorumCommand::Switch(args) => &args.cluster,
-            QuorumCommand::Cancel(cluster) => cluster,
-            QuorumCommand::Finalize(args) => &args.cluster,
-        };
-        let is_destructive = !matches!(command, QuorumCommand::AddVoter(_) | QuorumCommand::Backup(_));
-        Self::to(cluster).on_all("Alter", Cluster).destructive(is_destructive)
+        match command {
+            QuorumCommand::Status(cluster) => Self::to(cluster).on_all("Describe", Cluster),
+            QuorumCommand::AddVoter(args) => Self::altering(&args.cluster),
+            QuorumCommand::Backup(args) => Self::altering(&args.cluster),
+            QuorumCommand::RemoveVoter(args) => Self::altering(&args.cluster).destructive(true),
+            QuorumCommand::Switch(args) => Self::altering(&args.cluster).destructive(true),
+            QuorumCommand::Cancel(cluster) => Self::altering(cluster).destructive(true),
+            QuorumCommand::Finalize(args) => Self::altering(&args.cluster).destructive(true),
+        }
     }
 
     pub(super) fn of_set_voters(cluster: &ClusterArgs) -> Self {
-        Self::to(cluster).on_all("Alter", Cluster).destructive(true)
+        Self::altering(cluster).destructive(true)
     }
 
-    pub(super) fn of_config(command: &'a ConfigCommand) -> Self {
+    pub(super) fn of_config(command: &ConfigCommand) -> Self {
         let (target, is_change) = match command {
             ConfigCommand::Resources(cluster) => return Self::to(cluster).on_all("DescribeConfigs", Cluster),
             ConfigCommand::List(args) => (&args.target, false),
@@ -137,9 +120,10 @@ impl<'a> Access<'a> {
         };
         let operations = if is_change { "AlterConfigs" } else { "DescribeConfigs" };
         let access = Self::to(&target.cluster()).destructive(is_change);
-        match (target.topic(), target.group()) {
-            (None, None) => access.on_all(operations, Cluster),
-            (topic, group) => access.on(operations, Topic, topic).on(operations, Group, group),
+        match target.resource() {
+            Resource::Topic(name) => access.on(operations, Topic, [name]),
+            Resource::Group(name) => access.on(operations, Group, [name]),
+            _ => access.on_all(operations, Cluster),
         }
     }
 
@@ -199,7 +183,7 @@ impl<'a> Access<'a> {
         Ok(())
     }
 
-    fn of_topic(command: &'a TopicCommand) -> Self {
+    fn of_topic(command: &TopicCommand) -> Self {
         match command {
             TopicCommand::Create(args) => Self::to(&args.cluster).on("Create", Topic, [&args.topic]),
             TopicCommand::List(cluster) => Self::to(cluster),
@@ -211,89 +195,98 @@ impl<'a> Access<'a> {
                 Self::to(cluster).on("Describe,DescribeConfigs", Topic, [topic])
             }
             TopicCommand::Alter(args) if args.replication_factor.is_some() => {
-                Self::of_topic_reassignment(&args.cluster, &args.topic, args.moves.throttle)
+                Self::of_moves(&args.cluster, &args.topic, &args.moves)
             }
             TopicCommand::Alter(args) => Self::to(&args.cluster)
                 .on("AlterConfigs", Topic, args.changes_configs().then_some(&args.topic))
-                .on("Alter", Topic, args.partitions.and(Some(&args.topic))),
-            TopicCommand::Delete(args) => Self::to(&args.cluster).on("Delete", Topic, [&args.topic]),
-            TopicCommand::Adopt(args) => Self::to(&args.cluster).on_all("Alter", Cluster),
-            TopicCommand::Restore(args) => Self::to(&args.cluster).on_all("Alter", Cluster),
-            TopicCommand::DeleteRecords(args) => Self::to(&args.cluster).on("Delete", Topic, [&args.topic]),
-            TopicCommand::Reassign(args) => {
-                Self::of_topic_reassignment(&args.cluster, &args.topic, args.moves.throttle)
+                .on("Alter", Topic, args.partitions.and(Some(&args.topic)))
+                .destructive(!args.moves.dry_run),
+            TopicCommand::Delete(args) => {
+                Self::to(&args.cluster).on("Delete", Topic, [&args.topic]).destructive(true)
             }
-            TopicCommand::ElectLeaders(args) => Self::to(&args.cluster).on_all("Alter", Cluster).on_each(
-                "Describe",
-                Topic,
-                args.topic.as_slice(),
-            ),
+            TopicCommand::Adopt(args) => Self::altering(&args.cluster),
+            TopicCommand::Restore(args) => Self::altering(&args.cluster),
+            TopicCommand::DeleteRecords(args) => Self::to(&args.cluster).on("Delete", Topic, [&args.topic]),
+            TopicCommand::Reassign(args) => Self::of_moves(&args.cluster, &args.topic, &args.moves),
+            TopicCommand::ElectLeaders(args) => {
+                Self::altering(&args.cluster).on_each("Describe", Topic, args.topic.as_slice())
+            }
         }
     }
 
-    fn of_topic_reassignment(cluster: &ClusterArgs, topic: &'a str, throttle: Option<i64>) -> Self {
-        if throttle.is_some() {
-            return Self::of_reassignment(cluster);
-        }
-        Self::to(cluster).on_all("Alter", Cluster).with("Describe,DescribeConfigs", Topic, Names::One(topic))
+    fn of_moves(cluster: &ClusterArgs, topic: &str, moves: &MoveOptions) -> Self {
+        let access = match moves.throttle {
+            Some(_) => Self::of_reassignment(cluster),
+            None => Self::altering(cluster).on("Describe,DescribeConfigs", Topic, [topic]),
+        };
+        access.destructive(!moves.dry_run)
     }
 
-    fn of_group(command: &'a GroupCommand) -> Self {
+    fn of_broker(command: &BrokerCommand) -> Self {
+        use BrokerCommand as B;
+        match command {
+            B::Drain { args, .. } => Self::of_reassignment(&args.cluster).destructive(!args.dry_run),
+            B::DrainOthers(args) => Self::of_reassignment(&args.reassign.cluster)
+                .destructive(!args.reassign.dry_run && !args.check),
+            B::Unregister { cluster, .. } => Self::altering(cluster).destructive(true),
+            B::UnregisterOthers(args) => {
+                Self::altering(&args.cluster).on_all("Describe", Topic).destructive(true)
+            }
+            B::Cordon(args) | B::Uncordon(args) => Self::to(&args.cluster).on_all("AlterConfigs", Cluster),
+            B::AcceptLoss(args) => Self::altering(&args.cluster),
+            B::CanStop(args) => Self::of_description(&args.cluster),
+            B::Disks(args) => {
+                Self::to(&args.cluster).on_all("Describe", Cluster).on("Describe", Topic, &args.topics)
+            }
+            B::MoveReplica(args) => Self::altering(&args.cluster).on("Describe", Topic, [&args.topic]),
+        }
+    }
+
+    fn of_group(command: &GroupCommand) -> Self {
         match command {
             GroupCommand::List(args) => Self::to(&args.cluster),
             GroupCommand::Describe(args) => {
                 Self::to(&args.cluster).on("Describe", Group, &args.groups).on_all("Describe", Topic)
             }
-            GroupCommand::Delete(args) => Self::to(&args.cluster).on("Delete", Group, &args.groups),
+            GroupCommand::Delete(args) => {
+                Self::to(&args.cluster).on("Delete", Group, &args.groups).destructive(true)
+            }
             GroupCommand::DeleteOffsets(args) => {
-                let topics = args.scope.topics.iter().map(|selected| &selected.topic);
-                let access =
-                    Self::to(&args.cluster).on("Delete", Group, [&args.group]).on("Read", Topic, topics);
-                if args.scope.all_topics { access.with("Read", Topic, Names::One("TOPIC")) } else { access }
+                Self::to(&args.cluster).on("Delete", Group, [&args.group]).reading(&args.scope)
             }
             GroupCommand::ResetOffsets(args) => {
-                let topics = args.scope.topics.iter().map(|selected| &selected.topic);
-                let access =
-                    Self::to(&args.cluster).on("Read", Group, [&args.group]).on("Read", Topic, topics);
-                if args.scope.all_topics { access.with("Read", Topic, Names::One("TOPIC")) } else { access }
+                let access = Self::to(&args.cluster).on("Read", Group, [&args.group]).reading(&args.scope);
+                access.destructive(args.execute)
             }
         }
     }
 
-    fn of_transaction(command: &'a TransactionCommand) -> Self {
+    fn of_transaction(command: &TransactionCommand) -> Self {
         let (args, is_abort) = match command {
             TransactionCommand::List { cluster, .. } => return Self::to(cluster),
             TransactionCommand::Describe(args) => (args, false),
             TransactionCommand::Abort(args) => (args, true),
         };
-        let access = Self::to(&args.cluster);
+        let access = Self::to(&args.cluster).destructive(is_abort);
         match args.target() {
             TransactionTarget::Id(id) => {
-                access.with(if is_abort { "Write" } else { "Describe" }, TransactionalId, Names::One(id))
+                access.on(if is_abort { "Write" } else { "Describe" }, TransactionalId, [id])
             }
             TransactionTarget::Topic(topic, _) => access
-                .with("Read", Topic, Names::One(topic))
-                .with("Describe", Topic, Names::One(TRANSACTION_STATE))
+                .on("Read", Topic, [topic])
+                .on("Describe", Topic, [TRANSACTION_STATE])
                 .on_all("Describe", TransactionalId)
                 .on_all(if is_abort { "Alter" } else { "Describe" }, Cluster),
         }
     }
 
     fn of_description(cluster: &ClusterArgs) -> Self {
-        Self::to(cluster)
-            .on_all("Describe,DescribeConfigs", Cluster)
-            .on_all("Describe,DescribeConfigs", Topic)
+        let operations = "Describe,DescribeConfigs";
+        Self::to(cluster).on_all(operations, Cluster).on_all(operations, Topic)
     }
 
     fn of_mirror(cluster: &ClusterArgs) -> Self {
-        Self::to(cluster)
-            .on_all("Alter", Cluster)
-            .on_all("Read,DescribeConfigs", Topic)
-            .on_all("Describe", Group)
-    }
-
-    fn of_unregistration(cluster: &ClusterArgs) -> Self {
-        Self::to(cluster).on_all("Alter", Cluster).on_all("Describe", Topic)
+        Self::altering(cluster).on_all("Read,DescribeConfigs", Topic).on_all("Describe", Group)
     }
 
     fn of_reassignment(cluster: &ClusterArgs) -> Self {
@@ -304,12 +297,21 @@ impl<'a> Access<'a> {
         Self { cluster: cluster.clone(), permissions: Vec::new(), is_destructive: false, is_change: false }
     }
 
+    fn altering(cluster: &ClusterArgs) -> Self {
+        Self::to(cluster).on_all("Alter", Cluster)
+    }
+
+    fn reading(self, scope: &ResetScope) -> Self {
+        let topics = scope.topics.iter().map(|selected| selected.topic.as_str());
+        self.on("Read", Topic, topics.chain(scope.all_topics.then_some("TOPIC")))
+    }
+
     fn destructive(self, is_destructive: bool) -> Self {
         Self { is_destructive, ..self }
     }
 
     /// As [`Access::on`], where no names stand for all.
-    fn on_each(self, operations: &'static str, kind: ResourceType, names: &'a [String]) -> Self {
+    fn on_each(self, operations: &'static str, kind: ResourceType, names: &[String]) -> Self {
         if names.is_empty() { self.on_all(operations, kind) } else { self.on(operations, kind, names) }
     }
 
@@ -317,41 +319,19 @@ impl<'a> Access<'a> {
         self,
         operations: &'static str,
         kind: ResourceType,
-        names: impl IntoIterator<Item = &'a String>,
+        names: impl IntoIterator<Item: ToString>,
     ) -> Self {
-        names.into_iter().fold(self, |access, name| access.with(operations, kind, Names::One(name)))
+        names
+            .into_iter()
+            .fold(self, |access, name| access.with(operations, kind, Names::One(name.to_string())))
     }
 
     fn on_all(self, operations: &'static str, kind: ResourceType) -> Self {
         self.with(operations, kind, Names::All)
     }
 
-    fn with(mut self, operations: &'static str, kind: ResourceType, names: Names<'a>) -> Self {
+    fn with(mut self, operations: &'static str, kind: ResourceType, names: Names) -> Self {
         self.permissions.push((operations, kind, names));
         self
-    }
-}
-
-/// See [`Access::is_destructive`].
-fn is_destructive(command: &ClientCommand) -> bool {
-    use ClientCommand as C;
-    match command {
-        C::Topic(TopicCommand::Alter(args)) => !args.moves.dry_run,
-        C::Topic(TopicCommand::Reassign(args)) => !args.moves.dry_run,
-        C::Group(GroupCommand::ResetOffsets(args)) => args.execute,
-        C::Broker(BrokerCommand::Drain { args, .. }) => !args.dry_run,
-        C::Broker(BrokerCommand::DrainOthers(args)) => !args.reassign.dry_run && !args.check,
-        C::Rebalance(args) => !args.reassign.dry_run,
-        C::Feature(FeatureCommand::Upgrade { dry_run, .. }) => !dry_run,
-        C::User(UserCommand::Import { replace, .. }) => *replace,
-        C::Acl(AclCommand::Add(args)) => args.deny,
-        C::Topic(TopicCommand::Delete(_))
-        | C::Group(GroupCommand::Delete(_))
-        | C::Transaction(TransactionCommand::Abort(_))
-        | C::Broker(BrokerCommand::Unregister { .. } | BrokerCommand::UnregisterOthers(_))
-        | C::User(UserCommand::Delete { .. } | UserCommand::Password(_))
-        | C::Acl(AclCommand::Remove { .. })
-        | C::Quota(QuotaCommand::Set { .. } | QuotaCommand::Delete { .. }) => true,
-        _ => false,
     }
 }

@@ -120,7 +120,7 @@ pub fn run_profile(args: &ProfileArgs) -> Result<(), String> {
 }
 
 fn block_on(
-    access: &Access<'_>,
+    access: &Access,
     command: impl AsyncFnOnce(&mut Context<'_>) -> Result<(), Error>,
 ) -> Result<(), String> {
     execute(access, access.has_json(), async |mut cluster, out| {
@@ -129,7 +129,7 @@ fn block_on(
 }
 
 fn execute(
-    access: &Access<'_>,
+    access: &Access,
     as_json: bool,
     command: impl AsyncFnOnce(ClusterClient, &mut Printer) -> Result<(), Error>,
 ) -> Result<(), String> {

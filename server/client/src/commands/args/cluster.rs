@@ -1,16 +1,20 @@
-//! The arguments that select a cluster.
+//! The arguments that select a cluster: its addresses, and a client file by its path or as a profile.
 
-use std::time::Duration;
+use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::Args;
 use quorate_consensus::runtime::Runtime;
+use quorate_metadata::configs::items;
 use quorate_security::Properties;
 
-use super::client_file::{ClientSource, ConfigArgs};
 use crate::{
     Error,
     cluster::ClusterClient,
-    config::{ClientConfig, profiles::Selection},
+    config::{
+        ClientConfig, REGISTRY_URL, VARIABLE,
+        profiles::{PROFILE_VARIABLE, Profiles, Selection, implicit_profile, parse_name, variable},
+        read_properties,
+    },
     terminal::shell::quoted,
 };
 
@@ -31,10 +35,14 @@ pub struct ClusterArgs {
 }
 
 impl ClusterArgs {
-    /// The flags with which a suggested command reaches the same cluster, each after a space.
+    /// The flags with which a suggested command reaches the same cluster in any shell, each after a space.
     pub(crate) fn flags(&self) -> String {
         let servers = self.bootstrap_server.iter().map(|servers| format!(" -b {}", quoted(servers)));
-        servers.chain(self.source().ok().flatten().map(|source| source.flag())).collect()
+        let file = self.source().ok().flatten().map(|source| match source.profile {
+            Some((name, _)) => format!(" --profile {name}"),
+            None => format!(" --command-config {}", quoted(source.path.display())),
+        });
+        servers.chain(file).collect()
     }
 
     /// Returns the profile that applies without a flag, and its origin.
@@ -44,7 +52,7 @@ impl ClusterArgs {
 
     /// Returns the settings of the client file for a schema registry. `url` is the one on the command line.
     pub(crate) fn registry_properties(&self, url: Option<&str>) -> Result<Properties, Error> {
-        self.source()?.map_or_else(|| Ok(Properties::default()), |source| source.registry_properties(url))
+        self.config.registry_properties(self.bootstrap_server.is_some(), url)
     }
 
     pub(crate) fn client(&self, runtime: Runtime) -> Result<ClusterClient, Error> {
@@ -63,5 +71,72 @@ impl ClusterArgs {
 
     fn source(&self) -> Result<Option<ClientSource>, Error> {
         self.config.source(self.bootstrap_server.is_some())
+    }
+}
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct ConfigArgs {
+    /// A client file with the settings for TLS and SASL, as Kafka's tools or librdkafka read it
+    #[arg(long, value_name = "FILE", env = VARIABLE)]
+    command_config: Option<OsString>,
+    /// A profile, instead of a client file [default without an address: QUORATE_PROFILE, or that of 'quorate profile use']
+    #[arg(long, value_name = "NAME", value_parser = parse_name)]
+    profile: Option<String>,
+}
+
+/// The client file of a command.
+struct ClientSource {
+    path: PathBuf,
+    profile: Option<(String, Selection)>,
+}
+
+impl ConfigArgs {
+    /// Returns the settings of the client file for a schema registry. `url` is the one on the command line. A profile that no
+    /// flag has named keeps its login from another registry than its own.
+    pub(super) fn registry_properties(
+        &self,
+        has_address: bool,
+        url: Option<&str>,
+    ) -> Result<Properties, Error> {
+        let Some(source) = self.source(has_address)? else { return Ok(Properties::default()) };
+        let properties = read_properties(&source.path)?;
+        let own = items(properties.get(REGISTRY_URL).unwrap_or_default());
+        let is_own =
+            |url: &&str| own.iter().any(|own| own.trim_end_matches('/') == url.trim_end_matches('/'));
+        let is_implicit = source.profile.as_ref().is_some_and(|(_, selection)| *selection != Selection::Flag);
+        let is_foreign = is_implicit && !items(url.unwrap_or_default()).iter().all(is_own);
+        Ok(if is_foreign { Properties::default() } else { properties })
+    }
+
+    /// Finds the client file. If the command `has_address`, only a flag selects a profile: the login of one cluster must not
+    /// reach another by default.
+    fn source(&self, has_address: bool) -> Result<Option<ClientSource>, Error> {
+        let path = self.command_config.as_ref();
+        let is_flag = path.is_some() && path != std::env::var_os(VARIABLE).as_ref();
+        let file = path
+            .filter(|path| !path.is_empty())
+            .map(|path| ClientSource { path: path.into(), profile: None });
+        let profile = match &self.profile {
+            Some(_) if is_flag => return Err("use either --profile or --command-config".into()),
+            Some(name) => Some((name.clone(), Selection::Flag)),
+            None if is_flag || has_address => None,
+            None if file.is_none() => implicit_profile()?,
+            None if variable(PROFILE_VARIABLE).is_some_and(|name| !name.is_empty()) => {
+                return Err(format!(
+                    "{PROFILE_VARIABLE} and {VARIABLE} are both set: unset one, or add --profile"
+                )
+                .into());
+            }
+            None => None,
+        };
+        let Some((name, selection)) = profile else { return Ok(file) };
+        let path = Profiles::of_user()?.find(&name).map_err(|problem| match selection {
+            Selection::Flag => problem,
+            Selection::Variable => format!("{PROFILE_VARIABLE}: {problem}"),
+            Selection::Default => {
+                format!("the default profile: {problem}; 'quorate profile use' chooses another")
+            }
+        })?;
+        Ok(Some(ClientSource { path, profile: Some((name, selection)) }))
     }
 }

@@ -80,14 +80,6 @@ impl ConfigTarget {
             .unwrap_or(Resource::Cluster)
     }
 
-    pub(crate) fn topic(&self) -> Option<&String> {
-        self.topic.as_ref()
-    }
-
-    pub(crate) fn group(&self) -> Option<&String> {
-        self.group.as_ref()
-    }
-
     pub(crate) fn listener(&self) -> Listener {
         if self.bootstrap_controller.is_some() { Listener::Controller } else { Listener::Broker }
     }

@@ -1,12 +1,10 @@
 //! The arguments of the commands. Their doc comments are the help texts.
 
 mod acl;
-mod client_file;
 mod cluster;
 mod config;
 mod consensus;
 mod group;
-mod lifecycle;
 mod mirror;
 mod partitions;
 mod profile;
@@ -21,8 +19,7 @@ mod user;
 use clap::{Args, Subcommand};
 use quorate_protocol::endpoint::Endpoint;
 
-use self::client_file::ConfigArgs;
-pub(crate) use self::records::{Input, Layout, PrintArgs};
+use self::cluster::ConfigArgs;
 pub use self::{
     acl::{AclArgs, AclCommand, AclResources, WhyArgs},
     cluster::ClusterArgs,
@@ -32,7 +29,6 @@ pub use self::{
         DeleteOffsetsArgs, GroupCommand, GroupDeleteArgs, GroupDescribeArgs, GroupListArgs, ResetOffsetsArgs,
         ResetScope, ResetTarget, TopicPartitions,
     },
-    lifecycle::{CanStopArgs, FeatureCommand},
     mirror::{
         MigrateArgs, MirrorArgs, MirrorCommand, MirrorStatusArgs, PromotionArgs, SelectionArgs, SpecArgs,
         TopicsArgs,
@@ -40,7 +36,10 @@ pub use self::{
     partitions::{DeleteRecordsArgs, DisksArgs, ElectLeadersArgs, MoveReplicaArgs, TopicReassignArgs},
     profile::ProfileArgs,
     quota::{EntityArgs, QuotaCommand},
-    reassign::{BrokerCommand, CordonArgs, DrainArgs, ReassignArgs, RebalanceArgs, UnregisterArgs},
+    reassign::{
+        AcceptLossArgs, BrokerCommand, CanStopArgs, CordonArgs, DrainArgs, ReassignArgs, RebalanceArgs,
+        UnregisterArgs,
+    },
     records::{ConsumeArgs, DumpLogArgs, ProduceArgs},
     token::{TokenArgs, TokenCommand, TokenCreateArgs},
     topic::{
@@ -55,6 +54,7 @@ pub(crate) use self::{
     mirror::Start,
     partitions::{MoveOptions, PartitionFilter},
     profile::{ProfileCommand, ProfileCreateArgs},
+    records::{Input, Layout, PrintArgs},
     transaction::TransactionTarget,
 };
 
@@ -141,16 +141,20 @@ pub struct RemoveVoterArgs {
     pub(crate) cluster: ClusterArgs,
 }
 
-#[derive(Args, Debug)]
-pub struct AcceptLossArgs {
-    /// The node.id of the waiting broker
-    #[arg(value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
-    pub(crate) node: i32,
-    /// Accept the loss without a question
-    #[arg(long)]
-    pub(crate) yes: bool,
-    #[command(flatten)]
-    pub(crate) cluster: ClusterArgs,
+#[derive(Debug, Subcommand)]
+#[non_exhaustive]
+pub enum FeatureCommand {
+    /// Print the finalized version of each feature, and the versions that the running brokers support.
+    Describe(ClusterArgs),
+    /// Finalize an upgrade: raise the metadata version, group.version, transaction.version, share.version,
+    /// streams.version and quorate.mirror.version. No node can return to an earlier release afterwards.
+    Upgrade {
+        /// Check that all nodes support the versions, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        cluster: ClusterArgs,
+    },
 }
 
 #[derive(Args, Debug)]

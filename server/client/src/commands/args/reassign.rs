@@ -2,7 +2,7 @@
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
 
-use super::{AcceptLossArgs, CanStopArgs, DisksArgs, MoveReplicaArgs, cluster::ClusterArgs};
+use super::{DisksArgs, MoveReplicaArgs, cluster::ClusterArgs};
 
 #[derive(Debug)]
 pub enum BrokerCommand {
@@ -118,6 +118,30 @@ pub struct CordonArgs {
     /// The node.id of each broker
     #[arg(value_name = "NODE", required = true, value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) nodes: Vec<i32>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct CanStopArgs {
+    /// The node.id of each broker or controller that will be stopped at the same time
+    #[arg(value_name = "NODE", required_unless_present = "each", value_parser = clap::value_parser!(i32).range(0..))]
+    pub(crate) nodes: Vec<i32>,
+    /// Check every node of the cluster, for one stop at a time
+    #[arg(long, conflicts_with = "nodes")]
+    pub(crate) each: bool,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct AcceptLossArgs {
+    /// The node.id of the waiting broker
+    #[arg(value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
+    pub(crate) node: i32,
+    /// Accept the loss without a question
+    #[arg(long)]
+    pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
 }

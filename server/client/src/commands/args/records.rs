@@ -7,7 +7,7 @@ use quorate_consensus::runtime::Clock;
 use quorate_schemas::{Format, RegistryConfig, Schemas};
 use quorate_security::Properties;
 
-use super::{client_file::ConfigArgs, cluster::ClusterArgs};
+use super::cluster::{ClusterArgs, ConfigArgs};
 use crate::{
     Error,
     offsets::{Isolation, parse_time},
@@ -147,7 +147,7 @@ pub struct DumpLogArgs {
 impl DumpLogArgs {
     /// The settings of the client file, which may name a schema registry.
     pub(crate) fn properties(&self) -> Result<Properties, Error> {
-        self.config.registry_properties(self.print.formats.schema_registry.as_deref())
+        self.config.registry_properties(false, self.print.formats.schema_registry.as_deref())
     }
 }
 
@@ -243,9 +243,8 @@ impl FormatArgs {
             schemas = schemas.with_registry(registry);
         }
         let formats = self.key_format.iter().chain(&self.value_format);
-        if let Some(format) =
-            formats.clone().find(|format| format.needs_registry() && !schemas.has_registry())
-        {
+        let lacks_registry = |format: &&Format| format.needs_registry() && !schemas.has_registry();
+        if let Some(format) = formats.clone().find(lacks_registry) {
             return Err(format!(
                 "the format '{format}' needs --schema-registry, or schema.registry.url in the file of --command-config"
             ).into());
