@@ -33,17 +33,13 @@ pub async fn list(cluster: &mut ClusterClient) -> Result<Vec<(QuotaEntity, Quota
     for entry in response.entries.unwrap_or_default() {
         let part = |kind: &str| {
             let part = entry.entity.iter().find(|part| part.entity_type.as_str() == kind)?;
-            Some(
-                part.entity_name
-                    .as_deref()
-                    .map_or(EntityName::Default, |name| EntityName::Named(name.into())),
-            )
+            let name = part.entity_name.as_deref();
+            Some(name.map_or(EntityName::Default, |name| EntityName::Named(name.into())))
         };
         let entity = QuotaEntity { user: part(USER), client_id: part(CLIENT_ID), ip: part(IP) };
-        let values = entry.values.iter();
-        quotas.extend(
-            values.filter_map(|quota| Some((entity.clone(), QuotaKey::from_name(&quota.key)?, quota.value))),
-        );
+        for quota in &entry.values {
+            quotas.extend(QuotaKey::from_name(&quota.key).map(|key| (entity.clone(), key, quota.value)));
+        }
     }
     quotas.sort_by(|one, other| (&one.0, one.1).cmp(&(&other.0, other.1)));
     Ok(quotas)

@@ -1,13 +1,16 @@
 //! Lists, sets, imports and deletes the SCRAM credentials of users.
 
 pub(crate) mod export_file;
-pub(crate) mod import;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use prost::Message as _;
 use quorate_consensus::runtime::Rng;
-use quorate_metadata::security::ScramMechanism;
+use quorate_metadata::{
+    security::{AlterUsers, CredentialChange, ScramMechanism, Users},
+    version::MetadataVersion,
+};
 use quorate_protocol::{
     bodies::{
         AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
@@ -15,19 +18,22 @@ use quorate_protocol::{
         text,
     },
     errors::ErrorCode,
+    mirror::ImportUsersRequest,
 };
 use quorate_security::{Secret, sasl::scram::salted_password};
 
 pub use crate::released::users::*;
 use crate::{
     Error,
-    cluster::{AttemptError, Change, ClusterClient},
+    cluster::{AttemptError, Change, ClusterClient, REQUEST_TIMEOUT},
 };
 
 /// Twice the minimum of RFC 7677. A client computes them for every connection.
 const ITERATIONS: u16 = 8192;
 /// More than any password.
 pub(crate) const PASSWORD_BYTES_MAX: usize = 4096;
+/// The number that a request can hold with the longest names and salts.
+const USERS_PER_REQUEST: usize = 50;
 
 /// Accepts a password that a client file can hold. The error does not repeat it.
 pub fn parse_password(text: &str) -> Result<Secret, String> {
@@ -102,17 +108,48 @@ pub async fn try_delete(
         .await
 }
 
+/// Sends the SCRAM keys of another cluster's users. Returns the names of those that were kept with their other keys. A
+/// repetition changes nothing.
+pub(crate) async fn import(
+    cluster: &mut ClusterClient,
+    users: &Users,
+    replaces: bool,
+) -> Result<Vec<String>, Error> {
+    let (names, mut kept) = (users.names().collect::<Vec<_>>(), Vec::new());
+    for (number, names) in names.chunks(USERS_PER_REQUEST).enumerate() {
+        let changes = names.iter().flat_map(|name| {
+            let credentials = users.credentials(name).iter();
+            credentials
+                .map(|(mechanism, keys)| CredentialChange::new(name, *mechanism, Some((**keys).clone())))
+        });
+        let mut request = ImportUsersRequest::default();
+        request.users = AlterUsers { changes: changes.collect(), secret: None }.encode_to_vec().into();
+        request.replaces = replaces;
+        let imported = cluster.with_retries(async |cluster| {
+            let response = cluster.send_own(&request, MetadataVersion::Mirrors, REQUEST_TIMEOUT).await?;
+            AttemptError::check(response.error, "the users", response.message.as_deref())?;
+            Ok(response.kept)
+        });
+        let add_progress = |problem| match number * USERS_PER_REQUEST {
+            0 => problem,
+            done => {
+                format!("{problem}; the first {done} users are done, and a repetition imports the others")
+            }
+        };
+        kept.extend(imported.await.map_err(|error| error.map(add_progress))?);
+    }
+    Ok(kept)
+}
+
 async fn alter(
     cluster: &mut ClusterClient,
     user: &str,
     request: &AlterUserScramCredentialsRequest,
 ) -> Result<(), Error> {
     let change = Change::new(cluster, format!("user '{user}'"), ErrorCode::RESOURCE_NOT_FOUND);
-    let altered = change.send(cluster, request, |mut response| {
-        let result = response.results.pop();
-        result.map_or((ErrorCode::UNKNOWN_SERVER_ERROR.0, None), |result| {
-            (result.error_code, result.error_message)
-        })
+    let altered = change.send(cluster, request, |mut response| match response.results.pop() {
+        Some(result) => (result.error_code, result.error_message),
+        None => (ErrorCode::UNKNOWN_SERVER_ERROR.0, None),
     });
     altered.await
 }

@@ -32,7 +32,7 @@ pub async fn has_authorizer(cluster: &mut ClusterClient) -> Result<bool, Attempt
 
 /// Returns the ACLs that name `principal`, or all ACLs.
 pub async fn list(cluster: &mut ClusterClient, principal: Option<&str>) -> Result<Vec<Acl>, AttemptError> {
-    describe(cluster, &unfiltered().with_principal_filter(principal.map(text))).await
+    acls_of(&cluster.send(&unfiltered().with_principal_filter(principal.map(text))).await?)
 }
 
 /// Orders ACLs for a table.
@@ -46,7 +46,7 @@ pub async fn of_resource(
     (kind, name): (ResourceType, &str),
 ) -> Result<Vec<Acl>, AttemptError> {
     let request = unfiltered().with_resource_type_filter(kind.code()).with_pattern_type_filter(MATCH);
-    describe(cluster, &request.with_resource_name_filter(Some(text(name)))).await
+    acls_of(&cluster.send(&request.with_resource_name_filter(Some(text(name)))).await?)
 }
 
 /// Returns the ACLs of all topics, as the broker `node` has them, or any.
@@ -57,7 +57,7 @@ pub(crate) async fn of_topics(
     let request = unfiltered().with_resource_type_filter(ResourceType::Topic.code());
     match node {
         Some(node) => acls_of(&cluster.send_to(node, &request).await?),
-        None => describe(cluster, &request).await,
+        None => acls_of(&cluster.send(&request).await?),
     }
 }
 
@@ -114,22 +114,12 @@ fn unfiltered() -> DescribeAclsRequest {
         .with_permission_type(ANY)
 }
 
-async fn describe(
-    cluster: &mut ClusterClient,
-    request: &DescribeAclsRequest,
-) -> Result<Vec<Acl>, AttemptError> {
-    acls_of(&cluster.send(request).await?)
-}
-
 fn acls_of(response: &DescribeAclsResponse) -> Result<Vec<Acl>, AttemptError> {
     AttemptError::check(ErrorCode(response.error_code), SUBJECT, response.error_message.as_deref())?;
     let resources = response.resources.iter();
     let acls = resources.flat_map(|resource| resource.acls.iter().map(|entry| decode(resource, entry)));
-    acls.collect::<Option<_>>().ok_or_else(|| {
-        AttemptError::Fatal(
-            "the cluster has an ACL of an unknown kind: use the command of its release".to_owned(),
-        )
-    })
+    let unknown = "the cluster has an ACL of an unknown kind: use the command of its release";
+    acls.collect::<Option<_>>().ok_or_else(|| AttemptError::Fatal(unknown.to_owned()))
 }
 
 fn decode(resource: &DescribeAclsResource, entry: &AclDescription) -> Option<Acl> {

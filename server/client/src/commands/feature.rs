@@ -1,6 +1,6 @@
 //! `quorate feature`: describes the finalized features (KIP-584), and finalizes an upgrade.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_metadata::version::{
     FEATURE, GROUP_VERSION, MIRROR_VERSION, MetadataVersion, SHARE_VERSION, STREAMS_VERSION,
@@ -86,9 +86,7 @@ impl Features {
 
 async fn describe(features: &Features, cx: &mut Context<'_>) -> Result<(), Error> {
     let all = features.0.values().flat_map(|response| &response.supported_features);
-    let mut names: Vec<&str> = all.map(|feature| feature.name.as_str()).collect();
-    names.sort_unstable();
-    names.dedup();
+    let names: BTreeSet<&str> = all.map(|feature| feature.name.as_str()).collect();
     let rows = names.into_iter().map(|name| {
         let supported = features.supported(name);
         let levels = supported.iter().map(|(level, nodes)| match supported.len() {

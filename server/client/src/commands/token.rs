@@ -47,11 +47,10 @@ pub(super) async fn run(command: &TokenCommand, cluster: &mut ClusterClient) -> 
             let request =
                 ExpireDelegationTokenRequest::default().with_hmac(hmac).with_expiry_time_period_ms(NO_PERIOD);
             let change = Change::new(cluster, format!("token {id}"), ErrorCode::DELEGATION_TOKEN_NOT_FOUND);
-            change
-                .send(cluster, &request, |response| {
-                    (response.error_code, explanation(response.error_code).map(text))
-                })
-                .await?;
+            let expired = change.send(cluster, &request, |response| {
+                (response.error_code, explanation(response.error_code).map(text))
+            });
+            expired.await?;
             Ok(Output::line(json!({ "token_id": id }), format!("token {id} has expired")))
         }
     }

@@ -1,9 +1,8 @@
 //! `quorate user`: creates, imports, changes, deletes and lists SCRAM users.
 
-mod import;
 mod password;
 
-use std::fs;
+use std::{collections::BTreeSet, fs, io, path::Path};
 
 use quorate_metadata::security::ScramMechanism;
 use quorate_security::Principal;
@@ -17,15 +16,14 @@ use crate::{
     Error, acls,
     config::create_private,
     terminal::{Output, plural::plural, shell::quoted, table::Row},
-    users,
+    users::{self, export_file},
 };
 
 pub(super) async fn run(command: &UserCommand, cx: &mut Context<'_>) -> Result<(), Error> {
     let existing = cx.cluster.with_retries(users::list).await?;
     let mechanisms = |user: &str| {
-        existing
-            .get(user)
-            .ok_or_else(|| format!("unknown user '{user}'; 'quorate user list' lists all users"))
+        let unknown = || format!("unknown user '{user}'; 'quorate user list' lists all users");
+        existing.get(user).ok_or_else(unknown)
     };
     match command {
         UserCommand::Create { args, .. } if existing.contains_key(&args.user) => {
@@ -40,9 +38,7 @@ pub(super) async fn run(command: &UserCommand, cx: &mut Context<'_>) -> Result<(
             set_password(cx, args, mechanisms(&args.user)?, "replaced the password of").await
         }
         UserCommand::Delete { user, .. } => delete(cx, user, mechanisms(user)?).await,
-        UserCommand::Import { file, replace, .. } => {
-            import::run(cx.cluster, file, *replace).await.map(|output| cx.out.print(output))
-        }
+        UserCommand::Import { file, replace, .. } => import(cx, file, *replace).await,
         UserCommand::List(_) => {
             let rows = existing.iter().map(|(user, mechanisms)| row(user, mechanisms));
             cx.out.print(Output::table("users", ["USER", "MECHANISMS"], rows));
@@ -100,6 +96,25 @@ async fn delete(cx: &mut Context<'_>, user: &str, mechanisms: &[ScramMechanism])
         let acls = plural(remaining.len(), "ACL");
         outputln!("the name still has {acls}: quorate acl remove {} --all", quoted(principal));
     }
+    Ok(())
+}
+
+/// Creates users from the SCRAM keys of another cluster.
+async fn import(cx: &mut Context<'_>, file: &Path, replaces: bool) -> Result<(), Error> {
+    let users = if file == Path::new("-") {
+        export_file::read(io::stdin()).map_err(|problem| format!("standard input: {problem}"))
+    } else {
+        let users = fs::File::open(file).map_err(|error| error.to_string()).and_then(export_file::read);
+        users.map_err(|problem| format!("{}: {problem}", file.display()))
+    }?;
+    let kept = users::import(cx.cluster, &users, replaces).await?;
+    let is_kept = BTreeSet::from_iter(kept.iter().map(String::as_str));
+    let imported = Vec::from_iter(users.names().filter(|name| !is_kept.contains(name)));
+    let lines = kept.iter().map(|user| format!("kept user '{user}', which has other keys here"));
+    let advice = if kept.is_empty() { "" } else { "; --replace also imports the kept ones" };
+    let summary = format!("imported {}{advice}", plural(imported.len(), "user"));
+    let fields = json!({ "imported_users": imported, "kept_users": kept });
+    cx.out.print(Output::lines(fields, lines.chain([summary])));
     Ok(())
 }
 
