@@ -14,11 +14,7 @@ use crate::{
         ClientConfig, ClientFile, REGISTRY_URL, VARIABLE,
         profiles::{PROFILE_VARIABLE, Profiles, implicit_profile, variable},
     },
-    terminal::{
-        Output, Printer,
-        escape::escaped,
-        table::{table, tabulate},
-    },
+    terminal::{Output, Printer, escape::escaped, table::tabulate},
 };
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
@@ -71,9 +67,9 @@ fn create(args: &ProfileCreateArgs, profiles: &Profiles) -> Result<Output, Error
         .bootstrap_servers();
     let servers = servers.filter(|servers| !items(servers).is_empty());
     let servers = servers.ok_or("a profile needs the addresses of its brokers: add -b HOST:PORT")?;
-    items(&servers)
-        .into_iter()
-        .try_for_each(|server| Endpoint::parse(server).map(drop).map_err(|error| error.to_string()))?;
+    for server in items(&servers) {
+        Endpoint::parse(server)?;
+    }
     profiles.write(name, text.expose())?;
     let verb = if exists { "replaced" } else { "created" };
     let summary = format!("{verb} profile '{name}' for {servers}: {}", path.display());
@@ -96,15 +92,13 @@ fn list(profiles: &Profiles, out: &mut Printer) -> Result<(), Error> {
             |key| configs.iter().find(|config| config.0 == key).and_then(|config| config.1.as_deref());
         let servers = value(BOOTSTRAP_SERVERS).or(value(BROKER_LIST)).unwrap_or_default();
         let protocol = value(SECURITY_PROTOCOL).or(file.is_ok().then_some("PLAINTEXT"));
-        let item = json!({
-            "profile": name, "default": is_default, "path": path.to_string_lossy(), "bootstrap_servers": items(servers),
-            "security_protocol": protocol, "error": file.as_ref().err().map(|error| &error.message),
-        });
-        out.push("profiles", item);
-        let default = if is_default { "yes" } else { "" };
-        rows.push([name.as_str(), default, servers, protocol.unwrap_or_default()].map(str::to_owned));
+        let row = row! {
+            "profile": name, "default": is_default => if is_default { "yes" } else { "" },
+            "bootstrap_servers": items(servers) => servers, "security_protocol": protocol,
+        };
+        rows.push(row.with(json!({ "path": path.to_string_lossy(), "error": file.as_ref().err() })));
     }
-    out.text(&table(["PROFILE", "DEFAULT", "BROKERS", "SECURITY"], &rows));
+    out.print(Output::table("profiles", ["PROFILE", "DEFAULT", "BROKERS", "SECURITY"], rows));
     Ok(())
 }
 
@@ -139,6 +133,6 @@ fn select(name: Option<&str>, profiles: &Profiles, out: &mut Printer) -> Result<
     Ok(())
 }
 
-fn read(path: &Path) -> Result<ClientFile, Error> {
-    Ok(ClientFile::read(path).map_err(|problem| format!("{}: {problem}", path.display()))?)
+fn read(path: &Path) -> Result<ClientFile, String> {
+    ClientFile::read(path).map_err(|problem| format!("{}: {problem}", path.display()))
 }

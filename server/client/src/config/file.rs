@@ -1,7 +1,6 @@
 //! The two formats of client files.
 
 use std::{
-    fmt::Write as _,
     fs::File,
     io::{Read as _, Write as _},
     os::unix::fs::OpenOptionsExt as _,
@@ -71,20 +70,21 @@ impl ClientFile {
         let properties = properties_file::read(text.expose())
             .map_err(|error| format!("line {}: invalid escape: write a backslash as two", error.line))?;
         let configs = properties.into_iter().map(|property| (property.key, Secret::new(property.value)));
-        Ok(Self {
-            format: if is_java { Format::Java } else { Format::Librdkafka },
-            configs: configs.collect(),
-        })
+        let format = if is_java { Format::Java } else { Format::Librdkafka };
+        Ok(Self { format, configs: configs.collect() })
     }
 
     pub fn add(&mut self, key: &str, value: &str) {
         self.configs.push((key.to_owned(), Secret::new(value)));
     }
 
+    pub(super) fn entries(&self) -> impl DoubleEndedIterator<Item = (&str, &str)> {
+        self.configs.iter().map(|(key, value)| (key.as_str(), value.expose()))
+    }
+
     /// Adds the login in a JAAS file, if these configs select SASL and have none.
     pub(crate) fn add_missing_login(&mut self, jaas: &JaasFile) -> Result<(), String> {
-        let get =
-            |key: &str| self.configs.iter().rfind(|config| config.0 == key).map(|config| config.1.expose());
+        let get = |key: &str| self.entries().rfind(|(name, _)| *name == key).map(|(_, value)| value);
         let has_sasl =
             get(client_keys::SECURITY_PROTOCOL).is_some_and(|name| name.to_uppercase().contains("SASL"));
         if has_sasl && self.format == Format::Java && get(JAAS).is_none() {
@@ -119,14 +119,12 @@ impl ClientFile {
     }
 
     pub fn text(&self) -> String {
-        let lines = self.configs.iter().map(|(key, value)| match self.format {
-            Format::Java => format!("{key}={}\n", ascii(&properties_file::escape_value(value.expose()))),
+        let lines = self.entries().map(|(key, value)| match self.format {
+            Format::Java => format!("{key}={}\n", ascii(&properties_file::escape_value(value))),
             Format::Librdkafka if !is_literal(key) => {
-                format!("{key}={}\n", properties_file::escape_value(value.expose()))
+                format!("{key}={}\n", properties_file::escape_value(value))
             }
-            Format::Librdkafka => {
-                format!("{key}={}\n", value.expose().replace('\n', r"\n").replace('\r', r"\r"))
-            }
+            Format::Librdkafka => format!("{key}={}\n", value.replace('\n', r"\n").replace('\r', r"\r")),
         });
         lines.collect()
     }
@@ -153,15 +151,11 @@ fn is_literal(key: &str) -> bool {
 
 /// Java reads properties as ISO-8859-1.
 fn ascii(text: &str) -> String {
-    let mut ascii = String::new();
-    for unit in text.encode_utf16() {
-        // Writing to a String does not fail.
-        let _ = match u8::try_from(unit) {
-            Ok(byte) if byte.is_ascii() => ascii.write_char(byte.into()),
-            _ => write!(ascii, "\\u{unit:04x}"),
-        };
-    }
-    ascii
+    let units = text.encode_utf16().map(|unit| match u8::try_from(unit) {
+        Ok(byte) if byte.is_ascii() => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    });
+    units.collect()
 }
 
 #[cfg(test)]

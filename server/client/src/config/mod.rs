@@ -40,10 +40,8 @@ const REGISTRY_KEYS: [&str; 3] = ["schema.registry.", "basic.auth.", "bearer.aut
 /// Reads a client file for another server than a broker, such as a schema registry, and resolves the placeholders of its
 /// settings.
 pub fn read_properties(path: &Path) -> Result<Properties, String> {
-    let read = ClientFile::read(path).and_then(|mut file| {
-        resolve_placeholders(&mut file, |key| is_registry_key(key) || is_security_key(key) || key == "url")?;
-        Ok(file.configs.iter().map(|(key, value)| (key, value.expose())).collect())
-    });
+    let is_used = |key: &str| is_registry_key(key) || is_security_key(key) || key == "url";
+    let read = ClientFile::read(path).and_then(|mut file| resolve_placeholders(&mut file, is_used));
     read.map_err(|problem| format!("{}: {problem}", path.display()))
 }
 
@@ -66,22 +64,17 @@ impl ClientConfig {
 
     /// As [`ClientConfig::read`], for configs in memory.
     pub fn new(mut file: ClientFile) -> Result<Self, String> {
-        resolve_placeholders(&mut file, |key| is_security_key(key) || key == "bootstrap.servers")?;
-        let properties: Properties = file.configs.iter().map(|(key, value)| (key, value.expose())).collect();
+        let properties =
+            resolve_placeholders(&mut file, |key| is_security_key(key) || key == "bootstrap.servers")?;
         // A misspelt key must not send records in plain text.
-        if properties.get(SECURITY_PROTOCOL).is_none()
-            && file.configs.iter().any(|(key, _)| is_security_key(key))
+        if properties.get(SECURITY_PROTOCOL).is_none() && file.entries().any(|(key, _)| is_security_key(key))
         {
             return Err(format!(
                 "it has security settings, but no line such as {SECURITY_PROTOCOL}=SASL_SSL"
             ));
         }
-        Ok(Self {
-            dialer: Arc::new(Dialer::of_client(&properties).map_err(|error| error.to_string())?),
-            file,
-            properties,
-            ..Self::default()
-        })
+        let dialer = Dialer::of_client(&properties).map_err(|error| error.to_string())?;
+        Ok(Self { dialer: Arc::new(dialer), file, properties, ..Self::default() })
     }
 
     /// The settings of a program that has its credentials from another source than a file.
@@ -152,30 +145,22 @@ impl ClientConfig {
     /// Selects this client's own mechanism if possible, because the listener enables that one.
     pub(crate) fn preferred(&self, mechanisms: &[ScramMechanism]) -> ScramMechanism {
         let own = self.dialer.sasl.as_ref().map(|login| login.mechanism().name());
-        let best = mechanisms
-            .iter()
-            .copied()
-            .max_by_key(|mechanism| (Some(mechanism.name()) == own, mechanism.code()));
-        best.unwrap_or(ScramMechanism::Sha512)
+        let rank = |mechanism: &ScramMechanism| (Some(mechanism.name()) == own, mechanism.code());
+        mechanisms.iter().copied().max_by_key(rank).unwrap_or(ScramMechanism::Sha512)
     }
 }
 
-/// Without `config.providers`, `${` is text, for example of a password.
-fn resolve_placeholders(file: &mut ClientFile, is_used: fn(&str) -> bool) -> Result<(), String> {
-    if file.configs.iter().all(|(key, _)| key != keys::CONFIG_PROVIDERS.name) {
-        return Ok(());
+/// Also returns the resulting configs. Without `config.providers`, `${` is text, for example of a password.
+fn resolve_placeholders(file: &mut ClientFile, is_used: fn(&str) -> bool) -> Result<Properties, String> {
+    if file.entries().any(|(key, _)| key == keys::CONFIG_PROVIDERS.name) {
+        let environment = environment();
+        let providers = Providers::declared(file.entries(), &environment);
+        for (key, value) in file.configs.iter_mut().filter(|(key, _)| is_used(key)) {
+            let resolved = providers.resolve(value.expose(), true);
+            *value = Secret::new(resolved.map_err(|problem| format!("{key}: {problem}"))?);
+        }
     }
-    let environment = environment();
-    let providers = Providers::declared(
-        file.configs.iter().map(|(key, value)| (key.as_str(), value.expose())),
-        &environment,
-    );
-    for (key, value) in file.configs.iter_mut().filter(|(key, _)| is_used(key)) {
-        *value = Secret::new(
-            providers.resolve(value.expose(), true).map_err(|problem| format!("{key}: {problem}"))?,
-        );
-    }
-    Ok(())
+    Ok(file.entries().collect())
 }
 
 fn is_registry_key(key: &str) -> bool {

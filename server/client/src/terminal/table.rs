@@ -1,7 +1,5 @@
 //! Text tables with a header, aligned left.
 
-use std::fmt::Write as _;
-
 use serde_json::Value;
 
 use super::{escape::escaped, json};
@@ -55,17 +53,11 @@ pub(crate) fn table<const COLUMNS: usize>(header: [&str; COLUMNS], rows: &[[Stri
             *width = cell.chars().count().clamp(*width, WIDTH_MAX);
         }
     }
-    let mut text = String::new();
-    for row in &rows {
-        let mut line = String::new();
-        for (width, cell) in widths.iter().zip(row) {
-            // Writing to a String does not fail.
-            let _ = write!(line, "{cell:<width$}  ");
-        }
-        text.push_str(line.trim_end());
-        text.push('\n');
-    }
-    text
+    let lines = rows.iter().map(|row| {
+        let cells = widths.iter().zip(row).map(|(width, cell)| format!("{cell:<width$}  "));
+        String::from_iter(cells).trim_end().to_owned() + "\n"
+    });
+    lines.collect()
 }
 
 pub(crate) fn indented(table: &str) -> String {
