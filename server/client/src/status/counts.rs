@@ -3,15 +3,12 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_protocol::{
-    bodies::DescribeClusterRequest,
     counts::{DescribeCountsRequest, DescribeCountsResponse, PartitionCount, TopicCount},
     status::{PartitionName, TOPICS_MAX},
 };
 
-use crate::cluster::{
-    AttemptError, ClusterClient,
-    describe_status::{describe_cluster, send_to_each},
-};
+use super::broadcast::send_to_all;
+use crate::cluster::{AttemptError, ClusterClient};
 
 /// Sums each topic over the leaders that respond. Omits the topics that do not exist.
 pub async fn topic_counts(
@@ -24,8 +21,9 @@ pub async fn topic_counts(
         request.topics = names.to_vec();
         request
     });
+    let (responses, _) = send_to_all(cluster, &Vec::from_iter(requests), wait, check).await?;
     let mut sums = BTreeMap::<String, TopicCount>::new();
-    for topic in send_to_all(cluster, requests, wait).await?.into_iter().flat_map(|all| all.topics) {
+    for topic in responses.into_iter().flat_map(|(_, response)| response.topics) {
         let sum = sums.entry(topic.name.clone()).or_default();
         sum.name = topic.name;
         sum.partitions = sum.partitions.max(topic.partitions);
@@ -43,32 +41,17 @@ pub async fn partition_counts(
     indexes: &[i32],
     wait: Duration,
 ) -> Result<BTreeMap<i32, PartitionCount>, AttemptError> {
+    let name = |index| PartitionName { topic: topic.to_owned(), index };
     let requests = indexes.chunks(TOPICS_MAX).map(|indexes| {
         let mut request = DescribeCountsRequest::default();
-        request
-            .partitions
-            .extend(indexes.iter().map(|&index| PartitionName { topic: topic.to_owned(), index }));
+        request.partitions = indexes.iter().copied().map(name).collect();
         request
     });
-    let partitions = send_to_all(cluster, requests, wait).await?.into_iter().flat_map(|all| all.partitions);
+    let (responses, _) = send_to_all(cluster, &Vec::from_iter(requests), wait, check).await?;
+    let partitions = responses.into_iter().flat_map(|(_, response)| response.partitions);
     Ok(partitions.map(|one| (one.partition.index, one)).collect())
 }
 
-/// A broker that has not responded gets no further request.
-async fn send_to_all(
-    cluster: &mut ClusterClient,
-    requests: impl Iterator<Item = DescribeCountsRequest>,
-    wait: Duration,
-) -> Result<Vec<DescribeCountsResponse>, AttemptError> {
-    let unfenced = describe_cluster(cluster, &DescribeClusterRequest::default()).await?.brokers;
-    let (mut brokers, mut received) = (Vec::from_iter(&unfenced), Vec::new());
-    for request in requests {
-        let responses = send_to_each(cluster, &brokers, &request, wait).await;
-        brokers.retain(|broker| responses.get(&broker.broker_id.0).is_some_and(Result::is_ok));
-        for response in responses.into_values().flatten() {
-            AttemptError::check(response.error, "the topics", response.message.as_deref())?;
-            received.push(response);
-        }
-    }
-    Ok(received)
+fn check(response: &DescribeCountsResponse) -> Result<(), AttemptError> {
+    AttemptError::check(response.error, "the topics", response.message.as_deref())
 }

@@ -5,20 +5,15 @@
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use prost::Message as _;
-use quorate_protocol::{
-    bodies::DescribeClusterRequest,
-    history::{DescribeHistoryRequest, DescribeHistoryResponse},
-};
+use quorate_protocol::history::{DescribeHistoryRequest, DescribeHistoryResponse};
 
 use super::{
     activity::Activity,
+    broadcast::send_to_all,
     samples::{Sample, Samples},
 };
 use crate::{
-    cluster::{
-        AttemptError, ClusterClient,
-        describe_status::{describe_cluster, send_to_each},
-    },
+    cluster::{AttemptError, ClusterClient},
     offsets::TopicPartition,
 };
 
@@ -32,9 +27,6 @@ pub struct PastLag {
     pub partitions: BTreeMap<TopicPartition, i64>,
 }
 
-/// The samples of a group on one broker, by topic.
-type Lags = Vec<(String, Samples)>;
-
 /// Returns the traffic of a topic, or that of the cluster with its latencies. It needs Describe on that resource.
 pub async fn traffic_history(
     cluster: &mut ClusterClient,
@@ -43,8 +35,8 @@ pub async fn traffic_history(
 ) -> Result<Vec<(Duration, Option<Activity>)>, AttemptError> {
     let mut request = DescribeHistoryRequest::default();
     (request.include_node, request.topic) = (topic.is_none(), topic.map(str::to_owned));
-    let (responses, _) = send_to_all(cluster, &request, wait).await?;
-    let encoded = responses.into_iter().map(|found| if topic.is_none() { found.node } else { found.topic });
+    let (responses, _) = send_to_all(cluster, &[request], wait, check).await?;
+    let encoded = responses.into_iter().map(|(_, one)| if topic.is_none() { one.node } else { one.topic });
     Ok(sum_traffic(&Vec::from_iter(encoded.filter_map(|bytes| Samples::decode(bytes).ok()))))
 }
 
@@ -57,16 +49,8 @@ pub async fn lag_history(
 ) -> Result<Vec<(Duration, PastLag)>, AttemptError> {
     let mut request = DescribeHistoryRequest::default();
     request.group = Some(group.to_owned());
-    let (responses, is_complete) = send_to_all(cluster, &request, wait).await?;
-    let decode = |response: DescribeHistoryResponse| {
-        Lags::from_iter(
-            response
-                .lags
-                .into_iter()
-                .filter_map(|lags| Some((lags.topic, Samples::decode(lags.samples).ok()?))),
-        )
-    };
-    let brokers = Vec::from_iter(responses.into_iter().map(decode));
+    let (responses, is_complete) = send_to_all(cluster, &[request], wait, check).await?;
+    let brokers = Vec::from_iter(responses.into_iter().map(|(_, response)| decode_lags(response)));
     Ok(match is_share {
         // Each broker has some of the share-partitions.
         true if is_complete => sum_lags(&brokers.concat()),
@@ -80,20 +64,14 @@ pub async fn lag_history(
     })
 }
 
-/// Also returns whether all brokers have responded.
-async fn send_to_all(
-    cluster: &mut ClusterClient,
-    request: &DescribeHistoryRequest,
-    wait: Duration,
-) -> Result<(Vec<DescribeHistoryResponse>, bool), AttemptError> {
-    let unfenced = describe_cluster(cluster, &DescribeClusterRequest::default()).await?.brokers;
-    let responses = send_to_each(cluster, &Vec::from_iter(&unfenced), request, wait).await;
-    let received = Vec::from_iter(responses.into_values().flatten());
-    for response in &received {
-        AttemptError::check(response.error, "the history", response.message.as_deref())?;
-    }
-    let is_complete = received.len() == unfenced.len();
-    Ok((received, is_complete))
+fn check(response: &DescribeHistoryResponse) -> Result<(), AttemptError> {
+    AttemptError::check(response.error, "the history", response.message.as_deref())
+}
+
+/// Returns the samples of a group on one broker, by topic.
+fn decode_lags(response: DescribeHistoryResponse) -> Vec<(String, Samples)> {
+    let topics = response.lags.into_iter();
+    topics.filter_map(|lags| Some((lags.topic, Samples::decode(lags.samples).ok()?))).collect()
 }
 
 /// Brokers sample at different times. The sums are at those of the longest history.

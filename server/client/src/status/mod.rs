@@ -5,6 +5,7 @@
 //! returns without the brokers that are slower.
 
 mod activity;
+mod broadcast;
 mod brokers;
 mod counts;
 mod history;

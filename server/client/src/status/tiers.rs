@@ -7,20 +7,15 @@ use std::{
 };
 
 use quorate_protocol::{
-    bodies::DescribeClusterRequest,
     status::{PartitionName, TOPICS_MAX},
     tiers::{DescribeTiersRequest, DescribeTiersResponse, NodeTiers, PartitionTiers, TopicTiers},
 };
 
+use super::broadcast::send_to_all;
 use crate::{
-    cluster::{
-        AttemptError, ClusterClient,
-        describe_status::{describe_cluster, send_to_any, send_to_each},
-    },
+    cluster::{AttemptError, ClusterClient, describe_status::send_to_any},
     offsets::TopicPartition,
 };
-
-const SUBJECT: &str = "the tiered topics";
 
 /// Selects the topics that are tiered.
 pub async fn tiered_topics(
@@ -30,7 +25,8 @@ pub async fn tiered_topics(
     let mut tiered = Vec::new();
     for names in names.chunks(TOPICS_MAX) {
         let Some(response) = send_to_any(cluster, &of_topics(names)).await? else { break };
-        tiered.extend(checked(response)?.topics.into_iter().map(|topic| topic.name));
+        check(&response)?;
+        tiered.extend(response.topics.into_iter().map(|topic| topic.name));
     }
     Ok(tiered)
 }
@@ -48,13 +44,9 @@ pub async fn topic_tiers(
 ) -> Result<BTreeMap<String, TopicTiers>, AttemptError> {
     let mut sums = BTreeMap::<String, TopicTiers>::new();
     for names in tiered_topics(cluster, names).await?.chunks(TOPICS_MAX) {
-        let responses = send_to_all(cluster, &of_topics(names), wait).await?;
-        for topic in responses.into_values().flat_map(|response| response.topics) {
-            if let Some(sum) = sums.get_mut(&topic.name) {
-                sum.usage.include(&topic.usage);
-            } else {
-                sums.insert(topic.name.clone(), topic);
-            }
+        let (responses, _) = send_to_all(cluster, &[of_topics(names)], wait, check).await?;
+        for topic in responses.into_iter().flat_map(|(_, response)| response.topics) {
+            sums.entry(topic.name.clone()).and_modify(|sum| sum.usage.include(&topic.usage)).or_insert(topic);
         }
     }
     Ok(sums)
@@ -71,7 +63,8 @@ pub async fn partition_tiers(
     for names in Vec::from_iter(names).chunks(TOPICS_MAX) {
         let mut request = DescribeTiersRequest::default();
         request.partitions = names.to_vec();
-        for one in send_to_all(cluster, &request, wait).await?.into_values().flat_map(|all| all.partitions) {
+        let (responses, _) = send_to_all(cluster, &[request], wait, check).await?;
+        for one in responses.into_iter().flat_map(|(_, response)| response.partitions) {
             found.insert((one.partition.topic.clone(), one.partition.index), one);
         }
     }
@@ -85,11 +78,12 @@ pub async fn node_tiers(
 ) -> Result<BTreeMap<i32, NodeTiers>, AttemptError> {
     let mut request = DescribeTiersRequest::default();
     request.include_node = true;
-    let first = send_to_any(cluster, &request).await?.map(checked).transpose()?;
+    let first = send_to_any(cluster, &request).await?;
+    first.iter().try_for_each(check)?;
     if !first.is_some_and(|first| first.node.has_bucket || first.node.topics > 0) {
         return Ok(BTreeMap::new());
     }
-    let responses = send_to_all(cluster, &request, wait).await?;
+    let (responses, _) = send_to_all(cluster, &[request], wait, check).await?;
     Ok(responses.into_iter().map(|(node, response)| (node, response.node)).collect())
 }
 
@@ -99,17 +93,6 @@ fn of_topics(names: &[String]) -> DescribeTiersRequest {
     request
 }
 
-async fn send_to_all(
-    cluster: &mut ClusterClient,
-    request: &DescribeTiersRequest,
-    wait: Duration,
-) -> Result<BTreeMap<i32, DescribeTiersResponse>, AttemptError> {
-    let unfenced = describe_cluster(cluster, &DescribeClusterRequest::default()).await?.brokers;
-    let responses = send_to_each(cluster, &Vec::from_iter(&unfenced), request, wait).await;
-    let received = responses.into_iter().filter_map(|(node, response)| Some((node, response.ok()?)));
-    received.map(|(node, response)| Ok((node, checked(response)?))).collect()
-}
-
-fn checked(response: DescribeTiersResponse) -> Result<DescribeTiersResponse, AttemptError> {
-    AttemptError::check(response.error, SUBJECT, response.message.as_deref()).map(|()| response)
+fn check(response: &DescribeTiersResponse) -> Result<(), AttemptError> {
+    AttemptError::check(response.error, "the tiered topics", response.message.as_deref())
 }

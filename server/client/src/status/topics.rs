@@ -6,20 +6,16 @@ use std::{
 };
 
 use quorate_metadata::internal_topics::is_internal;
-use quorate_protocol::{
-    bodies::DescribeClusterRequest,
-    status::{DescribeStatusRequest, PartitionName, TopicList, TopicSearch, TopicSummary, TopicUsage},
+use quorate_protocol::status::{
+    DescribeStatusRequest, DescribeStatusResponse, PartitionName, TopicList, TopicSearch, TopicSummary,
+    TopicUsage,
 };
 
+use super::broadcast::send_to_all;
 use crate::{
-    cluster::{
-        AttemptError, ClusterClient, TopicDescription,
-        describe_status::{Responses, describe_cluster, send_to_any, send_to_each},
-    },
+    cluster::{AttemptError, ClusterClient, TopicDescription, describe_status::send_to_any},
     offsets::TopicPartition,
 };
-
-const SUBJECT: &str = "the topics";
 
 /// The usage of topics, summed over brokers.
 #[derive(Clone, Default)]
@@ -40,7 +36,7 @@ pub async fn search_topics(
     let Some(response) = send_to_any(cluster, &request).await? else {
         return Ok(search_in(cluster.topics(None, false).await?, search));
     };
-    AttemptError::check(response.error, SUBJECT, response.message.as_deref())?;
+    check(&response)?;
     Ok(response.found)
 }
 
@@ -51,10 +47,9 @@ pub async fn topic_usage(
     wait: Duration,
 ) -> Result<Usage, AttemptError> {
     let request = DescribeStatusRequest { usage_of: names.to_vec(), ..Default::default() };
-    let responses = send_to_all(cluster, &request, wait).await?;
-    let mut usage = Usage { is_complete: responses.values().all(Result::is_ok), ..Usage::default() };
+    let (responses, is_complete) = send_to_all(cluster, &[request], wait, check).await?;
+    let mut usage = Usage { is_complete, ..Usage::default() };
     for (node, response) in responses {
-        let Ok(response) = response else { continue };
         usage.brokers.push(node);
         for topic in response.usage {
             let sum = usage.topics.entry(topic.name.clone()).or_default();
@@ -77,29 +72,19 @@ pub async fn replica_sizes(
 ) -> Result<BTreeMap<TopicPartition, BTreeMap<i32, u64>>, AttemptError> {
     let sizes_of = partitions.iter().cloned().map(|(topic, index)| PartitionName { topic, index }).collect();
     let request = DescribeStatusRequest { sizes_of, ..Default::default() };
+    let (responses, _) = send_to_all(cluster, &[request], wait, check).await?;
     let mut sizes = BTreeMap::<_, BTreeMap<_, _>>::new();
-    for (node, response) in send_to_all(cluster, &request, wait).await? {
-        for replica in response.unwrap_or_default().sizes {
-            sizes
-                .entry((replica.partition.topic, replica.partition.index))
-                .or_default()
-                .insert(node, replica.bytes);
+    for (node, response) in responses {
+        for replica in response.sizes {
+            let PartitionName { topic, index } = replica.partition;
+            sizes.entry((topic, index)).or_default().insert(node, replica.bytes);
         }
     }
     Ok(sizes)
 }
 
-async fn send_to_all(
-    cluster: &mut ClusterClient,
-    request: &DescribeStatusRequest,
-    wait: Duration,
-) -> Result<Responses, AttemptError> {
-    let unfenced = describe_cluster(cluster, &DescribeClusterRequest::default()).await?.brokers;
-    let responses = send_to_each(cluster, &Vec::from_iter(&unfenced), request, wait).await;
-    for response in responses.values().flatten() {
-        AttemptError::check(response.error, SUBJECT, response.message.as_deref())?;
-    }
-    Ok(responses)
+fn check(response: &DescribeStatusResponse) -> Result<(), AttemptError> {
+    AttemptError::check(response.error, "the topics", response.message.as_deref())
 }
 
 /// Searches a response to Metadata, which is sorted by name.
