@@ -1,18 +1,14 @@
 //! Transactions: their state at the coordinators and in partitions, and their abort.
 
-mod coordinator;
-mod hanging;
-mod list;
+mod coordinators;
 mod partitions;
 
 pub(crate) use self::partitions::{DescribedProducer, producers_at};
 pub use self::{
-    coordinator::{describe, try_abort},
-    hanging::abort_each_hanging,
-    list::{
-        ListedTransaction, OPEN_STATES, TransactionList, describe_listed, list, list_in_states,
-        missing_coordinator,
+    coordinators::{
+        ListedTransaction, OPEN_STATES, TransactionList, describe, describe_listed, list, list_in_states,
+        missing_coordinator, try_abort,
     },
-    partitions::{OpenTransaction, Owner, abort_hanging, open_in},
+    partitions::{OpenTransaction, Owner, abort_each_hanging, abort_hanging, open_in},
 };
 pub use crate::released::transactions::*;

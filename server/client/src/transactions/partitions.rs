@@ -15,11 +15,12 @@ use quorate_protocol::{
     write_txn_markers::WriteTxnMarkersRequest,
 };
 
-use super::{
-    coordinator::describe,
-    list::{coordinators, list},
+use super::coordinators::{coordinators, describe, list, missing_coordinator};
+use crate::{
+    Error,
+    cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, subject},
+    terminal::shell::quoted,
 };
-use crate::cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, subject};
 
 /// The version without a transaction version, whose marker may have the epoch of the open transaction.
 const WRITE_MARKERS_VERSION: i16 = 1;
@@ -68,33 +69,62 @@ pub async fn open_in(
     for id in listed.ids.keys() {
         let described = describe(cluster, id).await?;
         let owner = Owner::Id { id: id.clone(), state: described.transaction_state.to_string() };
-        let indexes = described
-            .topics
-            .iter()
-            .filter(|added| added.topic.as_str() == topic)
-            .flat_map(|added| &added.partitions);
+        let added = described.topics.iter().filter(|added| added.topic.as_str() == topic);
+        let indexes = added.flat_map(|added| &added.partitions);
         owners.extend(indexes.map(|index| ((described.producer_id.0, *index), owner.clone())));
     }
     // The search needs a permission on the cluster, so it omits the transactions that have ended.
     let still_open = describe_producers(cluster, topic, partition).await?;
-    before.retain(|open| {
-        still_open.binary_search(open).is_ok() || owners.contains_key(&(open.producer_id, open.partition))
-    });
-    let unlisted = before.iter().filter(|open| !owners.contains_key(&(open.producer_id, open.partition)));
+    let key = |open: &OpenTransaction| (open.producer_id, open.partition);
+    before.retain(|open| still_open.binary_search(open).is_ok() || owners.contains_key(&key(open)));
+    let unlisted = before.iter().filter(|open| !owners.contains_key(&key(open)));
     let unlisted: BTreeSet<_> = unlisted.map(|open| ProducerId(open.producer_id)).collect();
     let is_complete =
         unlisted.is_empty() || add_hidden_owners(cluster, topic, &unlisted, &mut owners).await?;
     // A transaction that has ended meanwhile has no owner either.
     let after = describe_producers(cluster, topic, partition).await?;
-    let found =
-        before.into_iter().filter_map(|open| match owners.remove(&(open.producer_id, open.partition)) {
-            Some(owner) => Some((open, owner)),
-            None if after.binary_search(&open).is_ok() => {
-                Some((open, if is_complete { Owner::Hanging } else { Owner::Unknown }))
-            }
-            None => None,
-        });
+    let unowned = if is_complete { Owner::Hanging } else { Owner::Unknown };
+    let found = before.into_iter().filter_map(|open| match owners.remove(&key(&open)) {
+        Some(owner) => Some((open, owner)),
+        None => after.binary_search(&open).is_ok().then(|| (open, unowned.clone())),
+    });
     Ok(found.collect())
+}
+
+/// Aborts the hanging transactions of a topic or of one partition, reports each to `on_abort`, and returns their number. Fails
+/// if transactions are open and none is hanging.
+pub async fn abort_each_hanging(
+    cluster: &mut ClusterClient,
+    topic: &str,
+    partition: Option<i32>,
+    mut on_abort: impl FnMut(&OpenTransaction),
+) -> Result<usize, Error> {
+    let mut aborted = 0;
+    // Each attempt reads the open transactions again, because a repeated marker could end a later one.
+    let first_owner = cluster.with_retries(async |cluster| {
+        let mut first_owner = None;
+        for (open, owner) in open_in(cluster, topic, partition).await? {
+            match owner {
+                Owner::Id { .. } | Owner::Hidden => first_owner = first_owner.or(Some(owner)),
+                Owner::Unknown => return Err(AttemptError::Retriable(missing_coordinator())),
+                Owner::Hanging => {
+                    abort_hanging(cluster, topic, &open).await?;
+                    aborted += 1;
+                    on_abort(&open);
+                }
+            }
+        }
+        Ok(first_owner)
+    });
+    match first_owner.await?.filter(|_| aborted == 0) {
+        None => Ok(aborted),
+        Some(Owner::Id { id, .. }) => Err(format!(
+            "no transaction is hanging; to abort the first open one in all its partitions: quorate transaction abort {}{}",
+            if id.starts_with('-') { "-- " } else { "" },
+            quoted(&id)
+        ).into()),
+        Some(_) => Err("no transaction is hanging; the first open one has an id that this user may not describe".into()),
+    }
 }
 
 /// Writes an abort marker to one partition. This tears a transaction whose owner is not [`Owner::Hanging`].
@@ -117,10 +147,8 @@ pub async fn abort_hanging(
     let client = cluster.broker(open.leader).await?;
     let response = client.write_txn_markers(&request, WRITE_MARKERS_VERSION, REQUEST_TIMEOUT).await;
     let topics = cluster.check_result(&client, response)?.markers.into_iter().flat_map(|(_, topics)| topics);
-    let error = topics
-        .flat_map(|(_, partitions)| partitions)
-        .next()
-        .map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |(_, error)| error);
+    let result = topics.flat_map(|(_, partitions)| partitions).next();
+    let error = result.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |(_, error)| error);
     AttemptError::check(error, &subject(topic, open.partition), None)
 }
 
@@ -159,14 +187,12 @@ async fn describe_producers(
     only: Option<i32>,
 ) -> Result<Vec<OpenTransaction>, AttemptError> {
     let mut led: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-    for partition in cluster.topic(topic, false).await?.select(only).map_err(AttemptError::Fatal)? {
+    let described = cluster.topic(topic, false).await?;
+    for partition in described.select(only).map_err(AttemptError::Fatal)? {
         if only.is_none() && cluster.is_partial() && partition.leader < 0 {
             continue;
         }
-        let leader = partition
-            .reachable_leader()
-            .map_err(|error| AttemptError::new(error, &subject(topic, partition.index), None))?;
-        led.entry(leader).or_default().push(partition.index);
+        led.entry(described.leader(partition.index)?).or_default().push(partition.index);
     }
     let mut open = Vec::new();
     for (leader, indexes) in led {
