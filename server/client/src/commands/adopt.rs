@@ -1,24 +1,31 @@
-//! `quorate topic adopt`.
+//! `quorate topic adopt`: adopts topics whose logs have survived a loss of metadata.
+
+use std::time::Duration;
 
 use quorate_consensus::ids::NodeId;
-use quorate_protocol::lost_topics::{AdoptTopicsRequest, AdoptTopicsResponse, TopicAdoption};
+use quorate_metadata::version::MetadataVersion;
+use quorate_protocol::{
+    errors::ErrorCode,
+    lost_topics::{AdoptTopicsRequest, AdoptTopicsResponse, TopicAdoption},
+};
 use serde_json::{Value, json};
 
 use super::{Context, args::TopicAdoptArgs};
 use crate::{
     Error,
-    cluster::ClusterClient,
+    cluster::{AttemptError, ClusterClient},
     terminal::{Output, json, plural::plural},
-    topics,
 };
+
+/// The brokers list their logs, and each topic takes an entry of the metadata log.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) async fn run(args: &TopicAdoptArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let mut request = AdoptTopicsRequest::default();
     request.topics.clone_from(&args.topics);
     request.without = args.without.iter().copied().map(NodeId).collect();
     request.dry_run = args.dry_run;
-    let response = cx.cluster.with_retries(async |cluster| topics::adopt(cluster, &request).await).await?;
-    let AdoptTopicsResponse { missing_brokers, topics, .. } = response;
+    let AdoptTopicsResponse { missing_brokers, topics, .. } = send(cx.cluster, &request).await?;
     let is_applied = !args.dry_run && missing_brokers.is_none();
     let items = topics.iter().map(|topic| {
         json::merged(topic_json(topic), json!({ "adopted": is_applied && topic.obstacle.is_none() }))
@@ -48,6 +55,22 @@ pub(super) async fn run(args: &TopicAdoptArgs, cx: &mut Context<'_>) -> Result<(
         0 => Ok(()),
         count => Err(format!("{} cannot be adopted", plural(count, "topic")).into()),
     }
+}
+
+/// A repetition finds only the topics that are still lost.
+pub(super) async fn send(
+    cluster: &mut ClusterClient,
+    request: &AdoptTopicsRequest,
+) -> Result<AdoptTopicsResponse, Error> {
+    let attempt = async |cluster: &mut ClusterClient| {
+        let response = cluster.send_own(request, MetadataVersion::Adoptions, ADOPTION_TIMEOUT).await?;
+        match (response.error, &response.message) {
+            (ErrorCode::BROKER_NOT_AVAILABLE, Some(message)) => Err(AttemptError::Retriable(message.clone())),
+            (error, message) => AttemptError::check(error, "the adoption", message.as_deref()),
+        }?;
+        Ok(response)
+    };
+    cluster.with_retries(attempt).await
 }
 
 pub(super) fn topic_json(topic: &TopicAdoption) -> Value {

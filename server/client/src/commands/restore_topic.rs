@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_metadata::version::MetadataVersion;
 use quorate_protocol::{
     errors::ErrorCode,
-    restore_topic::{DeletedTopic, RestoreTopicRequest, RestoredPartition},
+    restore_topic::{DeletedTopic, RestoreTopicRequest, RestoreTopicResponse, RestoredPartition},
 };
 use serde_json::json;
 
@@ -39,11 +39,13 @@ pub(super) async fn run(args: &TopicRestoreArgs, cx: &mut Context<'_>) -> Result
     request.topic = args.topic.clone().unwrap_or_default();
     request.new_name = args.new_name.clone().unwrap_or_default();
     request.validate_only = true;
-    let (topics, faults) = send(cx.cluster, &request).await?;
+    let RestoreTopicResponse { topics, message, .. } = send(cx.cluster, &request).await?;
     let Some(topic) = topics.first().filter(|_| !request.topic.is_empty()) else {
         cx.out.print(listing(&topics));
         return Ok(());
     };
+    // The message of a success has the faults in the bucket.
+    let faults = Vec::from_iter(message.iter().flat_map(|text| text.lines()));
     let name = args.new_name.as_ref().unwrap_or(&topic.name);
     let partitions = Vec::from_iter(partition_rows(topic).map(|row| row.fields));
     cx.out.set(topic_row(topic).fields);
@@ -65,11 +67,10 @@ pub(super) async fn run(args: &TopicRestoreArgs, cx: &mut Context<'_>) -> Result
     Ok(())
 }
 
-/// Also returns the faults in the bucket.
 async fn send(
     cluster: &mut ClusterClient,
     request: &RestoreTopicRequest,
-) -> Result<(Vec<DeletedTopic>, Vec<String>), Error> {
+) -> Result<RestoreTopicResponse, Error> {
     let attempt = async |cluster: &mut ClusterClient| {
         let response = cluster.send_own(request, MetadataVersion::TieredStorage, TIMEOUT).await?;
         match (response.error, &response.message) {
@@ -78,10 +79,7 @@ async fn send(
             }
             (error, message) => AttemptError::check(error, "the restore", message.as_deref()),
         }?;
-        Ok((
-            response.topics,
-            response.message.iter().flat_map(|text| text.lines()).map(str::to_owned).collect(),
-        ))
+        Ok(response)
     };
     cluster.with_retries(attempt).await
 }

@@ -1,7 +1,6 @@
 //! `quorate topic`: creates, lists, describes, alters, deletes and adopts topics.
 
 use quorate_metadata::{configs::keys::QUORATE_TIERED_TOPIC_DELETE_DELAY_MS, internal_topics::is_internal};
-use quorate_protocol::errors::ErrorCode;
 use serde_json::{Value, json};
 
 use super::{
@@ -189,11 +188,7 @@ fn description(topic: &TopicDescription, adding: impl Fn(i32) -> Vec<i32>) -> St
         plural(topic.partitions.len(), "partition")
     );
     for partition in &topic.partitions {
-        let leader = match partition.reachable_leader() {
-            Ok(leader) => leader.to_string(),
-            Err(ErrorCode::LISTENER_NOT_FOUND) => "lacks this listener".to_owned(),
-            Err(_) => "none".to_owned(),
-        };
+        let leader = partitions::unhealthy::leader_text(partition);
         let optional = |name, nodes: &[i32]| {
             if nodes.is_empty() { String::new() } else { format!("  {name} {}", list(nodes)) }
         };

@@ -7,11 +7,12 @@ use serde_json::{Value, json};
 use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription},
     offsets::TopicPartition,
-    status::{self, PartitionTiers, TierUsage},
+    status::{self, PartitionTiers, TierUsage, TopicTiers},
     terminal::{
         escape::escaped,
         json,
         plural::plural,
+        table::cell_or,
         units::{duration, size},
     },
 };
@@ -21,21 +22,32 @@ const BROKER_WAIT: Duration = Duration::from_secs(2);
 
 /// The tiers of all described topics.
 pub(super) struct Tiers {
-    /// Each tiered topic, and whether the offsets of its groups are still to be imported.
-    is_restoring: BTreeMap<String, bool>,
+    topics: BTreeMap<String, TopicTiers>,
     partitions: BTreeMap<TopicPartition, PartitionTiers>,
 }
 
 impl Tiers {
     /// Empty unless the topic is tiered.
     pub(super) fn text(&self, topic: &TopicDescription) -> String {
-        let is_restoring = self.is_restoring.get(&topic.name);
-        is_restoring.map(|is_restoring| lines(topic, *is_restoring, &self.partitions)).unwrap_or_default()
+        let Some(tiered) = self.topics.get(&topic.name) else { return String::new() };
+        let sum = self.sum(topic);
+        let missing = (topic.partitions.len() as u64).saturating_sub(sum.partitions);
+        let mut text = format!("  tiered  {}", sizes(&sum));
+        if missing > 0 {
+            text += &format!("  without {}", plural(missing, "partition"));
+        }
+        if tiered.is_restoring {
+            text += "  restored: the offsets of its groups are not imported yet";
+        }
+        for key in keys(topic) {
+            let details = self.partitions.get(&key).map(details);
+            text += &format!("\n    partition {}  {}", key.1, cell_or(details, "no leader reports it"));
+        }
+        text + "\n"
     }
 
     pub(super) fn topic_json(&self, topic: &TopicDescription) -> Option<Value> {
-        let (is_restoring, mut sum) = (self.is_restoring.get(&topic.name)?, TierUsage::default());
-        keys(topic).filter_map(|key| self.partitions.get(&key)).for_each(|found| sum.include(&found.usage));
+        let (is_restoring, sum) = (self.topics.get(&topic.name)?.is_restoring, self.sum(topic));
         let fields = json!({ "restoring": is_restoring, "partition_count": sum.partitions });
         Some(json::merged(usage_json(&sum), fields))
     }
@@ -48,6 +60,13 @@ impl Tiers {
             "tiered_end_offset": json::known(partition.tiered_end),
         });
         Some(json::merged(usage_json(&partition.usage), offsets))
+    }
+
+    /// Sums the partitions that their leaders have reported.
+    fn sum(&self, topic: &TopicDescription) -> TierUsage {
+        let mut sum = TierUsage::default();
+        keys(topic).filter_map(|key| self.partitions.get(&key)).for_each(|found| sum.include(&found.usage));
+        sum
     }
 }
 
@@ -70,33 +89,11 @@ pub(super) async fn describe(
     let sums = status::topic_tiers(cluster, &names, BROKER_WAIT).await?;
     let partitions = topics.iter().filter(|topic| sums.contains_key(&topic.name)).flat_map(keys).collect();
     let partitions = status::partition_tiers(cluster, &partitions, BROKER_WAIT).await?;
-    Ok(Tiers {
-        is_restoring: sums.into_iter().map(|(name, sum)| (name, sum.is_restoring)).collect(),
-        partitions,
-    })
+    Ok(Tiers { topics: sums, partitions })
 }
 
 fn keys(topic: &TopicDescription) -> impl Iterator<Item = TopicPartition> {
     topic.partitions.iter().map(|partition| (topic.name.clone(), partition.index))
-}
-
-fn lines(
-    topic: &TopicDescription,
-    is_restoring: bool,
-    partitions: &BTreeMap<TopicPartition, PartitionTiers>,
-) -> String {
-    let (mut sum, mut text) = (TierUsage::default(), String::new());
-    for key in keys(topic) {
-        let details = partitions.get(&key).inspect(|found| sum.include(&found.usage)).map(details);
-        text +=
-            &format!("    partition {}  {}\n", key.1, details.as_deref().unwrap_or("no leader reports it"));
-    }
-    let missing = (topic.partitions.len() as u64).saturating_sub(sum.partitions);
-    let missing =
-        if missing > 0 { format!("  without {}", plural(missing, "partition")) } else { String::new() };
-    let restoring =
-        if is_restoring { "  restored: the offsets of its groups are not imported yet" } else { "" };
-    format!("  tiered  {}{missing}{restoring}\n{text}", sizes(&sum))
 }
 
 fn details(partition: &PartitionTiers) -> String {
@@ -143,9 +140,11 @@ mod tests {
         let mut first = PartitionTiers::default();
         (first.local_start, first.tiered_end, first.usage.problem) = (5, -1, Some("a\nb".to_owned()));
         (first.usage.partitions, first.usage.lag_bytes, first.usage.lag_ms) = (1, 2048, 3000);
+        let topics = [("t".to_owned(), TopicTiers::default())].into();
+        let tiers = Tiers { topics, partitions: [(("t".to_owned(), 0), first)].into() };
         let sizes = "local 0 B  remote 0 B in 0 segments  upload lag 2 KiB (3 s)";
         assert_eq!(
-            Vec::from_iter(lines(&topic, false, &[(("t".to_owned(), 0), first)].into()).lines()),
+            Vec::from_iter(tiers.text(&topic).lines()),
             [
                 format!("  tiered  {sizes}  without 1 partition"),
                 format!(

@@ -13,7 +13,6 @@ use super::{
 use crate::{
     Error,
     cluster::{AttemptError, ClusterClient, TopicDescription},
-    disks::full_directories,
     terminal::plural::plural,
     topics::describe_configs,
 };
@@ -29,6 +28,9 @@ pub struct Reassignment {
     /// The moves of the topic's other partitions, which share its throttle.
     others: Vec<Move>,
 }
+
+/// A condition of a move, and its consequence.
+type Risk<'a> = (&'a dyn Fn(&Move) -> bool, &'a str);
 
 /// The state that a plan starts from.
 struct Present {
@@ -55,10 +57,7 @@ impl Reassignment {
             let replicas = other.partitions.iter().flat_map(|partition| &partition.replicas);
             replicas.for_each(|node| *loads.entry(*node).or_default() += 1);
         }
-        let running = present.brokers.iter().filter(|(_, broker)| broker.is_running).map(|(node, _)| *node);
-        for node in full_directories(cluster, running.collect()).await.into_keys() {
-            present.brokers.entry(node).and_modify(|broker| broker.is_disk_full = true);
-        }
+        requests::mark_full(cluster, &mut present.brokers).await;
         let Present { topic: described, ongoing, brokers, .. } = &present;
         let moves =
             replication_factor::plan((topic, &described.partitions), ongoing, brokers, &loads, factor);
@@ -98,7 +97,7 @@ impl Reassignment {
             throttle::set(cluster, &self.brokers, &[self.others.as_slice(), &self.moves].concat(), rate)
                 .await?;
         }
-        requests::start_with(cluster, &self.moves, true).await
+        requests::start(cluster, &self.moves, true).await
     }
 }
 
@@ -152,38 +151,29 @@ impl Present {
             BTreeSet::from_iter(nodes.filter_map(|node| self.brokers.get(node)?.rack.as_ref())).len()
         };
         let all_racks = racks(&mut self.brokers.keys());
-        let warning = |applies: &dyn Fn(&Move) -> bool, consequence: &str| {
-            let mut affected = moves.iter().filter(|one| applies(one));
-            let first = affected.next()?;
-            let partitions = plural(affected.count() + 1, "partition");
-            Some(format!("{partitions}, first {}-{}, {consequence}", first.topic, first.index))
-        };
-        let warnings = [
-            warning(
+        let risks: [Risk<'_>; 6] = [
+            (
                 &|one| is_lowered(one) && one.to.len() == 1,
                 "will have one replica: the loss of its disk loses the records",
             ),
-            warning(
+            (
                 &|one| is_lowered(one) && one.to.len() > 1 && one.to.len() == self.min_isr,
                 "will have no more replicas than min.insync.replicas: producers with acks=all fail while one of them is down",
             ),
-            warning(
-                &|one| is_lowered(one) && keeps_lagging(one),
-                "will wait for a replica that is not in sync",
-            ),
-            warning(
-                &|one| adds(one, |broker| !broker.is_running),
-                "will wait for a broker that is not running",
-            ),
-            warning(
-                &|one| adds(one, |broker| broker.is_disk_full),
-                "will wait for a broker with a full disk",
-            ),
-            warning(
+            (&|one| is_lowered(one) && keeps_lagging(one), "will wait for a replica that is not in sync"),
+            (&|one| adds(one, |broker| !broker.is_running), "will wait for a broker that is not running"),
+            (&|one| adds(one, |broker| broker.is_disk_full), "will wait for a broker with a full disk"),
+            (
                 &|one| racks(&mut one.to.iter()) < all_racks.min(one.to.len()),
                 "will have replicas in the same rack: 'quorate rebalance' spreads them when the other racks can take them",
             ),
         ];
-        warnings.into_iter().flatten().collect()
+        let warnings = risks.into_iter().filter_map(|(applies, consequence)| {
+            let mut affected = moves.iter().filter(|one| applies(one));
+            let first = affected.next()?;
+            let partitions = plural(affected.count() + 1, "partition");
+            Some(format!("{partitions}, first {}-{}, {consequence}", first.topic, first.index))
+        });
+        warnings.collect()
     }
 }

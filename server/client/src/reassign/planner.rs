@@ -22,6 +22,16 @@ pub(crate) struct Broker {
     pub(crate) is_disk_full: bool,
 }
 
+/// Iterates over the ids of the running brokers.
+pub(crate) fn running(brokers: &Brokers) -> impl Iterator<Item = i32> {
+    brokers.iter().filter(|(_, broker)| broker.is_running).map(|(node, _)| *node)
+}
+
+/// Iterates over the ids of the brokers that may get replicas: running ones that are not cordoned.
+pub(crate) fn eligible(brokers: &Brokers) -> impl Iterator<Item = i32> {
+    brokers.iter().filter(|(_, broker)| broker.is_running && !broker.is_cordoned).map(|(node, _)| *node)
+}
+
 /// `min.insync.replicas` by topic. It matters only if a broker is full.
 pub(crate) type MinIsrs = BTreeMap<String, usize>;
 
@@ -138,8 +148,7 @@ impl Load<'_> {
 
 impl<'a> Planner<'a> {
     fn new(brokers: &'a Brokers, min_isrs: &'a MinIsrs, current: &'a Assignments) -> Self {
-        let running = brokers.iter().filter(|(_, broker)| broker.is_running && !broker.is_cordoned);
-        let loads = running.map(|(node, _)| (*node, Load::default())).collect();
+        let loads = eligible(brokers).map(|node| (node, Load::default())).collect();
         let mut planner = Self { brokers, min_isrs, planned: current.clone(), loads };
         for (partition, replicas) in current {
             replicas.iter().for_each(|node| planner.count(partition, *node));

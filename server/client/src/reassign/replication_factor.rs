@@ -5,7 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{planner::Brokers, requests::Move};
+use super::{
+    planner::{Brokers, eligible},
+    requests::Move,
+};
 use crate::{Error, cluster::PartitionDescription, terminal::plural::plural};
 
 /// The drawbacks of a set of replicas, the worst first. Most count replicas.
@@ -87,8 +90,7 @@ impl<'a> Choice<'a> {
             } else if leader < 0 {
                 return Err("has no leader: start its brokers first".into());
             } else if kept.len() < factor {
-                let open = brokers.iter().filter(|(_, broker)| broker.is_running && !broker.is_cordoned);
-                let open = open.map(|(node, _)| *node).filter(|node| !kept.contains(node)).collect();
+                let open = eligible(brokers).filter(|node| !kept.contains(node)).collect();
                 (kept, open)
             } else {
                 let others = usable(&partition.replicas).into_iter().filter(|node| *node != leader);

@@ -14,11 +14,12 @@ use quorate_protocol::{
     tags::{TAG_CORDONED, TAG_HIDDEN_TOPICS, TAG_SHUTTING_DOWN},
 };
 
-use super::planner::{Assignments, Broker, Brokers, MinIsrs};
+use super::planner::{Assignments, Broker, Brokers, MinIsrs, running};
 use crate::{
     Error,
     cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, TopicDescription, configs_request},
-    offsets::TopicPartition,
+    disks::full_directories,
+    topics::all_partitions,
 };
 
 /// Limits the time that the controller needs for a request.
@@ -95,8 +96,14 @@ pub async fn require_all_topics(cluster: &mut ClusterClient) -> Result<(), Attem
 
 /// Returns the brokers that are neither fenced nor shutting down.
 pub async fn running_brokers(cluster: &mut ClusterClient) -> Result<Vec<i32>, AttemptError> {
-    let brokers = brokers(cluster).await?;
-    Ok(brokers.iter().filter(|(_, broker)| broker.is_running).map(|(node, _)| *node).collect())
+    Ok(running(&brokers(cluster).await?).collect())
+}
+
+/// Sets [`Broker::is_disk_full`] of the running brokers, and returns a full log directory of each that has one.
+pub(crate) async fn mark_full(cluster: &mut ClusterClient, brokers: &mut Brokers) -> BTreeMap<i32, String> {
+    let full = full_directories(cluster, running(brokers).collect()).await;
+    brokers.iter_mut().for_each(|(node, broker)| broker.is_disk_full = full.contains_key(node));
+    full
 }
 
 /// Returns the values of some configs of all topics.
@@ -165,13 +172,10 @@ pub(crate) async fn assignments(
     // The first list brings the broker's metadata up to date. The second has reassignments that have started since, whose
     // replicas in the metadata are more than the replication factor.
     let mut moves = ongoing(cluster).await?;
-    let mut original = Assignments::new();
     let topics = cluster.topics(None, false).await?;
     cluster.check_listeners(&topics)?;
-    for topic in topics {
-        original
-            .extend(topic.partitions.into_iter().map(|one| ((topic.name.clone(), one.index), one.replicas)));
-    }
+    let replicas = all_partitions(&topics).map(|(name, partition)| (name, partition.replicas.clone()));
+    let mut original = Assignments::from_iter(replicas);
     moves.extend(ongoing(cluster).await?);
     let mut targets = original.clone();
     for Move { topic, index, from, to } in moves {
@@ -181,17 +185,14 @@ pub(crate) async fn assignments(
     Ok((original, targets))
 }
 
-/// Starts moves that keep the replication factor, also if another client has changed it since the plan.
-pub(crate) async fn start(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), Error> {
-    start_with(cluster, moves, false).await
-}
-
-pub(super) async fn start_with(
+/// Without `may_change_factor`, the moves keep the replication factor, also if another client has changed it since the plan.
+pub(crate) async fn start(
     cluster: &mut ClusterClient,
     moves: &[Move],
     may_change_factor: bool,
 ) -> Result<(), Error> {
-    for request in reassignment_requests(moves, |one| Some(one.to.iter().copied().map(BrokerId).collect())) {
+    for moves in moves.chunks(PARTITIONS_PER_REQUEST) {
+        let request = alter_request(moves, |one| Some(&one.to));
         let request = request.with_allow_replication_factor_change(may_change_factor);
         cluster.with_retries(async |cluster| send_reassignments(cluster, &request).await).await?;
     }
@@ -201,7 +202,8 @@ pub(super) async fn start_with(
 /// Cancels as many of the moves as the controller permits, and fails with the first refusal.
 pub async fn try_cancel(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), Error> {
     let mut first_refusal = None;
-    for request in reassignment_requests(moves, |_| None) {
+    for moves in moves.chunks(PARTITIONS_PER_REQUEST) {
+        let request = alter_request(moves, |_| None);
         let refusal =
             cluster.with_retries(async |cluster| match send_reassignments(cluster, &request).await {
                 Err(AttemptError::Fatal(refusal)) => Ok(Some(refusal)),
@@ -209,33 +211,25 @@ pub async fn try_cancel(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(
             });
         first_refusal = first_refusal.or(refusal.await?);
     }
-    first_refusal.map_or(Ok(()), |refusal| {
-        Err(format!(
-            "{refusal}; 'quorate rebalance --cancel --dry-run' lists the reassignments that continue"
-        )
+    let Some(refusal) = first_refusal else { return Ok(()) };
+    Err(format!("{refusal}; 'quorate rebalance --cancel --dry-run' lists the reassignments that continue")
         .into())
-    })
 }
 
 /// A `target` of `None` cancels a move.
-fn reassignment_requests(
-    moves: &[Move],
-    target: fn(&Move) -> Option<Vec<BrokerId>>,
-) -> impl Iterator<Item = AlterPartitionReassignmentsRequest> {
-    let partition = move |one: &Move| {
-        ReassignablePartition::default().with_partition_index(one.index).with_replicas(target(one))
+fn alter_request(moves: &[Move], target: fn(&Move) -> Option<&[i32]>) -> AlterPartitionReassignmentsRequest {
+    let partition = |one: &Move| {
+        let replicas = target(one).map(|nodes| nodes.iter().copied().map(BrokerId).collect());
+        ReassignablePartition::default().with_partition_index(one.index).with_replicas(replicas)
     };
-    moves.chunks(PARTITIONS_PER_REQUEST).map(move |moves| {
-        let topics = by_topic(moves).map(|(topic, moves)| {
-            ReassignableTopic::default()
-                .with_name(topic_name(topic))
-                .with_partitions(moves.iter().map(partition).collect())
-        });
-        AlterPartitionReassignmentsRequest::default()
-            .with_allow_replication_factor_change(false)
-            .with_topics(topics.collect())
-            .with_timeout_ms(CONTROLLER_TIMEOUT_MS)
-    })
+    let topics = by_topic(moves).map(|(topic, moves)| {
+        let partitions = moves.iter().map(partition).collect();
+        ReassignableTopic::default().with_name(topic_name(topic)).with_partitions(partitions)
+    });
+    AlterPartitionReassignmentsRequest::default()
+        .with_allow_replication_factor_change(false)
+        .with_topics(topics.collect())
+        .with_timeout_ms(CONTROLLER_TIMEOUT_MS)
 }
 
 async fn send_reassignments(
@@ -250,16 +244,4 @@ async fn send_reassignments(
         }
     }
     check(response.error_code, "the reassignments", response.error_message.as_deref())
-}
-
-/// Returns the partitions that their first replica does not lead, grouped by topic.
-pub(crate) async fn displaced_leaders(
-    cluster: &mut ClusterClient,
-) -> Result<Vec<TopicPartition>, AttemptError> {
-    let mut displaced = Vec::new();
-    for topic in cluster.topics(None, false).await? {
-        let partitions = topic.partitions.iter().filter(|one| one.replicas.first() != Some(&one.leader));
-        displaced.extend(partitions.map(|one| (topic.name.clone(), one.index)));
-    }
-    Ok(displaced)
 }

@@ -66,11 +66,8 @@ pub(crate) async fn remove_from(cluster: &mut ClusterClient, topic: &str) -> Res
 
 pub(crate) async fn is_throttled(cluster: &mut ClusterClient, topic: &str) -> Result<bool, AttemptError> {
     let topics = cluster.existing_topics([&topic.to_owned()]).await?;
-    Ok(requests::configs_of(cluster, &topics, &REPLICAS)
-        .await?
-        .values()
-        .flatten()
-        .any(|list| !list.is_empty()))
+    let lists = requests::configs_of(cluster, &topics, &REPLICAS).await?;
+    Ok(lists.values().flatten().any(|list| !list.is_empty()))
 }
 
 /// Removes the throttle from all brokers and topics. Returns false, and changes nothing, if no topic has one.

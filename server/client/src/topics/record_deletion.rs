@@ -22,7 +22,7 @@ use quorate_protocol::{
 use super::configs::describe_configs;
 use crate::{
     Error,
-    cluster::{AttemptError, ClusterClient, PartitionDescription, error_text},
+    cluster::{AttemptError, ClusterClient, error_text, subject},
     offsets::{EARLIEST, LATEST, PARTITIONS_PER_REQUEST, list_offsets},
 };
 
@@ -140,10 +140,7 @@ impl RecordDeletion {
     ///
     /// # Errors
     /// No partition has a result, for example after a denial.
-    pub async fn try_execute(
-        &self,
-        cluster: &mut ClusterClient,
-    ) -> Result<BTreeMap<i32, Result<i64, String>>, Error> {
+    pub async fn try_execute(&self, cluster: &mut ClusterClient) -> Result<Results, Error> {
         let (mut results, mut transient) = (Results::new(), BTreeMap::new());
         let outcome = cluster
             .with_retries(async |cluster| self.attempt(cluster, &mut results, &mut transient).await)
@@ -174,10 +171,9 @@ impl RecordDeletion {
         }
         let mut led = BTreeMap::<i32, Vec<i32>>::new();
         for &index in self.partitions.keys().filter(|index| !results.contains_key(index)) {
-            let leader = topic.partition(index).map(PartitionDescription::reachable_leader);
-            match leader.unwrap_or(Err(ErrorCode::LEADER_NOT_AVAILABLE)) {
+            match topic.leader(index) {
                 Ok(leader) => led.entry(leader).or_default().push(index),
-                Err(error) => drop(transient.insert(index, error_text(error, &self.subject(index), None))),
+                Err(error) => drop(transient.insert(index, Error::from(error).message)),
             }
         }
         let requests = led
@@ -204,7 +200,7 @@ impl RecordDeletion {
         let Some(index) = self.partitions.keys().find(|index| !results.contains_key(index)) else {
             return Ok(());
         };
-        let missing = || format!("{}: missing in the response", self.subject(*index));
+        let missing = || format!("{}: missing in the response", subject(&self.topic, *index));
         Err(AttemptError::Retriable(transient.get(index).cloned().unwrap_or_else(missing)))
     }
 
@@ -220,7 +216,7 @@ impl RecordDeletion {
     }
 
     fn check(&self, index: i32, error: ErrorCode) -> Result<(), AttemptError> {
-        let subject = self.subject(index);
+        let subject = subject(&self.topic, index);
         match error {
             ErrorCode::POLICY_VIOLATION => Err(AttemptError::Fatal(format!(
                 "{subject}: records cannot be deleted from a mirrored topic, or from one whose cleanup.policy lacks delete"
@@ -232,10 +228,6 @@ impl RecordDeletion {
             ErrorCode::OFFSET_OUT_OF_RANGE => Err(AttemptError::Retriable(error_text(error, &subject, None))),
             _ => AttemptError::check(error, &subject, None),
         }
-    }
-
-    fn subject(&self, index: i32) -> String {
-        format!("partition {index} of topic '{}'", self.topic)
     }
 }
 

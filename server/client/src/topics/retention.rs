@@ -65,35 +65,23 @@ pub(crate) async fn estimate(
     let mut cleanup = Cleanup { is_compacted: has_policy("compact"), ..Cleanup::default() };
     if let Some(retention_ms) = retention_ms {
         let since = cluster.runtime.clock.wall_ms().saturating_sub(retention_ms).max(0);
-        let expired = count_before(cluster, topic, &led, since).await?;
+        let mut offsets = async |time| list_offsets(cluster, std::slice::from_ref(topic), &led, time).await;
+        let (starts, ends, kept) = (offsets(EARLIEST).await?, offsets(LATEST).await?, offsets(since).await?);
+        // The offsets before the first record of `since` or later.
+        let count = |partition| {
+            let first_kept = kept.get(partition).filter(|offset| **offset >= 0).or(ends.get(partition))?;
+            Some(first_kept.saturating_sub(*starts.get(partition)?).max(0))
+        };
+        let expired: i64 = led.iter().filter_map(count).sum();
         cleanup.by_time = (expired > 0).then_some((retention_ms, expired));
     }
     if let Some(limit) = retention_bytes {
-        let excess = led
-            .iter()
-            .filter_map(|partition| sizes.get(partition))
-            .map(|size| size.saturating_sub(limit).max(0));
-        cleanup.by_size = Some((limit, excess.sum())).filter(|(_, excess)| *excess > 0);
+        let sizes = led.iter().filter_map(|partition| sizes.get(partition));
+        let excess: i64 = sizes.map(|size| size.saturating_sub(limit).max(0)).sum();
+        cleanup.by_size = (excess > 0).then_some((limit, excess));
     }
     if retention_ms.or(retention_bytes).is_some() {
         cleanup.without_leader = topic.partitions.len() - led.len();
     }
     Ok(cleanup)
-}
-
-/// Counts the offsets before the first record of `timestamp` or later.
-async fn count_before(
-    cluster: &mut ClusterClient,
-    topic: &TopicDescription,
-    partitions: &BTreeSet<TopicPartition>,
-    timestamp: i64,
-) -> Result<i64, AttemptError> {
-    let mut offsets =
-        async |timestamp| list_offsets(cluster, std::slice::from_ref(topic), partitions, timestamp).await;
-    let (starts, ends, kept) = (offsets(EARLIEST).await?, offsets(LATEST).await?, offsets(timestamp).await?);
-    let count = |partition| {
-        let first_kept = kept.get(partition).filter(|offset| **offset >= 0).or(ends.get(partition))?;
-        Some(first_kept.saturating_sub(*starts.get(partition)?).max(0))
-    };
-    Ok(partitions.iter().filter_map(count).sum())
 }

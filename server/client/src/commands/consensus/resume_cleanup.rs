@@ -1,7 +1,13 @@
 //! `quorate consensus resume-cleanup`: shows the effects of the end of the pause that follows a loss of metadata, and ends it.
 
 use quorate_metadata::{
-    configs::{keys::QUORATE_LOG_CLEANUP_PAUSED, resource_type::BROKER},
+    configs::{
+        keys::{
+            QUORATE_LOG_CLEANUP_PAUSED,
+            topic::{RETENTION_BYTES, RETENTION_MS},
+        },
+        resource_type::BROKER,
+    },
     internal_topics::is_internal,
 };
 use quorate_protocol::{errors::ErrorCode, lost_topics::AdoptTopicsRequest};
@@ -13,10 +19,7 @@ use crate::{
     commands::{Context, adopt, args::ResumeCleanupArgs},
     resource_configs::config_changes,
     terminal::{Output, confirmation::confirm, escape::escaped, plural::plural},
-    topics::{
-        self,
-        retention::{self, Cleanup},
-    },
+    topics::retention::{self, Cleanup},
 };
 
 const SUBJECT: &str = "the pause of the cleanup";
@@ -60,7 +63,7 @@ async fn is_paused(cluster: &mut ClusterClient) -> Result<bool, AttemptError> {
 async fn print_lost_topics(args: &ResumeCleanupArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let mut request = AdoptTopicsRequest::default();
     request.dry_run = true;
-    let lost = cx.cluster.with_retries(async |cluster| topics::adopt(cluster, &request).await).await?;
+    let lost = adopt::send(cx.cluster, &request).await?;
     let topics = Vec::from_iter(lost.topics.iter().map(adopt::topic_json));
     cx.out.set(json!({ "topics": topics, "problem": lost.missing_brokers }));
     if let Some(missing) = &lost.missing_brokers {
@@ -121,16 +124,12 @@ fn effect_json(topic: &str, cleanup: &Result<Cleanup, Error>) -> Value {
 
 fn describe(cleanup: &Cleanup) -> Vec<String> {
     let Cleanup { is_compacted, by_time, by_size, without_leader } = *cleanup;
-    let count = |count: i64, noun| plural(usize::try_from(count).unwrap_or(usize::MAX), noun);
+    let deletes = |key, noun, (limit, count)| format!("{key}={limit} deletes up to {}", plural(count, noun));
+    let leaderless = plural(without_leader, "partition");
     let effects = [
-        by_time.map(|(limit, records)| {
-            format!("retention.ms={limit} deletes up to {}", count(records, "record"))
-        }),
-        by_size
-            .map(|(limit, bytes)| format!("retention.bytes={limit} deletes up to {}", count(bytes, "byte"))),
-        (without_leader > 0).then(|| {
-            format!("retention applies to {} without a leader", plural(without_leader, "partition"))
-        }),
+        by_time.map(|excess| deletes(RETENTION_MS.name, "record", excess)),
+        by_size.map(|excess| deletes(RETENTION_BYTES.name, "byte", excess)),
+        (without_leader > 0).then(|| format!("retention applies to {leaderless} without a leader")),
         is_compacted.then(|| "compaction keeps only the last record of each key".to_owned()),
     ];
     effects.into_iter().flatten().collect()

@@ -49,12 +49,10 @@ pub(crate) async fn run(args: &DeleteRecordsArgs, cx: &mut Context<'_>) -> Resul
         }
     }
     cx.out.line(format!("deleted {}", records(deleted)));
+    let partitions = plural(results.len(), "partition");
     match results.values().filter(|result| result.is_err()).count() {
         0 => Ok(()),
-        failed => {
-            Err(format!("the deletion has failed in {} of {}", failed, plural(results.len(), "partition"))
-                .into())
-        }
+        failed => Err(format!("the deletion has failed in {failed} of {partitions}").into()),
     }
 }
 

@@ -21,7 +21,7 @@ use crate::{
         Context,
         args::{DisksArgs, MoveReplicaArgs},
         fail_with_last,
-        reassign::POLL_INTERVALS,
+        reassign::follow,
     },
     terminal::{
         Output, json,
@@ -102,9 +102,8 @@ fn replica_table(directories: &[Directory], topics: &[String]) -> Output {
     let all = directories.iter().flat_map(|(node, directory)| {
         replicas(directory).map(|(topic, replica)| (*node, directory.log_dir.as_str(), topic, replica))
     });
-    let mut all = Vec::from_iter(
-        all.filter(|(_, _, topic, _)| topics.is_empty() || topics.iter().any(|one| one == topic)),
-    );
+    let mut all = Vec::from_iter(all);
+    all.retain(|(_, _, topic, _)| topics.is_empty() || topics.iter().any(|one| one == topic));
     all.sort_by_key(|&(node, _, topic, replica)| {
         (Reverse(replica.partition_size), topic, replica.partition_index, node)
     });
@@ -133,16 +132,11 @@ pub(crate) async fn move_replica(args: &MoveReplicaArgs, cx: &mut Context<'_>) -
         ));
         return Ok(());
     }
-    let (mut printed, mut polls) = (None, 0);
-    while let Some(bytes) =
-        cx.cluster.with_retries(async |cluster| copied_bytes(args, &path, cluster).await).await?
-    {
-        if printed.replace(size(bytes)) != Some(size(bytes)) {
-            outputln!("{subject}: copied {}", size(bytes));
-        }
-        cx.cluster.runtime.clock.sleep(POLL_INTERVALS.after(polls)).await;
-        polls += 1;
-    }
+    let copied = follow(cx.cluster, async |cluster| {
+        let bytes = copied_bytes(args, &path, cluster).await?;
+        Ok(bytes.map(|bytes| format!("{subject}: copied {}", size(bytes))))
+    });
+    copied.await?;
     cx.out.print(Output::line(json!({ "complete": true }), format!("{subject} is in {path}")));
     Ok(())
 }
@@ -182,16 +176,13 @@ async fn start_move(args: &MoveReplicaArgs, cluster: &mut ClusterClient) -> Resu
     let response =
         cluster.send_to(*node, &AlterReplicaLogDirsRequest::default().with_dirs(vec![directory])).await?;
     let subject = format!("{topic}-{partition} on broker {node}");
+    let fatal = |problem| Err(AttemptError::Fatal(format!("{subject}: {path} {problem}")));
     for result in response.results.iter().flat_map(|topic| &topic.partitions) {
-        let problem = match ErrorCode(result.error_code) {
-            ErrorCode::INVALID_REPLICA_ASSIGNMENT => format!("{path} is in cordoned.log.dirs"),
-            ErrorCode::KAFKA_STORAGE_ERROR => format!("{path} is full, or the replica or a disk has failed"),
-            code => {
-                AttemptError::check(code, &subject, None)?;
-                continue;
-            }
-        };
-        return Err(AttemptError::Fatal(format!("{subject}: {problem}")));
+        match ErrorCode(result.error_code) {
+            ErrorCode::INVALID_REPLICA_ASSIGNMENT => fatal("is in cordoned.log.dirs"),
+            ErrorCode::KAFKA_STORAGE_ERROR => fatal("is full, or the replica or a disk has failed"),
+            code => AttemptError::check(code, &subject, None),
+        }?;
     }
     Ok(path.clone())
 }

@@ -12,6 +12,7 @@ use crate::{
     commands::args::PartitionFilter,
     reassign::{Assignments, requests::configs_of},
     terminal::{Output, table::cell_or},
+    topics::all_partitions,
 };
 
 /// `adding` has the replicas that reassignments add, which are not missing while they copy.
@@ -28,24 +29,18 @@ pub(crate) async fn describe(
             .await?;
     }
     let mut rows = Vec::new();
-    for topic in topics {
-        let min_isr = min_isrs.get(&topic.name).and_then(|values| values.first()?.parse().ok());
-        for partition in &topic.partitions {
-            let adding =
-                adding.get(&(topic.name.clone(), partition.index)).map(Vec::as_slice).unwrap_or_default();
-            if !matches(filter, partition, adding, min_isr) {
-                continue;
-            }
-            let PartitionDescription { index, replicas, isr, .. } = partition;
-            let missing =
-                Vec::from_iter(replicas.iter().filter(|node| !isr.contains(node) && !adding.contains(node)));
-            let leader = partition.reachable_leader().ok();
-            let absent = if partition.lacks_listener { "lacks this listener" } else { "none" };
-            rows.push(row! {
-                "topic": topic.name, "partition": index, "leader": leader => cell_or(leader, absent),
-                "replicas": replicas, "isr": isr, "missing_replicas": missing,
-            });
+    for (name, partition) in all_partitions(topics) {
+        let min_isr = min_isrs.get(&name.0).and_then(|values| values.first()?.parse().ok());
+        let adding = adding.get(&name).map(Vec::as_slice).unwrap_or_default();
+        if !matches(filter, partition, adding, min_isr) {
+            continue;
         }
+        let PartitionDescription { index, replicas, isr, .. } = partition;
+        let missing = replicas.iter().filter(|node| !isr.contains(node) && !adding.contains(node));
+        rows.push(row! {
+            "topic": name.0, "partition": index, "leader": partition.reachable_leader().ok() => leader_text(partition),
+            "replicas": replicas, "isr": isr, "missing_replicas": Vec::from_iter(missing),
+        });
     }
     // As with Kafka's tool, a script can test for empty output.
     if rows.is_empty() {
@@ -53,6 +48,12 @@ pub(crate) async fn describe(
         return Ok(Output::new(json!({ "partitions": [] }), String::new()));
     }
     Ok(Output::table("partitions", ["TOPIC", "PARTITION", "LEADER", "REPLICAS", "ISR", "MISSING"], rows))
+}
+
+/// Formats the id of the leader, or the reason why none can be reached.
+pub(crate) fn leader_text(partition: &PartitionDescription) -> String {
+    let absent = if partition.lacks_listener { "lacks this listener" } else { "none" };
+    cell_or(partition.reachable_leader().ok(), absent)
 }
 
 /// A search of all topics sees only those that the user may describe, so that its empty result may prove nothing.

@@ -41,28 +41,22 @@ pub(crate) async fn others(args: &DrainArgs, cx: &mut Context<'_>) -> Result<(),
         cx.out.line(format!("no broker to drain: the cluster has none besides {}", list(&args.keep)));
         return Ok(());
     }
-    match layout.describe_replicas(&nodes) {
-        Some(replicas) if args.check => {
-            Err(format!("{replicas}: move them with 'quorate broker drain --keep {}'", list(&args.keep))
-                .into())
-        }
-        Some(_) => drain(&nodes, layout, &args.reassign, cx).await,
-        // The moves of an interrupted drain have completed.
-        None if may_change
-            && args.reassign.throttle.is_some()
-            && throttle::names_any(cx.cluster, &nodes).await? =>
-        {
-            drain(&nodes, layout, &args.reassign, cx).await
-        }
-        // Reassignments in progress and throttles may be those of other clients.
-        None => {
-            if may_change {
-                cordon_all(cx, &nodes, &layout.brokers).await?;
-            }
-            report::print_drained(&cx.cluster.with_retries(requests::brokers).await?, &nodes, false);
-            Ok(())
-        }
+    let replicas = layout.describe_replicas(&nodes);
+    if let Some(replicas) = replicas.as_ref().filter(|_| args.check) {
+        let keep = list(&args.keep);
+        return Err(format!("{replicas}: move them with 'quorate broker drain --keep {keep}'").into());
     }
+    // The moves of an interrupted drain may have completed, and have left their throttle.
+    let removes_throttle = may_change && args.reassign.throttle.is_some();
+    if replicas.is_some() || (removes_throttle && throttle::names_any(cx.cluster, &nodes).await?) {
+        return drain(&nodes, layout, &args.reassign, cx).await;
+    }
+    // Reassignments in progress and throttles may be those of other clients.
+    if may_change {
+        cordon_all(cx, &nodes, &layout.brokers).await?;
+    }
+    report::print_drained(&cx.cluster.with_retries(requests::brokers).await?, &nodes, false);
+    Ok(())
 }
 
 pub(crate) async fn named(nodes: &[i32], args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(), Error> {

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_metadata::command::Election;
 use serde_json::json;
 
-pub(super) use self::{layout::Layout, progress::POLL_INTERVALS, report::print_cordoned};
+pub(super) use self::{layout::Layout, progress::follow, report::print_cordoned};
 use super::{Context, args::ReassignArgs};
 use crate::{
     Error,
@@ -22,9 +22,10 @@ use crate::{
     disks::{FREE_SPACE, full_directories},
     reassign::{
         Move, elections,
-        planner::{self, Assignments, Brokers, MinIsrs},
+        planner::{self, Assignments, Brokers, MinIsrs, running},
         requests, throttle,
     },
+    topics::all_partitions,
 };
 
 #[derive(Clone, Copy)]
@@ -61,7 +62,12 @@ pub(super) async fn rebalance(args: &ReassignArgs, cx: &mut Context<'_>) -> Resu
 /// Makes a plan, and prints it.
 async fn plan(goal: Goal<'_>, layout: Layout, cx: &mut Context<'_>) -> Result<Plan, Error> {
     let Layout { mut brokers, original, targets } = layout;
-    mark_full_brokers(cx.cluster, &mut brokers).await;
+    for directory in requests::mark_full(cx.cluster, &mut brokers).await.values() {
+        outputln!(
+            "{directory} is full: the plan avoids moves to that broker where it can, also at the cost of the spread over racks; run \
+             'quorate rebalance' when it has space for its share of the replicas"
+        );
+    }
     let has_full = brokers.values().any(|broker| broker.is_disk_full);
     let min_isrs = if has_full { cx.cluster.with_retries(requests::min_isrs).await? } else { MinIsrs::new() };
     let redirected = planner::replace_full_targets(&brokers, &min_isrs, &original, &targets);
@@ -100,26 +106,28 @@ async fn execute(
                 "topic '{topic}' has an earlier throttle, which stays: --throttle replaces it, and removes it at the end"
             );
         }
-        requests::start(cluster, moves).await?;
+        requests::start(cluster, moves, false).await?;
         progress::wait(cluster, None).await?;
         if args.throttle.is_some() {
             throttle::remove(cluster, brokers).await?;
         }
         // The moves of an interrupted rebalance may have completed, and be in no plan.
-        let mut displaced = cluster.with_retries(requests::displaced_leaders).await?;
+        let topics = cluster.with_retries(async |cluster| cluster.topics(None, false).await).await?;
+        let displaced = all_partitions(&topics).filter(|(_, one)| one.replicas.first() != Some(&one.leader));
+        let mut displaced = Vec::from_iter(displaced.map(|(partition, _)| partition));
         if let Goal::Drain(_) = goal {
             let moved: BTreeSet<_> = moves.iter().map(|one| (one.topic.as_str(), one.index)).collect();
             displaced.retain(|(topic, index)| moved.contains(&(topic.as_str(), *index)));
         }
         // The controller would take these leaderships back.
-        let full = full_brokers(cluster, brokers).await;
+        let full = full_directories(cluster, running(brokers).collect()).await;
         displaced.retain(|partition| {
             !planned.get(partition).and_then(|to| to.first()).is_some_and(|node| full.contains_key(node))
         });
         // The controller elects a preferred leader that is out of sync when it is in the ISR again.
         elections::elect(cluster, Election::Preferred, &displaced).await?;
         cluster.with_retries(requests::require_all_topics).await?;
-        verify(moves, &cluster.with_retries(requests::assignments).await?.0).map(|()| full)
+        verify(cluster, moves).await.map(|()| full)
     };
     executed.await.map_err(|error| error.map(|problem| format!("{problem}; repeat the command to continue")))
 }
@@ -130,45 +138,20 @@ pub(super) async fn unavailable_brokers(cluster: &mut ClusterClient) -> Result<V
     Ok(report::unavailable_brokers(&requests::brokers(cluster).await?, &targets))
 }
 
-async fn full_brokers(cluster: &mut ClusterClient, brokers: &Brokers) -> BTreeMap<i32, String> {
-    let running = brokers.iter().filter(|(_, broker)| broker.is_running).map(|(node, _)| *node);
-    full_directories(cluster, running.collect()).await
-}
-
-async fn mark_full_brokers(cluster: &mut ClusterClient, brokers: &mut Brokers) {
-    for (node, directory) in full_brokers(cluster, brokers).await {
-        outputln!(
-            "{directory} is full: the plan avoids moves to that broker where it can, also at the cost of the spread over racks; run \
-             'quorate rebalance' when it has space for its share of the replicas"
-        );
-        brokers.entry(node).and_modify(|broker| broker.is_disk_full = true);
-    }
-}
-
 /// Returns the new reassignments, and those in progress.
 fn moves(original: &Assignments, targets: &Assignments, planned: &Assignments) -> Vec<Move> {
-    let moves = planned.iter().filter_map(|(partition, to)| {
+    let moves = planned.iter().filter_map(|(partition @ (topic, index), to)| {
         let from = original.get(partition)?;
         let is_moving = from != to || targets.get(partition) != Some(to);
-        is_moving.then(|| Move {
-            topic: partition.0.clone(),
-            index: partition.1,
-            from: from.clone(),
-            to: to.clone(),
-        })
+        is_moving.then(|| Move { topic: topic.clone(), index: *index, from: from.clone(), to: to.clone() })
     });
     moves.collect()
 }
 
 /// Detects cancellations by other clients.
-fn verify(moves: &[Move], now: &Assignments) -> Result<(), Error> {
-    for Move { topic, index, to, .. } in moves {
-        if now.get(&(topic.clone(), *index)).is_some_and(|replicas| replicas != to) {
-            return Err(format!(
-                "another client has cancelled or replaced the reassignment of {topic}-{index}"
-            )
-            .into());
-        }
-    }
-    Ok(())
+async fn verify(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), Error> {
+    let (now, _) = cluster.with_retries(requests::assignments).await?;
+    let is_lost = |one: &&Move| now.get(&(one.topic.clone(), one.index)).is_some_and(|to| *to != one.to);
+    let Some(Move { topic, index, .. }) = moves.iter().find(is_lost) else { return Ok(()) };
+    Err(format!("another client has cancelled or replaced the reassignment of {topic}-{index}").into())
 }

@@ -94,5 +94,5 @@ async fn finish(
             "topic '{topic}' has an earlier throttle, which stays: repeat the command with --throttle to remove it"
         );
     }
-    verify(moves, &cluster.with_retries(requests::assignments).await?.0)
+    verify(cluster, moves).await
 }

@@ -1,15 +1,12 @@
 //! Waits for reassignments, and names what holds them up.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use quorate_consensus::runtime::Backoff;
 
 use crate::{
     Error,
-    cluster::{AttemptError, ClusterClient},
+    cluster::{AttemptError, ClusterClient, TopicDescription},
     disks::{FREE_SPACE, full_directories},
     reassign::{
         Move,
@@ -20,8 +17,7 @@ use crate::{
 };
 
 /// The move of a small partition ends within the first, short intervals.
-pub(crate) const POLL_INTERVALS: Backoff =
-    Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
+const POLL_INTERVALS: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
 /// Limits the work of each poll.
 const EXAMINED_TOPICS_MAX: usize = 10_000;
 
@@ -30,10 +26,16 @@ pub(super) async fn wait(cluster: &mut ClusterClient, only: Option<&[Move]>) -> 
     let only = only.map(|moves| BTreeSet::from_iter(moves.iter().map(|one| (one.topic.as_str(), one.index))));
     let is_awaited =
         |one: &Move| only.as_ref().is_none_or(|only| only.contains(&(one.topic.as_str(), one.index)));
+    follow(cluster, async |cluster| progress(cluster, &is_awaited).await).await
+}
+
+/// Polls `describe` until it returns `None`, and prints each change of its text.
+pub(crate) async fn follow(
+    cluster: &mut ClusterClient,
+    describe: impl AsyncFn(&mut ClusterClient) -> Result<Option<String>, AttemptError>,
+) -> Result<(), Error> {
     let (mut printed, mut polls) = (String::new(), 0);
-    while let Some(progress) =
-        cluster.with_retries(async |cluster| progress(cluster, &is_awaited).await).await?
-    {
+    while let Some(progress) = cluster.with_retries(&describe).await? {
         if progress != printed {
             outputln!("{progress}");
             printed = progress;
@@ -61,17 +63,16 @@ async fn progress(
     }
     let names: BTreeSet<_> = ongoing.iter().map(|one| &one.topic).collect();
     let topics = cluster.existing_topics(names.into_iter().take(EXAMINED_TOPICS_MAX)).await?;
-    let topics: BTreeMap<_, _> = topics.iter().map(|topic| (&topic.name, &topic.partitions)).collect();
+    let topics = TopicDescription::by_name(&topics);
     // The metadata may already have the result of a reassignment that has completed meanwhile.
     let ongoing = Vec::from_iter(requests::ongoing(cluster).await?.into_iter().filter(is_awaited));
-    let described = ongoing
-        .iter()
-        .filter_map(|one| Some((one, topics.get(&one.topic)?.get(usize::try_from(one.index).ok()?)?)));
+    let described =
+        ongoing.iter().filter_map(|one| Some((one, topics.get(&one.topic)?.partition(one.index)?)));
     // A partition that is offline is the more urgent one.
-    let obstacle = described.clone().find_map(|(one, partition)| missing_leader(one, partition, &stopped));
-    if let Some(obstacle) = obstacle
-        .or_else(|| described.clone().find_map(|(one, partition)| missing_target(one, partition, &stopped)))
-    {
+    let obstacle = [missing_leader, missing_target].into_iter().find_map(|obstacle| {
+        described.clone().find_map(|(one, partition)| obstacle(one, partition, &stopped))
+    });
+    if let Some(obstacle) = obstacle {
         progress += &format!("; {obstacle}");
     }
     let targets =

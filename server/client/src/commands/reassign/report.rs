@@ -9,7 +9,7 @@ use crate::{
     disks::FREE_SPACE,
     reassign::{
         Move,
-        planner::{Assignments, Brokers, MinIsrs, lacks_space},
+        planner::{Assignments, Brokers, MinIsrs, eligible, lacks_space},
     },
     terminal::{
         Printer,
@@ -164,20 +164,11 @@ pub(super) fn print_drained(brokers: &Brokers, nodes: &[i32], lacks_space: bool)
 
 /// Returns a topic with the fewest and the most preferred leaders on a running broker.
 fn most_uneven_topic<'a>(brokers: &Brokers, planned: &'a Assignments) -> Option<(&'a str, usize, usize)> {
-    let running = || {
-        brokers
-            .iter()
-            .filter(|(_, broker)| broker.is_running && !broker.is_cordoned)
-            .map(|(node, _)| (*node, 0))
-    };
     let mut topics: BTreeMap<&str, BTreeMap<i32, usize>> = BTreeMap::new();
-    for ((topic, _), leader) in planned.iter().filter_map(|(name, replicas)| Some((name, replicas.first()?)))
-    {
-        topics
-            .entry(topic)
-            .or_insert_with(|| running().collect())
-            .entry(*leader)
-            .and_modify(|count| *count += 1);
+    for ((topic, _), replicas) in planned {
+        let Some(leader) = replicas.first() else { continue };
+        let led = topics.entry(topic).or_insert_with(|| eligible(brokers).map(|node| (node, 0)).collect());
+        led.entry(*leader).and_modify(|count| *count += 1);
     }
     let ranges =
         topics.iter().filter_map(|(topic, led)| Some((*topic, *led.values().min()?, *led.values().max()?)));
