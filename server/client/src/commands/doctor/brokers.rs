@@ -121,11 +121,7 @@ async fn request_api_versions(client: &Client) -> Result<ApiVersionsResponse, Cl
     Ok(bodies::decode_response::<ApiVersionsRequest>(body, 0)?)
 }
 
-pub(super) async fn metadata(
-    cluster: &ClusterClient,
-    client: &Client,
-    out: &mut Printer,
-) -> Checked<MetadataResponse> {
+pub(super) async fn metadata(cluster: &ClusterClient, client: &Client) -> Checked<MetadataResponse> {
     let response = match request_metadata(client).await {
         Ok(response) => response,
         Err(ClientError::Timeout(_)) if responds_to_others(cluster, client.endpoint()).await => {
@@ -136,22 +132,15 @@ pub(super) async fn metadata(
             return Err(Problem::unexpected(error));
         }
     };
-    match response.cluster_id.as_deref() {
-        Some(id) if !response.brokers.is_empty() => {
-            out.set(json!({ "cluster_id": id }));
-            Ok(Passed::ok(format!("cluster {id}, {}", plural(response.brokers.len(), "broker")))
-                .with(response))
-        }
-        _ => Err(not_joined("the broker")),
-    }
+    let id = response.cluster_id.as_deref().filter(|_| !response.brokers.is_empty());
+    let id = id.ok_or_else(|| not_joined("the broker"))?;
+    Ok(Passed::ok(format!("cluster {id}, {}", plural(response.brokers.len(), "broker"))).with(response))
 }
 
 /// Tells a broker that holds back Metadata, because it has none, from one that hangs.
 async fn responds_to_others(cluster: &ClusterClient, address: &str) -> bool {
-    let Ok(BrokerConnection { client, .. }) = cluster.pool.dial(address, REQUEST_TIMEOUT).await else {
-        return false;
-    };
-    client.call(&describe_request(), REQUEST_TIMEOUT).await.is_ok()
+    let Ok(connection) = cluster.pool.dial(address, REQUEST_TIMEOUT).await else { return false };
+    connection.client.call(&describe_request(), REQUEST_TIMEOUT).await.is_ok()
 }
 
 fn not_joined(broker: &str) -> Problem {
@@ -171,25 +160,22 @@ pub(super) async fn addresses(
     may_read_configs: bool,
     out: &mut Printer,
 ) -> Checked<Vec<Broker>> {
-    let mut brokers = Vec::new();
+    let (cluster_id, mut brokers) = (metadata.cluster_id.as_deref(), Vec::new());
     for advertised in &metadata.brokers {
         let (id, address) = (advertised.node_id.0, endpoint(&advertised.host, advertised.port));
         out.push("endpoints", json!({ "broker": id, "endpoint": address }));
-        let error =
-            match identify(cluster, metadata.cluster_id.as_deref(), (id, &address), may_read_configs).await {
-                Ok(broker) => {
-                    brokers.push(broker);
-                    continue;
-                }
-                Err(error) => error,
-            };
+        let error = match identify(cluster, cluster_id, (id, &address), may_read_configs).await {
+            Ok(broker) => {
+                brokers.push(broker);
+                continue;
+            }
+            Err(error) => error,
+        };
         if let Some(error) = error.downcast_ref() {
             check_security(cluster, error).await?;
-        }
-        if matches!(error.downcast_ref(), Some(ClientError::Timeout(_)))
-            && responds_to_others(cluster, &address).await
-        {
-            return Err(not_joined(&format!("broker {id} at {address}")));
+            if matches!(error, ClientError::Timeout(_)) && responds_to_others(cluster, &address).await {
+                return Err(not_joined(&format!("broker {id} at {address}")));
+            }
         }
         return Err(Problem::new(
             format!("broker {id} advertises {address}: {error}"),

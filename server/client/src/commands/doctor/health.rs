@@ -19,9 +19,10 @@ use crate::{
     },
     commands::reassign::unavailable_brokers,
     disks::{Disks, FREE_SPACE, MIB},
-    offsets::{EARLIEST, TopicPartition, list_offsets},
-    reassign::{adding_replicas, running_brokers},
+    offsets::{EARLIEST, list_offsets},
+    reassign::{Assignments, adding_replicas, running_brokers},
     terminal::{Printer, json, plural::plural, table::list},
+    topics::all_partitions,
 };
 
 /// A disk with less free space causes a warning.
@@ -43,28 +44,23 @@ pub(super) async fn controller(
     if brokers.iter().all(|broker| broker.client.version(ApiKey::DESCRIBE_QUORUM).is_none()) {
         return Ok(Passed::warning("not checked: the cluster uses ZooKeeper"));
     }
-    let quorum = cluster.with_retries(async |cluster| {
-        let quorum = cluster.send_to_controller(&describe_request()).await?;
-        let partition = metadata_partition(&quorum).map_err(AttemptError::Retriable)?;
-        Ok((
-            partition.clone(),
-            warnings(&quorum).next(),
-            tagged_report(&quorum).and_then(|report| report.problem),
-        ))
+    let described = cluster.with_retries(async |cluster| {
+        let response = cluster.send_to_controller(&describe_request()).await?;
+        Ok((metadata_partition(&response).map_err(AttemptError::Retriable)?.clone(), response))
     });
-    let (quorum, warning, fault) = quorum.await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
-    if let Some(fault) = fault {
+    let (quorum, response) = described.await.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
+    if let Some(fault) = tagged_report(&response).and_then(|report| report.problem) {
         return Err(Problem::new(fault, "see the log of the active controller, and docs/recovery.md"));
     }
     out.set(json!({ "controller": quorum.leader_id.0 }));
     let summary = format!("node {} is active", quorum.leader_id.0);
-    Ok(match (missing_voter(&quorum), warning.or_else(|| differing_key(&quorum, brokers))) {
-        (Some(voter), _) => Passed::warning(format!(
+    if let Some(voter) = missing_voter(&quorum) {
+        return Ok(Passed::warning(format!(
             "{summary}, and has no contact with voter {voter}: start it; if it is running, check its log"
-        )),
-        (None, Some(warning)) => Passed::warning(format!("{summary}; {warning}")),
-        (None, None) => Passed::ok(summary),
-    })
+        )));
+    }
+    let warning = warnings(&response).next().or_else(|| differing_key(&quorum, brokers));
+    Ok(Passed::ok(summary).with_warnings(warning))
 }
 
 /// Describes a key whose effect changes with the active controller. Only voters that are brokers can be asked.
@@ -89,7 +85,7 @@ fn missing_voter(quorum: &PartitionData) -> Option<i32> {
 }
 
 pub(super) async fn brokers(cluster: &mut ClusterClient) -> Checked {
-    let found = cluster.with_retries(unavailable_brokers).await.map_err(Problem::unexpected)?;
+    let found = cluster.with_retries(unavailable_brokers).await?;
     Ok(if found.is_empty() { Passed::ok("all are running") } else { Passed::warning(found.join(". ")) })
 }
 
@@ -128,68 +124,51 @@ pub(super) async fn disks(brokers: &[Broker], out: &mut Printer) -> Checked {
         return Ok(Passed::warning("no broker reports its free space"));
     };
     let summary = format!("the fullest has {percent} % free ({free_mib} MiB): {name}");
-    Ok(if percent < FREE_PERCENT_MIN {
-        Passed::warning(format!("{summary}; {FREE_SPACE}"))
-    } else {
-        Passed::ok(summary)
-    })
+    Ok(Passed::ok(summary).with_warnings((percent < FREE_PERCENT_MIN).then_some(FREE_SPACE)))
 }
 
 pub(super) async fn partitions(cluster: &mut ClusterClient, out: &mut Printer) -> Checked {
-    let topics = cluster.with_retries(async |cluster| cluster.topics(None, false).await);
-    let mut topics = topics.await.map_err(Problem::unexpected)?;
+    let mut topics = cluster.with_retries(async |cluster| cluster.topics(None, false).await).await?;
     if let Some(node) = cluster.broker_without_listener(&topics) {
         return Err(Problem::new(format!("broker {node} {LACKS_LISTENER}"), ADD_LISTENER));
     }
-    let adding = cluster
-        .with_retries(adding_replicas)
-        .await
-        .map_err(|error| Problem::new(error, START_CONTROLLERS))?;
-    let lowered = lowered_min_isr(cluster, &topics, &adding).await.map_err(Problem::unexpected)?;
+    let adding = cluster.with_retries(adding_replicas).await;
+    let adding = adding.map_err(|error| Problem::new(error, START_CONTROLLERS))?;
+    let lowered = lowered_min_isr(cluster, &topics, &adding).await?;
     for topic in &mut topics {
         for partition in &mut topic.partitions {
             let adding = adding.get(&(topic.name.clone(), partition.index));
             partition.replicas.retain(|node| adding.is_none_or(|adding| !adding.contains(node)));
         }
     }
-    let (mut under_replicated, total) = (Vec::new(), count_partitions(&topics, out));
+    // One for each partition that is under-replicated.
+    let (mut remedies, total) = (Vec::new(), count_partitions(&topics, out));
     for topic in &topics {
         let degraded: Vec<_> = topic.partitions.iter().filter(is_degraded).collect();
         if degraded.is_empty() {
             continue;
         }
-        let min_isr = cluster.with_retries(async |cluster| min_isr(cluster, &topic.name).await);
-        let min_isr = min_isr.await.map_err(Problem::unexpected)?;
+        let min_isr = cluster.with_retries(async |cluster| min_isr(cluster, &topic.name).await).await?;
         for partition in degraded {
             let name = format!("{}-{}", topic.name, partition.index);
             if partition.leader < 0 {
-                let running = cluster.with_retries(running_brokers).await.map_err(Problem::unexpected)?;
-                return Err(Problem::new(
-                    format!("{name} has no leader"),
-                    restore_leader(partition, &running),
-                ));
+                let running = cluster.with_retries(running_brokers).await?;
+                let remedy = restore_leader(partition, &running);
+                return Err(Problem::new(format!("{name} has no leader"), remedy));
             }
             if partition.isr.len() < min_isr {
                 let isr = plural(partition.isr.len(), "in-sync replica");
                 let finding = format!("{name} rejects acks=all: it has {isr}, and {MIN_ISR} is {min_isr}");
                 return Err(Problem::new(finding, restore_replicas(partition)));
             }
-            under_replicated.push((name, partition));
+            remedies.push(format!("for {name}, {}", restore_replicas(partition)));
         }
     }
     let remedy =
         "the log of the leader names the cause and the remedy: its files may be damaged, denied or removed";
     cluster.with_retries(read_sole_leaders).await.map_err(|error| Problem::new(error, remedy))?;
-    let summary = format!("{} of {total} are under-replicated", under_replicated.len());
-    let remedy = under_replicated
-        .first()
-        .map(|(name, partition)| format!("for {name}, {}", restore_replicas(partition)));
-    let warnings: Vec<String> = remedy.into_iter().chain(lowered).collect();
-    Ok(if warnings.is_empty() {
-        Passed::ok(summary)
-    } else {
-        Passed::warning(format!("{summary}; {}", warnings.join("; ")))
-    })
+    let summary = format!("{} of {total} are under-replicated", remedies.len());
+    Ok(Passed::ok(summary).with_warnings(remedies.first()).with_warnings(lowered))
 }
 
 fn is_degraded(partition: &&PartitionDescription) -> bool {
@@ -199,16 +178,9 @@ fn is_degraded(partition: &&PartitionDescription) -> bool {
 /// Returns the number of partitions. The result of `--json` gets it too, and all that lack a replica or a leader.
 fn count_partitions(topics: &[TopicDescription], out: &mut Printer) -> usize {
     let total = topics.iter().map(|topic| topic.partitions.len()).sum();
-    let degraded = topics.iter().flat_map(|topic| {
-        topic.partitions.iter().filter(is_degraded).map(|partition| {
-            json!({
-                "topic": topic.name,
-                "partition": partition.index,
-                "leader": json::known(partition.leader),
-                "replicas": partition.replicas,
-                "isr": partition.isr,
-            })
-        })
+    let degraded = all_partitions(topics).filter(|(_, partition)| is_degraded(partition));
+    let degraded = degraded.map(|((topic, index), PartitionDescription { leader, replicas, isr, .. })| {
+        json!({ "topic": topic, "partition": index, "leader": json::known(*leader), "replicas": replicas, "isr": isr })
     });
     out.set(json!({ "partition_count": total, "under_replicated_partitions": Value::from_iter(degraded) }));
     total
@@ -218,7 +190,7 @@ fn count_partitions(topics: &[TopicDescription], out: &mut Printer) -> usize {
 async fn lowered_min_isr(
     cluster: &mut ClusterClient,
     topics: &[TopicDescription],
-    adding: &BTreeMap<TopicPartition, Vec<i32>>,
+    adding: &Assignments,
 ) -> Result<Option<String>, Error> {
     for topic in topics {
         let kept = topic.partitions.iter().filter_map(|partition| {
@@ -253,12 +225,8 @@ pub(super) fn paused_cleanup(brokers: &[Broker]) -> Option<Passed> {
 /// Requests an offset of each partition whose ISR is only its leader: the metadata names that one even if its log is unreadable.
 async fn read_sole_leaders(cluster: &mut ClusterClient) -> Result<(), AttemptError> {
     let topics = cluster.topics(None, false).await?;
-    let mut sole = Vec::new();
-    for topic in &topics {
-        let partitions = topic.partitions.iter().filter(|partition| partition.isr == [partition.leader]);
-        sole.extend(partitions.map(|partition| (topic.name.clone(), partition.index)));
-    }
-    list_offsets(cluster, &topics, &sole.into_iter().collect(), EARLIEST).await?;
+    let sole = all_partitions(&topics).filter(|(_, partition)| partition.isr == [partition.leader]);
+    list_offsets(cluster, &topics, &sole.map(|(name, _)| name).collect(), EARLIEST).await?;
     Ok(())
 }
 
@@ -295,17 +263,14 @@ async fn min_isr(cluster: &mut ClusterClient, topic: &str) -> Result<usize, Atte
 pub(super) fn clocks(skews: &ClockSkews, out: &mut Printer) -> Checked {
     let items = skews.iter().map(|(broker, skew)| json!({ "broker": broker, "skew_ms": skew }));
     out.set(json!({ "clock_skews": Vec::from_iter(items) }));
-    match skews.iter().max_by_key(|(_, skew)| skew.unsigned_abs()) {
-        Some((broker, skew)) if skew.unsigned_abs() > SKEW_MS_MAX => {
-            let direction = if *skew > 0 { "ahead of" } else { "behind" };
-            let seconds = skew.unsigned_abs().div_ceil(1000);
-            Err(Problem::new(
-                format!("the clock of broker {broker} is {seconds} s {direction} the clock of this host"),
-                "synchronize both with NTP: retention and the validation of timestamps depend on them",
-            ))
-        }
-        _ => {
-            Ok(Passed::ok(format!("{} within {SKEW_MS_MAX} ms of this host", plural(skews.len(), "broker"))))
-        }
+    let largest = skews.iter().max_by_key(|(_, skew)| skew.unsigned_abs());
+    if let Some((broker, skew)) = largest.filter(|(_, skew)| skew.unsigned_abs() > SKEW_MS_MAX) {
+        let direction = if *skew > 0 { "ahead of" } else { "behind" };
+        let seconds = skew.unsigned_abs().div_ceil(1000);
+        return Err(Problem::new(
+            format!("the clock of broker {broker} is {seconds} s {direction} the clock of this host"),
+            "synchronize both with NTP: retention and the validation of timestamps depend on them",
+        ));
     }
+    Ok(Passed::ok(format!("{} within {SKEW_MS_MAX} ms of this host", plural(skews.len(), "broker"))))
 }

@@ -43,7 +43,8 @@ async fn check_all(mut cluster: ClusterClient, out: &mut Printer) -> Result<(), 
         report("login", Ok(login), out)?;
     }
     report("protocol", brokers::api_versions(&cluster, &client).await, out)?;
-    let metadata = report("metadata", brokers::metadata(&cluster, &client, out).await, out)?;
+    let metadata = report("metadata", brokers::metadata(&cluster, &client).await, out)?;
+    out.set(json!({ "cluster_id": metadata.cluster_id.as_deref() }));
     let permissions = security::permissions(&cluster, &client).await;
     let brokers =
         report("addresses", brokers::addresses(&cluster, &metadata, permissions.is_ok(), out).await, out)?;
@@ -69,7 +70,7 @@ async fn check_all(mut cluster: ClusterClient, out: &mut Printer) -> Result<(), 
     }
 
     let mut probe = Probe::new(cluster);
-    if probe.is_deletion_disabled().await.or_else(|problem| report("topic", Err(problem), out))? {
+    if probe.is_deletion_disabled().await.or_else(|error| report("topic", Err(error.into()), out))? {
         let reason =
             "skipped with fetch, group and clocks: a test topic would remain (delete.topic.enable=false)";
         return report("produce", Ok(Passed::warning(reason)), out);

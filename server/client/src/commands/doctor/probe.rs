@@ -8,12 +8,10 @@ use quorate_protocol::{
     batch::Batch,
     bodies::{
         BrokerId, CreateTopicsRequest, DeleteGroupsRequest, DeleteTopicsRequest, GroupId,
-        create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig},
-        delete_topics_request::DeleteTopicState,
-        text, topic_name,
+        create_topics_request::CreatableReplicaAssignment, delete_topics_request::DeleteTopicState, text,
+        topic_name,
     },
     builder::{BatchBuilder, NewRecord},
-    client::Client,
     compression::Compression,
     errors::ErrorCode,
     records::Records,
@@ -33,6 +31,7 @@ use crate::{
     reassign::requests,
     records::{Fetch, append::Produce},
     terminal::plural::plural,
+    topics::new_topic,
 };
 
 const VALUE: &[u8] = b"written by quorate doctor";
@@ -52,16 +51,12 @@ pub(super) struct Probe {
 
 impl Probe {
     pub(super) fn new(cluster: ClusterClient) -> Self {
-        Self {
-            name: format!("{DOCTOR_PREFIX}{:016x}", cluster.runtime.rng.next_u64()),
-            cluster,
-            member: None,
-            is_creation_pending: false,
-        }
+        let name = format!("{DOCTOR_PREFIX}{:016x}", cluster.runtime.rng.next_u64());
+        Self { cluster, name, member: None, is_creation_pending: false }
     }
 
     /// Deletes the topic before it exists, as only the active controller's `delete.topic.enable` counts.
-    pub(super) async fn is_deletion_disabled(&mut self) -> Result<bool, Problem> {
+    pub(super) async fn is_deletion_disabled(&mut self) -> Result<bool, Error> {
         let request = delete_request(&self.name);
         let disabled = self.cluster.with_retries(async |cluster| {
             let result = cluster.send_to_controller(&request).await?.responses.pop();
@@ -71,18 +66,18 @@ impl Probe {
                 code => AttemptError::check(code, "the test topic", None).map(|()| false),
             }
         });
-        disabled.await.map_err(Problem::unexpected)
+        disabled.await
     }
 
     pub(super) async fn create(&mut self, brokers: &[Broker]) -> Checked<TopicDescription> {
-        let registered = self.cluster.with_retries(requests::brokers).await.map_err(Problem::unexpected)?;
+        let registered = self.cluster.with_retries(requests::brokers).await?;
         let (cordoned, brokers): (Vec<_>, Vec<_>) =
             brokers.iter().partition(|broker| registered.get(&broker.id).is_some_and(|one| one.is_cordoned));
         let (noun, verb) =
             if cordoned.is_empty() { ("running broker", "start") } else { ("uncordoned broker", "uncordon") };
         let largest =
             |key| brokers.iter().filter_map(|broker| broker.config::<usize>(key)).max().unwrap_or(1);
-        let default_replicas = self.default_replicas().await.map_err(Problem::unexpected)?;
+        let default_replicas = self.default_replicas().await?;
         // A broker's own value applies to automatic creation.
         let replicas = default_replicas.map(|default| default.max(largest(REPLICATION_FACTOR)));
         let replicas = replicas.filter(|replicas| *replicas <= brokers.len());
@@ -106,23 +101,16 @@ impl Probe {
             })?;
             describe(cluster, &self.name).await
         });
-        let topic = created.await.map_err(Problem::unexpected)?;
-        let summary = format!("created {}", self.name);
-        if replicas.is_none() {
-            let warning = format!("{summary}; the cluster has {running}, fewer than {REPLICATION_FACTOR}");
-            return Ok(Passed::warning(warning).with(topic));
-        }
-        Ok(Passed::ok(summary).with(topic))
+        let topic = created.await?;
+        let warning = format!("the cluster has {running}, fewer than {REPLICATION_FACTOR}");
+        let passed = Passed::ok(format!("created {}", self.name));
+        Ok(passed.with_warnings(replicas.is_none().then_some(warning)).with(topic))
     }
 
     /// Returns the active controller's `default.replication.factor`; `None` if there are too few brokers for it.
     async fn default_replicas(&mut self) -> Result<Option<usize>, Error> {
-        let topic = CreatableTopic::default()
-            .with_name(topic_name(self.name.clone()))
-            .with_num_partitions(1)
-            .with_replication_factor(-1);
         let request = CreateTopicsRequest::default()
-            .with_topics(vec![topic])
+            .with_topics(vec![new_topic(&self.name, Some(1), None, &[])])
             .with_validate_only(true)
             .with_timeout_ms(CONTROLLER_TIMEOUT_MS);
         let validated = self.cluster.with_retries(async |cluster| {
@@ -144,20 +132,17 @@ impl Probe {
         let batch = BatchBuilder::new(Compression::default()).record(&record).build();
         let batch = Bytes::from(batch.map_err(Problem::unexpected)?);
         let mut skews = ClockSkews::new();
-        for partition in &topic.partitions {
-            let produced = self
-                .cluster
-                .with_retries(async |cluster| produce(cluster, topic, partition.index, &batch).await);
+        for index in topic.partitions.iter().map(|partition| partition.index) {
+            let produced =
+                self.cluster.with_retries(async |cluster| produce(cluster, topic, index, &batch).await);
             skews.extend([produced.await.map_err(|error| Problem::new(error, REMEDY))?]);
         }
         Ok(Passed::ok(format!("to {} with acks=all", plural(skews.len(), "broker"))).with(skews))
     }
 
     pub(super) async fn fetch(&mut self, topic: &TopicDescription) -> Checked {
-        for partition in &topic.partitions {
-            let fetched =
-                self.cluster.with_retries(async |cluster| fetch(cluster, topic, partition.index).await);
-            fetched.await.map_err(Problem::unexpected)?;
+        for index in topic.partitions.iter().map(|partition| partition.index) {
+            self.cluster.with_retries(async |cluster| fetch(cluster, &topic.name, index).await).await?;
         }
         Ok(Passed::ok(format!("{} as written", plural(topic.partitions.len(), "record"))))
     }
@@ -169,7 +154,7 @@ impl Probe {
         let found = cluster.with_retries(async |cluster| coordinator(cluster, name).await);
         let node = found.await.map_err(|error| Problem::new(error, REMEDY))?.node;
         let member = member.insert(Member::new(name, name));
-        member.join(cluster).await.map_err(Problem::unexpected)?;
+        member.join(cluster).await?;
         let offsets = BTreeMap::from([((name.clone(), 0), 1)]);
         let committed = cluster.with_retries(async |cluster| {
             let code =
@@ -177,7 +162,7 @@ impl Probe {
             AttemptError::check(code, "OffsetCommit", None)?;
             committed_offsets(cluster, name).await
         });
-        if committed.await.map_err(Problem::unexpected)? != offsets {
+        if committed.await? != offsets {
             return Err(Problem::unexpected(format!("broker {node} does not return a committed offset")));
         }
         Ok(Passed::ok(format!("joined and committed at broker {node}")))
@@ -242,15 +227,7 @@ fn create_request(name: &str, brokers: &[&Broker], replicas: usize) -> CreateTop
         (keys::topic::CLEANUP_POLICY.name, "delete"),
         (keys::topic::COMPRESSION_TYPE.name, "producer"),
     ];
-    let configs = configs.map(|(key, value)| {
-        CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
-    });
-    let topic = CreatableTopic::default()
-        .with_name(topic_name(name))
-        .with_num_partitions(-1)
-        .with_replication_factor(-1)
-        .with_assignments(assignments.collect())
-        .with_configs(configs.to_vec());
+    let topic = new_topic(name, None, None, &configs).with_assignments(assignments.collect());
     CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(CONTROLLER_TIMEOUT_MS)
 }
 
@@ -260,19 +237,6 @@ async fn describe(cluster: &mut ClusterClient, name: &String) -> Result<TopicDes
     topic.ok_or_else(|| AttemptError::Retriable("the test topic does not appear in the metadata".to_owned()))
 }
 
-async fn leader(
-    cluster: &mut ClusterClient,
-    topic: &TopicDescription,
-    index: i32,
-) -> Result<(i32, Client), AttemptError> {
-    let partitions = describe(cluster, &topic.name).await?.partitions;
-    let partition = partitions.iter().find(|partition| partition.index == index);
-    let leader =
-        partition.map_or(Err(ErrorCode::LEADER_NOT_AVAILABLE), |partition| partition.reachable_leader());
-    let leader = leader.map_err(|error| AttemptError::new(error, "the test topic", None))?;
-    Ok((leader, cluster.broker(leader).await?))
-}
-
 /// Returns the leader, and the skew of its clock that the duration of the request does not explain.
 async fn produce(
     cluster: &mut ClusterClient,
@@ -280,7 +244,10 @@ async fn produce(
     index: i32,
     batch: &Bytes,
 ) -> Result<(i32, i64), AttemptError> {
-    let (node, client) = leader(cluster, topic, index).await?;
+    let leader = describe(cluster, &topic.name).await?.partition(index).map(|one| one.reachable_leader());
+    let leader = leader.unwrap_or(Err(ErrorCode::LEADER_NOT_AVAILABLE));
+    let node = leader.map_err(|error| AttemptError::new(error, "the test topic", None))?;
+    let client = cluster.broker(node).await?;
     let subject = format!("the partition on broker {node}");
     let sent = cluster.runtime.clock.wall_ms();
     let response = PRODUCE.send(&client, vec![(topic, index, batch.clone())]).await;
@@ -293,12 +260,8 @@ async fn produce(
     Ok((node, appended.saturating_sub(appended.clamp(sent, received))))
 }
 
-async fn fetch(
-    cluster: &mut ClusterClient,
-    topic: &TopicDescription,
-    index: i32,
-) -> Result<(), AttemptError> {
-    let topic = describe(cluster, &topic.name).await?;
+async fn fetch(cluster: &mut ClusterClient, name: &String, index: i32) -> Result<(), AttemptError> {
+    let topic = describe(cluster, name).await?;
     let (node, wanted) = (topic.leader(index)?, [((topic.name.clone(), index), 0)]);
     let chunks = Fetch::new(Isolation::ReadUncommitted, FETCH_BYTES).run(cluster, &[topic], &wanted).await?;
     if chunks.iter().flatten().any(|chunk| first_value(&chunk.fetched.bytes) == Some(VALUE)) {

@@ -25,6 +25,12 @@ impl Passed {
         Self { status: "warning", ..Self::ok(summary) }
     }
 
+    /// Appends `warnings` to the summary. With any, the result is a warning.
+    pub(super) fn with_warnings(self, warnings: impl IntoIterator<Item: Display>) -> Self {
+        let append = |passed: Self, warning| Self::warning(format!("{}; {warning}", passed.summary));
+        warnings.into_iter().fold(self, append)
+    }
+
     pub(super) fn with<T>(self, value: T) -> Passed<T> {
         Passed { status: self.status, summary: self.summary, value }
     }
@@ -56,6 +62,12 @@ impl Problem {
     /// An error without a known cause.
     pub(super) fn unexpected(error: impl Display) -> Self {
         Self::new(error, "look for the cause in the brokers' logs")
+    }
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        Self::unexpected(error)
     }
 }
 
