@@ -35,16 +35,11 @@ pub(crate) async fn describe_configs(
 ) -> Result<Result<BTreeMap<String, String>, ErrorCode>, ClientError> {
     let request = configs_request(BROKER, [node], Some(&Vec::from_iter(keys)));
     let result = client.call(&request, REQUEST_TIMEOUT).await?.results.pop();
-    Ok(result.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR).and_then(|result| {
-        let values = result
-            .configs
-            .into_iter()
-            .filter_map(|config| Some((config.name.to_string(), config.value?.to_string())));
-        match ErrorCode(result.error_code) {
-            ErrorCode::NONE => Ok(values.collect()),
-            error => Err(error),
-        }
-    }))
+    let Some(result) = result else { return Ok(Err(ErrorCode::UNKNOWN_SERVER_ERROR)) };
+    let configs = result.configs.into_iter();
+    let values = configs.filter_map(|config| Some((config.name.to_string(), config.value?.to_string())));
+    let error = ErrorCode(result.error_code);
+    Ok(if error.is_none() { Ok(values.collect()) } else { Err(error) })
 }
 
 /// Removes the registration of a stopped broker.

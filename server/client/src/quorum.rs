@@ -6,7 +6,9 @@ use quorate_metadata::report::NodeReport;
 use quorate_protocol::{
     bodies::{
         AddRaftVoterRequest, DescribeQuorumResponse, MetadataRequest, MetadataResponse,
-        RemoveRaftVoterRequest, add_raft_voter_request::Listener, describe_quorum_response::ReplicaState,
+        RemoveRaftVoterRequest,
+        add_raft_voter_request::Listener,
+        describe_quorum_response::{PartitionData, ReplicaState},
         text,
     },
     errors::ErrorCode,
@@ -65,6 +67,10 @@ pub enum Role {
 }
 
 impl Role {
+    pub(crate) fn has_vote(self) -> bool {
+        matches!(self, Self::Leader | Self::Voter)
+    }
+
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -170,6 +176,8 @@ impl QuorumStatus {
             let broker = broker.map(|broker| format!("{}:{}", broker.host.as_str(), broker.port));
             listed.get(&node).cloned().or(broker)
         };
+        let voter_role = |node| if node == partition.leader_id.0 { Role::Leader } else { Role::Voter };
+        let other_role = |node| if listed.contains_key(&node) { Role::Learner } else { Role::Observer };
         let member = |role: Role, replica: &ReplicaState| Member {
             node: replica.replica_id.0,
             role,
@@ -181,62 +189,37 @@ impl QuorumStatus {
             problem: tagged_text(&replica.unknown_tagged_fields, TAG_PROBLEM),
             is_missing: is_missing(replica, now_ms),
         };
-        let voters = partition.current_voters.iter().map(|replica| {
-            member(
-                if replica.replica_id == partition.leader_id { Role::Leader } else { Role::Voter },
-                replica,
-            )
-        });
-        let others = partition.observers.iter().map(|replica| {
-            member(
-                if listed.contains_key(&replica.replica_id.0) { Role::Learner } else { Role::Observer },
-                replica,
-            )
-        });
+        let voters = partition.current_voters.iter().map(|one| member(voter_role(one.replica_id.0), one));
+        let others = partition.observers.iter().map(|one| member(other_role(one.replica_id.0), one));
         let members: Vec<Member> = voters.chain(others).collect();
         let change = tagged_text(&quorum.unknown_tagged_fields, TAG_CHANGE);
         let mut advice = advice(&members, change.is_some());
         advice.extend(warnings(quorum));
-        let (leader, epoch) = (partition.leader_id.0, partition.leader_epoch);
-        Ok(Self {
-            leader,
-            epoch,
-            high_watermark: partition.high_watermark,
-            members,
-            change,
-            report: tagged_report(quorum),
-            advice,
-        })
+        let PartitionData { leader_id, leader_epoch: epoch, high_watermark, .. } = *partition;
+        let report = tagged_report(quorum);
+        Ok(Self { leader: leader_id.0, epoch, high_watermark, members, change, report, advice })
     }
 }
 
 /// Recommends actions, the most urgent first.
 fn advice(members: &[Member], is_changing: bool) -> Vec<String> {
-    let is_voter = |member: &&Member| matches!(member.role, Role::Leader | Role::Voter);
-    let voters = members.iter().filter(is_voter).count();
-    let missing: Vec<&Member> =
-        members.iter().filter(|member| member.role == Role::Voter && member.is_missing).collect();
-    let mut advice: Vec<String> = missing
-        .iter()
-        .map(|member| {
-            format!(
-                "voter {0} does not respond, see PROBLEM: start it, repair its network, or mount its disk. If its disk is \
-                 lost, mount an empty one, run 'quorate log-dirs accept-loss FILE' there (FILE is its configuration), start \
-                 it, and replace the voter: quorate consensus remove-voter {0}; quorate consensus add-voter {0} {1}",
-                member.node, member.endpoint.as_deref().unwrap_or("-")
-            )
-        })
-        .collect();
-    if !missing.is_empty() && (voters - missing.len() - 1) * 2 <= voters {
-        advice.insert(
-            0,
-            format!(
-                "{} of {voters} voters do not respond: restore them soon, as the metadata cannot change after the failure \
-                 of one more",
-                missing.len()
-            ),
-        );
+    let voters = members.iter().filter(|member| member.role.has_vote()).count();
+    let missing = members.iter().filter(|member| member.role == Role::Voter && member.is_missing);
+    let (count, mut advice) = (missing.clone().count(), Vec::new());
+    if count > 0 && (voters - count - 1) * 2 <= voters {
+        advice.push(format!(
+            "{count} of {voters} voters do not respond: restore them soon, as the metadata cannot change after the failure \
+             of one more"
+        ));
     }
+    advice.extend(missing.map(|member| {
+        format!(
+            "voter {0} does not respond, see PROBLEM: start it, repair its network, or mount its disk. If its disk is \
+             lost, mount an empty one, run 'quorate log-dirs accept-loss FILE' there (FILE is its configuration), start \
+             it, and replace the voter: quorate consensus remove-voter {0}; quorate consensus add-voter {0} {1}",
+            member.node, member.endpoint.as_deref().unwrap_or("-")
+        )
+    }));
     let learners = members.iter().filter(|member| member.role == Role::Learner && !is_changing);
     advice.extend(learners.map(|member| {
         format!(

@@ -48,11 +48,8 @@ pub(super) async fn run(args: &AcceptLossArgs, cx: &mut Context<'_>) -> Result<(
 async fn send(request: &AcceptLossRequest, cluster: &mut ClusterClient) -> Result<AcceptLossResponse, Error> {
     let attempt = async |cluster: &mut ClusterClient| {
         let response = cluster.send_own(request, MetadataVersion::Mirrors, REQUEST_TIMEOUT).await?;
-        AttemptError::check(
-            response.error,
-            &format!("broker {}", request.node),
-            response.message.as_deref(),
-        )?;
+        let subject = format!("broker {}", request.node);
+        AttemptError::check(response.error, &subject, response.message.as_deref())?;
         Ok(response)
     };
     cluster.with_retries(attempt).await

@@ -9,9 +9,7 @@ mod rules_test;
 use std::{collections::BTreeSet, time::Duration};
 
 use quorate_metadata::configs::{items, keys};
-use quorate_protocol::{
-    bodies::describe_quorum_response::ReplicaState, errors::ErrorCode, tags::TAG_PROBLEM,
-};
+use quorate_protocol::{bodies::describe_quorum_response::ReplicaState, tags::TAG_PROBLEM};
 use serde_json::{Value, json};
 
 use self::rules::{Partition, Quorum, State, Verdict, Voter};
@@ -152,8 +150,8 @@ async fn listed_controllers(cluster: &mut ClusterClient) -> Result<Vec<String>, 
     let node = node.ok_or_else(|| AttemptError::Retriable("no broker is running".to_owned()))?;
     let client = cluster.broker(node).await?;
     let values = cluster.check_result(&client, describe_configs(&client, node, names).await)?;
-    let values = values
-        .map_err(|code: ErrorCode| AttemptError::new(code, &format!("the configs of broker {node}"), None))?;
+    let values =
+        values.map_err(|code| AttemptError::new(code, &format!("the configs of broker {node}"), None))?;
     let mut lists = names.iter().filter_map(|name| values.get(*name)).map(|value| items(value));
     Ok(lists.find(|list| !list.is_empty()).unwrap_or_default().into_iter().map(str::to_owned).collect())
 }

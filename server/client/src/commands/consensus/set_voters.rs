@@ -41,8 +41,7 @@ async fn converge(
     loop {
         let status =
             quorum::observe(cluster).await?.status.map_err(|reason| AttemptError::no_controller(&reason))?;
-        let voters =
-            Vec::from_iter(status.members.iter().filter(|member| is_voter(member)).map(|voter| voter.node));
+        let voters = voters(&status.members);
         out.set(json!({ "voters": voters, "backend": status.report.as_ref().map(|report| &report.backend) }));
         if check_backend(&status, args.consensus.as_deref())? == "etcd" {
             outputln!(
@@ -55,13 +54,9 @@ async fn converge(
             out.line(format!("the voters are {}", list(&voters).replace(',', ", ")));
             return Ok(());
         };
-        if let Some(switch) =
-            status.report.and_then(|report| report.switch).filter(|switch| !switch.step.is_over())
-        {
-            return Err(AttemptError::Fatal(format!(
-                "the voters cannot change, because {}",
-                switch.conflict()
-            )));
+        let switch = status.report.and_then(|report| report.switch).filter(|switch| !switch.step.is_over());
+        if let Some(conflict) = switch.map(|switch| switch.conflict()) {
+            return Err(AttemptError::Fatal(format!("the voters cannot change, because {conflict}")));
         }
         if args.dry_run {
             out.set(json!({ "changes": Vec::from_iter(steps.iter().map(Step::fields)) }));
@@ -121,8 +116,8 @@ fn check_backend<'a>(status: &'a QuorumStatus, expected: Option<&str>) -> Result
 /// Orders the changes so that as many voters as possible run: removals of missing voters, additions, other removals. The leader
 /// is last, because its removal takes an election.
 fn plan<'a>(members: &[Member], wanted: &Voters<'a>, remove_only: bool) -> Result<Vec<Step<'a>>, Error> {
-    let has_vote = |node: &i32| members.iter().any(|member| member.node == *node && is_voter(member));
-    if !wanted.keys().any(has_vote) {
+    let voters = voters(members);
+    if !wanted.keys().any(|node| voters.contains(node)) {
         return Err(
             "no listed node is a voter: check the list, or keep a current voter in it for one more run"
                 .into(),
@@ -138,15 +133,15 @@ fn plan<'a>(members: &[Member], wanted: &Voters<'a>, remove_only: bool) -> Resul
         };
         (rank, Step::Remove(member.node))
     });
-    let additions = wanted.iter().filter(|(node, _)| !remove_only && !has_vote(node));
+    let additions = wanted.iter().filter(|(node, _)| !remove_only && !voters.contains(node));
     let mut steps: Vec<_> =
         removals.chain(additions.map(|(node, endpoint)| (1, Step::Add(*node, endpoint)))).collect();
     steps.sort_by_key(|(rank, _)| *rank);
     Ok(steps.into_iter().map(|(_, step)| step).collect())
 }
 
-fn is_voter(member: &Member) -> bool {
-    matches!(member.role, Role::Leader | Role::Voter)
+fn voters(members: &[Member]) -> Vec<i32> {
+    members.iter().filter(|member| member.role.has_vote()).map(|voter| voter.node).collect()
 }
 
 impl Step<'_> {
