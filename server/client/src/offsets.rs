@@ -17,7 +17,9 @@ use quorate_protocol::{
 };
 
 use crate::{
-    cluster::{AttemptError, ClusterClient, PartitionDescription, REQUEST_TIMEOUT, TopicDescription},
+    cluster::{
+        AttemptError, ClusterClient, PartitionDescription, REQUEST_TIMEOUT, TopicDescription, subject,
+    },
     terminal::units::parse_duration,
 };
 
@@ -76,12 +78,7 @@ pub(crate) async fn list_visible_offsets(
         let leader = leader.map_err(|error| failed(name, *index, error))?;
         led.entry(leader).or_default().push((name.as_str(), *index));
     }
-    let mut offsets = BTreeMap::new();
-    for topic in request_offsets(cluster, &led, timestamp, isolation).await? {
-        for found in topic.partitions {
-            offsets.insert((topic.name.to_string(), found.partition_index), found.offset);
-        }
-    }
+    let offsets = by_partition(request_offsets(cluster, &led, timestamp, isolation).await?);
     if let Some(leader) = led.keys().find(|leader| cluster.is_unresponsive(**leader)) {
         return Err(AttemptError::Retriable(format!("broker {leader} does not respond")));
     }
@@ -111,13 +108,16 @@ pub async fn list_available_offsets(
             led.entry(leader).or_default().push((name.as_str(), *index));
         }
     }
-    let mut offsets = BTreeMap::new();
-    for topic in send_to_leaders(cluster, &led, timestamp, Isolation::ReadUncommitted).await? {
-        for found in topic.partitions.iter().filter(|found| ErrorCode(found.error_code).is_none()) {
-            offsets.insert((topic.name.to_string(), found.partition_index), found.offset);
-        }
-    }
-    Ok(offsets)
+    Ok(by_partition(send_to_leaders(cluster, &led, timestamp, Isolation::ReadUncommitted).await?))
+}
+
+/// Omits the partitions with an error.
+fn by_partition(topics: Vec<ListOffsetsTopicResponse>) -> BTreeMap<TopicPartition, i64> {
+    let offsets = topics.iter().flat_map(|topic| {
+        let found = topic.partitions.iter().filter(|found| ErrorCode(found.error_code).is_none());
+        found.map(|found| ((topic.name.to_string(), found.partition_index), found.offset))
+    });
+    offsets.collect()
 }
 
 /// Returns the topics of all responses, or the first error of a partition. Omits unresponsive leaders.
@@ -207,14 +207,11 @@ pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
 }
 
 fn requests(partitions: &[(&str, i32)], timestamp: i64) -> impl Iterator<Item = ListOffsetsRequest> {
-    partitions.chunks(PARTITIONS_PER_REQUEST).map(move |partitions| request(partitions, timestamp))
-}
-
-fn request(partitions: &[(&str, i32)], timestamp: i64) -> ListOffsetsRequest {
     let requested = ListOffsetsPartition::default().with_current_leader_epoch(-1).with_timestamp(timestamp);
-    let partitions =
-        partitions.iter().map(|(name, index)| (*name, requested.clone().with_partition_index(*index)));
-    list_request(&Vec::from_iter(partitions))
+    partitions.chunks(PARTITIONS_PER_REQUEST).map(move |chunk| {
+        let chunk = chunk.iter().map(|(name, index)| (*name, requested.clone().with_partition_index(*index)));
+        list_request(&Vec::from_iter(chunk))
+    })
 }
 
 /// The partitions of a topic must be adjacent.
@@ -228,7 +225,7 @@ pub(crate) fn list_request(partitions: &[(&str, ListOffsetsPartition)]) -> ListO
 }
 
 fn failed(topic: &str, index: i32, error: ErrorCode) -> AttemptError {
-    AttemptError::new(error, &format!("partition {index} of topic '{topic}'"), None)
+    AttemptError::new(error, &subject(topic, index), None)
 }
 
 #[cfg(test)]

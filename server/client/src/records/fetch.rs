@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 
 use super::{
     batches::whole_batches,
-    outcome::{AbortedTransactions, Outcome},
+    outcome::{Outcome, by_aborted},
 };
 use crate::{
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription, subject},
@@ -140,9 +140,7 @@ impl InFlight {
                 }),
                 Some(found) if found.error.is_none() => Some(Chunk::new(found, &name)?),
                 Some(found) if found.error == ErrorCode::OFFSET_OUT_OF_RANGE => None,
-                Some(found) => {
-                    return Err(read_error(cluster, &name, found.error, &subject(&name, index)).await);
-                }
+                Some(found) => return Err(read_error(cluster, &name, index, found.error).await),
             });
         }
         Ok(chunks)
@@ -192,30 +190,19 @@ impl FetchedBatches {
     }
 
     pub(crate) fn new(bytes: Bytes, aborted: Vec<AbortedTransaction>) -> Self {
-        let mut aborted = AbortedTransactions::new(aborted);
-        Self {
-            outcomes: whole_batches(&bytes)
-                .map_while(Result::ok)
-                .map(|batch| aborted.outcome(&batch))
-                .collect(),
-            bytes,
-        }
+        Self { outcomes: by_aborted(whole_batches(&bytes).map_while(Result::ok), aborted), bytes }
     }
 }
 
 /// Describes the error of a partition of `topic` in a response to Fetch.
-async fn read_error(
-    cluster: &mut ClusterClient,
-    topic: &str,
-    error: ErrorCode,
-    subject: &str,
-) -> AttemptError {
+async fn read_error(cluster: &mut ClusterClient, topic: &str, index: i32, error: ErrorCode) -> AttemptError {
+    let subject = subject(topic, index);
     if error == ErrorCode::KAFKA_STORAGE_ERROR && is_tiered(cluster, topic).await {
         return AttemptError::Retriable(format!(
             "{subject}: the leader cannot read the records from its bucket or its disk; its log names the cause"
         ));
     }
-    AttemptError::new(error, subject, None)
+    AttemptError::new(error, &subject, None)
 }
 
 pub(crate) fn invalid_records(topic: &str, index: i32, error: impl std::fmt::Display) -> String {

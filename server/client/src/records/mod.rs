@@ -21,5 +21,6 @@ pub use self::{
 pub(crate) use self::{
     batches::{visible_records, whole_batches},
     fetch::{Fetch, InFlight, invalid_records},
+    outcome::marked_outcome,
     topic_reader::describe_again,
 };

@@ -5,7 +5,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use quorate_consensus::ids::ProducerId;
 use quorate_protocol::{batch::Batch, fetch_response::AbortedTransaction, transaction::MarkerRecord};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,32 +17,32 @@ pub enum Outcome {
     Unknown,
 }
 
-/// Follows the batches of one partition in one `read_committed` response, in the order of their offsets.
-pub(crate) struct AbortedTransactions {
-    /// The aborted transactions that begin after the previous batch, the first one last.
-    ahead: Vec<AbortedTransaction>,
-    /// The producers between the first offset of an aborted transaction and its marker.
-    aborted: BTreeSet<ProducerId>,
+/// Returns the outcome of the transaction that a batch ends, if it is a marker.
+pub(crate) fn marked_outcome(batch: &Batch<'_>) -> Option<Outcome> {
+    let marker = MarkerRecord::read(batch)?;
+    Some(if marker.result.is_commit() { Outcome::Committed } else { Outcome::Aborted })
 }
 
-impl AbortedTransactions {
-    pub(crate) fn new(mut ahead: Vec<AbortedTransaction>) -> Self {
-        ahead.sort_by_key(|transaction| Reverse(transaction.first));
-        Self { ahead, aborted: BTreeSet::new() }
-    }
-
-    /// Returns the outcome of the next batch.
-    pub(crate) fn outcome(&mut self, batch: &Batch<'_>) -> Outcome {
+/// The outcomes of the batches of one partition in a `read_committed` response, which lists the aborted transactions.
+pub(super) fn by_aborted<'a>(
+    batches: impl Iterator<Item = Batch<'a>>,
+    mut ahead: Vec<AbortedTransaction>,
+) -> Vec<Outcome> {
+    ahead.sort_by_key(|transaction| Reverse(transaction.first));
+    // The producers between the first offset of an aborted transaction and its marker.
+    let mut aborted = BTreeSet::new();
+    let outcomes = batches.map(|batch| {
         let header = batch.header();
-        while let Some(begun) = self.ahead.pop_if(|transaction| transaction.first < header.next_offset()) {
-            self.aborted.insert(begun.producer);
+        while let Some(begun) = ahead.pop_if(|transaction| transaction.first < header.next_offset()) {
+            aborted.insert(begun.producer);
         }
-        if MarkerRecord::read(batch).is_some_and(|marker| !marker.result.is_commit()) {
-            self.aborted.remove(&header.producer_id);
+        if marked_outcome(&batch) == Some(Outcome::Aborted) {
+            aborted.remove(&header.producer_id);
         }
-        let is_aborted = header.attributes.is_transactional() && self.aborted.contains(&header.producer_id);
+        let is_aborted = header.attributes.is_transactional() && aborted.contains(&header.producer_id);
         if is_aborted { Outcome::Aborted } else { Outcome::Committed }
-    }
+    });
+    outcomes.collect()
 }
 
 /// The outcomes that the markers among consecutive `batches` prove. Those of other transactions are unknown.
@@ -51,14 +50,9 @@ pub(super) fn by_markers(batches: &[Batch<'_>]) -> Vec<Outcome> {
     let (mut next_markers, mut outcomes) = (BTreeMap::new(), Vec::new());
     for batch in batches.iter().rev() {
         let header = batch.header();
-        if let Some(marker) = MarkerRecord::read(batch) {
-            next_markers.insert(header.producer_id, marker.result.is_commit());
-        }
-        outcomes.push(match (header.attributes.is_transactional(), next_markers.get(&header.producer_id)) {
-            (false, _) | (true, Some(true)) => Outcome::Committed,
-            (true, Some(false)) => Outcome::Aborted,
-            (true, None) => Outcome::Unknown,
-        });
+        next_markers.extend(marked_outcome(batch).map(|outcome| (header.producer_id, outcome)));
+        let marked = next_markers.get(&header.producer_id).copied().unwrap_or(Outcome::Unknown);
+        outcomes.push(if header.attributes.is_transactional() { marked } else { Outcome::Committed });
     }
     outcomes.reverse();
     outcomes
@@ -66,6 +60,7 @@ pub(super) fn by_markers(batches: &[Batch<'_>]) -> Vec<Outcome> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_consensus::ids::ProducerId;
     use quorate_protocol::{
         batch::Batches,
         builder::BatchBuilder,

@@ -1,5 +1,11 @@
 //! The partition of a key, as in Kafka's Java client: the positive murmur2 hash of the key modulo the number of partitions.
 
+/// Returns the `fixed` partition, or that of `key`, or else the one whose `turn` it is in round robin.
+pub(crate) fn select_partition(fixed: Option<i32>, key: Option<&[u8]>, turn: usize, count: usize) -> i32 {
+    let index = || key.map_or_else(|| turn.checked_rem(count).unwrap_or(0), |key| partition_of(key, count));
+    fixed.unwrap_or_else(|| i32::try_from(index()).unwrap_or(0))
+}
+
 /// The partition of `key` among `count` partitions; 0 without partitions.
 pub(crate) fn partition_of(key: &[u8], count: usize) -> usize {
     let positive = murmur2(key) & 0x7fff_ffff;

@@ -17,7 +17,7 @@ use quorate_protocol::{
 pub(crate) use super::append::{REQUEST_LIMIT, default_request_limit};
 use super::{
     append::{Append, Appended, append, request_limit},
-    partitioner::partition_of,
+    partitioner::select_partition,
 };
 use crate::{
     Error,
@@ -116,6 +116,10 @@ impl<'a> Producer<'a> {
         &self.written
     }
 
+    pub(crate) fn written_count(&self) -> u64 {
+        self.written.values().map(|written| written.count).sum()
+    }
+
     /// Makes the next write allocate another producer id, as the sequences are unknown after a failed one.
     pub(crate) fn renew_id(&mut self) {
         self.producer = None;
@@ -149,12 +153,8 @@ impl<'a> Producer<'a> {
     pub(crate) async fn write_encoded(&mut self, encoded: EncodedRecords) -> Result<WriteReport, Error> {
         let topic = self.describe().await?;
         let count = topic.partitions.len();
-        let key = encoded.records.first().and_then(|record| record.key.as_ref());
-        let partition = match (self.partition, key) {
-            (Some(partition), _) => partition,
-            (None, Some(key)) => i32::try_from(partition_of(key, count)).unwrap_or(0),
-            (None, None) => i32::try_from(self.writes.checked_rem(count).unwrap_or(0)).unwrap_or(0),
-        };
+        let key = encoded.records.first().and_then(|record| record.key.as_deref());
+        let partition = select_partition(self.partition, key, self.writes, count);
         let partitions = if self.partition.is_none() && key.is_none() { count } else { 1 };
         self.writes = self.writes.wrapping_add(1);
         Ok(WriteReport { was_split: self.write_to(&topic, vec![(partition, encoded)]).await?, partitions })
@@ -225,12 +225,8 @@ impl<'a> Producer<'a> {
                 Appended::At(_) => written += 1,
                 Appended::TooLarge(problem) if records.len() == 1 => {
                     self.was_too_large = true;
-                    let values = records.iter().filter_map(|record| record.value.as_ref());
-                    return Err(format!(
-                        "{problem}; the value has {} bytes",
-                        values.map(Vec::len).sum::<usize>()
-                    )
-                    .into());
+                    let bytes: usize = records.iter().flat_map(|record| &record.value).map(Vec::len).sum();
+                    return Err(format!("{problem}; the value has {bytes} bytes").into());
                 }
                 Appended::Invalid(problem) if records.len() == 1 || !self.isolates_invalid => {
                     self.was_invalid = records.len() == 1;

@@ -10,9 +10,9 @@ use std::{
     time::Duration,
 };
 
-use quorate_protocol::{batch::Batch, transaction::MarkerRecord};
+use quorate_protocol::batch::Batch;
 
-use super::{fetch::FetchedBatches, outcome::Outcome, rotation::MAX_BYTES, topic_reader::TopicReader};
+use super::{FetchedBatches, Outcome, TopicReader, marked_outcome, rotation::MAX_BYTES};
 use crate::{
     ClusterClient, Error, FailureCause,
     offsets::LATEST,
@@ -196,13 +196,10 @@ async fn next_marker(
             continue;
         };
         for (batch, _) in fetched.to_vec() {
-            if let Some(marker) =
-                MarkerRecord::read(&batch).filter(|_| batch.header().producer_id.0 == producer)
+            if let Some(outcome) = marked_outcome(&batch)
+                && batch.header().producer_id.0 == producer
             {
-                return Ok((
-                    next,
-                    if marker.result.is_commit() { Outcome::Committed } else { Outcome::Aborted },
-                ));
+                return Ok((next, outcome));
             }
             (next, last_progress) = (batch.header().next_offset().0, clock.now());
         }

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, slice, time::Duration};
 
 use super::{
+    batches::whole_batches,
     fetch::{Chunk, Fetch, FetchedBatches},
     outcome::{Outcome, by_markers},
 };
@@ -83,9 +84,7 @@ impl TopicReader {
         self.topic.select(Some(partition)).map_err(AttemptError::Fatal)?;
         // Only the first level lists aborted transactions, and only the second reads beyond an open one.
         for isolation in [Isolation::ReadCommitted, Isolation::ReadUncommitted] {
-            let chunk = self
-                .fetch_from_any_tier(cluster, Fetch::new(isolation, max_bytes), partition, offset)
-                .await?;
+            let chunk = self.fetch_from_any_tier(cluster, isolation, partition, offset, max_bytes).await?;
             let Some(mut chunk) = chunk.filter(|chunk| !(0..=offset).contains(&chunk.high_watermark)) else {
                 return Ok(None);
             };
@@ -97,15 +96,13 @@ impl TopicReader {
                 let first_offsets = BTreeMap::from_iter(
                     producers.iter().map(|(_, state)| (state.producer_id.0, state.current_txn_start_offset)),
                 );
-                let outcomes = chunk.fetched.to_vec().into_iter().map(|(batch, outcome)| {
+                let FetchedBatches { bytes, outcomes } = &mut chunk.fetched;
+                for (batch, outcome) in whole_batches(bytes).map_while(Result::ok).zip(outcomes) {
                     let first = first_offsets.get(&batch.header().producer_id.0);
                     if first.is_some_and(|first| (0..=batch.header().base_offset.0).contains(first)) {
-                        Outcome::Open
-                    } else {
-                        outcome
+                        *outcome = Outcome::Open;
                     }
-                });
-                chunk.fetched.outcomes = outcomes.collect();
+                }
             }
             if !chunk.fetched.outcomes.is_empty() {
                 return Ok(Some(chunk.fetched));
@@ -123,25 +120,20 @@ impl TopicReader {
     async fn fetch_from_any_tier(
         &self,
         cluster: &mut ClusterClient,
-        fetch: Fetch,
+        isolation: Isolation,
         partition: i32,
         offset: i64,
+        max_bytes: i32,
     ) -> Result<Option<Chunk>, AttemptError> {
         let lacks_records = |chunk: &Chunk| {
-            let end = if fetch.isolation == Isolation::ReadCommitted {
-                chunk.last_stable_offset
-            } else {
-                chunk.high_watermark
-            };
+            let is_stable = isolation == Isolation::ReadCommitted;
+            let end = if is_stable { chunk.last_stable_offset } else { chunk.high_watermark };
             offset < end && chunk.fetched.bytes.is_empty()
         };
         let (topic, deadline) = (&self.topic.name, cluster.runtime.clock.now().plus(REMOTE_READ_TIMEOUT));
+        let (fetch, wanted) = (Fetch::new(isolation, max_bytes), [((topic.clone(), partition), offset)]);
         loop {
-            let fetched = fetch
-                .run(cluster, slice::from_ref(&self.topic), &[((topic.clone(), partition), offset)])
-                .await?
-                .pop()
-                .flatten();
+            let fetched = fetch.run(cluster, slice::from_ref(&self.topic), &wanted).await?.pop().flatten();
             if !fetched.as_ref().is_some_and(lacks_records) || !is_tiered(cluster, topic).await {
                 return Ok(fetched);
             }

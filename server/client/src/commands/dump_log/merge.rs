@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, mem, path::PathBuf};
 
-use quorate_protocol::{batch::Batch, transaction::MarkerRecord};
+use quorate_protocol::batch::Batch;
 
 use super::segment::{OwnedBatch, Segment, base_offset};
-use crate::records::Outcome;
+use crate::records::{Outcome, marked_outcome};
 
 pub(super) struct MergedBatches<'a> {
     /// The files that are not open yet, by their base offsets.
@@ -78,10 +78,7 @@ pub(super) fn transaction_outcomes(files: &[PathBuf]) -> Vec<Outcome> {
             open.clear();
         }
         end_offset = header.next_offset().0;
-        if let Some(marker) =
-            Batch::split_first(&bytes).ok().and_then(|(batch, _)| MarkerRecord::read(&batch))
-        {
-            let outcome = if marker.result.is_commit() { Outcome::Committed } else { Outcome::Aborted };
+        if let Some(outcome) = Batch::split_first(&bytes).ok().and_then(|(batch, _)| marked_outcome(&batch)) {
             for index in open.remove(&header.producer_id).unwrap_or_default() {
                 outcomes.get_mut(index).into_iter().for_each(|unknown| *unknown = outcome);
             }

@@ -61,7 +61,7 @@ pub(crate) async fn run(
     producer.isolates_invalid = router.is_some();
     let outcome =
         write_input(&mut producer, args, &headers?, &schemas.unwrap_or_default(), router.as_mut()).await;
-    let written: u64 = producer.written().values().map(|written| written.count).sum();
+    let written = producer.written_count();
     let is_single = args.value.is_some() || args.tombstone;
     let routed = router.map(|router| router.progress).filter(|_| !is_single);
     let is_routed = routed.is_some();

@@ -13,7 +13,7 @@ use crate::{
     cluster::TopicDescription,
     records::{
         Producer,
-        partitioner::partition_of,
+        partitioner::select_partition,
         producer::{EncodedRecords, WriteReport},
     },
 };
@@ -118,12 +118,10 @@ impl Router {
                 Ok(was_split) => report.was_split |= was_split,
                 Err(problem) => {
                     let failed = self.progress.stop(&batches, before, &counts(producer));
-                    let is_rejected = producer.was_too_large || producer.was_invalid;
-                    return Err(if is_rejected {
-                        format!("line {failed}: {problem}").into()
-                    } else {
-                        problem
-                    });
+                    if producer.was_too_large || producer.was_invalid {
+                        return Err(format!("line {failed}: {problem}").into());
+                    }
+                    return Err(problem);
                 }
             }
             slowest = slowest.max(clock.now().since(begun));
@@ -135,15 +133,12 @@ impl Router {
 
     /// Returns the batches in the order of their first lines.
     fn route(&mut self, lines: Vec<ParsedLine>, fixed: Option<i32>, partitions: usize) -> Vec<RoutedBatch> {
-        let round_robin = self.writes.checked_rem(partitions).unwrap_or(0);
+        let turn = self.writes;
         self.writes = self.writes.wrapping_add(1);
         // The index of the batch that takes further lines of each partition.
         let (mut batches, mut open, mut is_first_alone) = (Vec::new(), BTreeMap::new(), false);
         for ParsedLine { number, partition, record } in lines {
-            let partition = fixed.or(partition).unwrap_or_else(|| {
-                let index = record.key.as_ref().map_or(round_robin, |key| partition_of(key, partitions));
-                i32::try_from(index).unwrap_or(0)
-            });
+            let partition = select_partition(fixed.or(partition), record.key.as_deref(), turn, partitions);
             let bytes = record_bytes(&record);
             let is_unprecedented = bytes > self.bytes_max || (record.key.is_none() && !self.had_null_key);
             self.bytes_max = self.bytes_max.max(bytes);

@@ -219,19 +219,15 @@ impl<'a> Writer<'a> {
     /// Continues after a record that is too large. Any other error is that of all remaining records.
     async fn write_batch(&mut self, mut records: Vec<NewRecord>) -> Outcome {
         while !records.is_empty() {
-            let before = self.written();
+            let before = self.producer.written_count();
             let Err(problem) = self.producer.try_write(records.clone()).await else { break };
-            let written = usize::try_from(self.written() - before).unwrap_or(usize::MAX).min(records.len());
+            let written = records.len().min((self.producer.written_count() - before) as usize);
             let failed = if self.producer.was_too_large { 1 } else { records.len() - written };
             self.report(failed, &problem.message)?;
             records.drain(..records.len().min(written + failed));
             self.producer.renew_id();
         }
         Ok(())
-    }
-
-    fn written(&self) -> u64 {
-        self.producer.written().values().map(|written| written.count).sum()
     }
 
     /// As in Kafka, a failed write changes the exit code only with `--sync`.
