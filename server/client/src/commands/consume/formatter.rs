@@ -2,21 +2,27 @@
 
 use std::{
     borrow::Cow,
+    collections::BTreeSet,
     io::{IsTerminal as _, stdout},
     ops::RangeInclusive,
 };
 
-use quorate_schemas::{DecodedRecord, Field, Format, RecordDecoder, RecordInput, Schemas};
-
-use super::{
-    output::{append_details, append_plain_line},
-    selection::Selection,
+use quorate_schemas::{
+    Conditions, DecodedRecord, Field, Format, Matcher, RecordDecoder, RecordInput, Schemas, Verdict,
 };
+
+use super::output::{append_details, append_plain_line};
 use crate::{
     Error,
     commands::args::{Layout, PrintArgs},
     records::{Outcome, StoredRecord},
+    terminal::{escape::escaped_bytes, plural::plural},
 };
+
+/// The number of different reasons for unreadable records that are reported.
+const REASONS_MAX: usize = 10;
+/// The bytes of a record in the report.
+const EXCERPT_BYTES: usize = 80;
 
 /// The treatment of a record whose transaction is not committed.
 #[derive(Clone, Copy, PartialEq)]
@@ -174,6 +180,75 @@ impl Formatter {
     }
 }
 
+/// Applies `--filter` and `--contains`, and reports the records that they cannot read. Prints its totals on drop, however the
+/// command ends.
+struct Selection {
+    is_set: bool,
+    keeps_unreadable: bool,
+    matcher: Matcher,
+    flag: &'static str,
+    unreadable: u64,
+    reported: BTreeSet<String>,
+}
+
+impl Selection {
+    fn new(args: &PrintArgs) -> Result<Self, Error> {
+        let mut conditions = Conditions::default();
+        (conditions.text, conditions.expression) = (args.contains.clone(), args.filter.clone());
+        Ok(Self {
+            is_set: args.has_filter(),
+            keeps_unreadable: false,
+            matcher: Matcher::new(&conditions).map_err(|problem| format!("--filter: {problem}"))?,
+            flag: if args.filter.is_some() { "--filter" } else { "--contains" },
+            unreadable: 0,
+            reported: BTreeSet::new(),
+        })
+    }
+
+    /// Returns whether the record is printed.
+    fn matches(&mut self, record: &DecodedRecord<'_>) -> bool {
+        let failure = match self.matcher.check(record) {
+            Verdict::Unreadable(failure) => failure,
+            verdict => return verdict == Verdict::Match(()),
+        };
+        self.unreadable += 1;
+        let mut fields = [("value", &record.value), ("key", &record.key)].into_iter();
+        let undecoded = fields.find_map(|(name, field)| Some((problem(name, field)?, field.bytes())));
+        let (reason, bytes) = undecoded.unwrap_or((failure, None));
+        // The rest of a reason often quotes the record.
+        if self.reported.len() < REASONS_MAX && self.reported.insert(reason.split(": ").take(2).collect()) {
+            let (DecodedRecord { partition, offset, .. }, flag, action) = (record, self.flag, self.action());
+            let excerpt = bytes.map(|bytes| escaped_bytes(bytes.get(..EXCERPT_BYTES).unwrap_or(bytes)));
+            let bytes = excerpt.map(|excerpt| format!("; it begins with {excerpt}")).unwrap_or_default();
+            errorln!(
+                "quorate: records on which {flag} fails are {action}, as offset {offset} of partition {partition}: {reason}{bytes}"
+            );
+            if self.reported.len() == REASONS_MAX {
+                errorln!("quorate: further failures of {flag} are not reported");
+            }
+        }
+        self.keeps_unreadable
+    }
+
+    fn action(&self) -> &'static str {
+        if self.keeps_unreadable { "printed" } else { "skipped" }
+    }
+}
+
+impl Drop for Selection {
+    fn drop(&mut self) {
+        if self.unreadable > 0 {
+            errorln!(
+                "quorate: {} {} that {} could not read",
+                self.action(),
+                plural(self.unreadable, "record"),
+                self.flag
+            );
+        }
+        self.matcher.take_presence().warning().inspect(|warning| errorln!("quorate: {warning}"));
+    }
+}
+
 fn input<'a>(partition: i32, stored: &StoredRecord<'a>) -> RecordInput<'a> {
     RecordInput::new(partition, stored.offset, stored.timestamp, stored.record)
 }
@@ -183,7 +258,7 @@ fn remark(name: &str, field: &Field<'_>) -> Option<String> {
 }
 
 /// The reason why a key or a value is not decoded, with the id of its schema.
-pub(super) fn problem(name: &str, field: &Field<'_>) -> Option<String> {
+fn problem(name: &str, field: &Field<'_>) -> Option<String> {
     let problem = field.problem()?;
     let id = field.schema_id().map(|id| format!(" with schema id {id}")).unwrap_or_default();
     Some(format!("{name}{id} not decoded: {problem}"))

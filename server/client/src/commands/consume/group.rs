@@ -1,6 +1,6 @@
 //! Reads a topic as a member of a consumer group.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, slice, time::Duration};
 
 use quorate_consensus::runtime::Moment;
 use quorate_protocol::errors::ErrorCode;
@@ -69,17 +69,15 @@ impl GroupConsumer {
                         break;
                     }
                 }
-                if self.reader.positions().is_empty() {
+                if self.reader.positions.is_empty() {
                     self.cluster.runtime.clock.sleep_until(self.next_heartbeat).await;
                 } else {
                     self.reader.read(&mut self.cluster).await?;
                 }
             }
             if self.reader.is_complete() {
-                return self
-                    .reader
-                    .warn_of_transactions(&mut self.cluster, "the next run of this group continues it")
-                    .await;
+                let remedy = "the next run of this group continues it";
+                return self.reader.warn_of_transactions(&mut self.cluster, remedy).await;
             }
         }
     }
@@ -90,7 +88,7 @@ impl GroupConsumer {
         self.reader.assign(BTreeMap::new(), BTreeMap::new());
         let assigned = self.member.join(&mut self.cluster).await?;
         self.next_heartbeat = self.cluster.runtime.clock.now().plus(HEARTBEAT_INTERVAL);
-        let (group, topic) = (&self.member.group, &self.member.topic);
+        let (group, topic) = (&self.member.group, &self.reader.topic.name);
         let (cluster, isolation) = (&mut self.cluster, self.reader.isolation);
         let committed =
             cluster.with_retries(async |cluster| fetch_offsets(cluster, group, isolation).await).await?;
@@ -127,17 +125,16 @@ impl GroupConsumer {
 
     /// Commits the positions that have changed.
     async fn commit(&mut self) -> Result<(), Error> {
-        let positions = self.reader.positions().iter();
-        let changed = positions.filter(|(index, at)| self.committed.get(index) != Some(at));
-        let changed: BTreeMap<i32, i64> = changed.map(|(index, at)| (*index, *at)).collect();
+        let mut changed = self.reader.positions.clone();
+        changed.retain(|index, at| self.committed.get(index) != Some(&*at));
         if changed.is_empty() {
             return Ok(());
         }
-        let topics = std::slice::from_ref(&self.reader.topic);
-        let offsets = changed.iter().map(|(index, at)| ((self.member.topic.clone(), *index), *at)).collect();
+        let topic = &self.reader.topic;
+        let offsets = changed.iter().map(|(index, at)| ((topic.name.clone(), *index), *at)).collect();
         let (group, membership) = (&self.member.group, &self.member.membership);
         let committed = self.cluster.with_retries(async |cluster| {
-            commit_offsets(cluster, (group, membership), topics, &offsets).await
+            commit_offsets(cluster, (group, membership), slice::from_ref(topic), &offsets).await
         });
         match committed.await? {
             ErrorCode::NONE => self.committed.extend(changed),

@@ -14,12 +14,13 @@ use quorate_schemas::encode_record;
 use super::{
     formatter::Formatter,
     output::{FULL_BYTES, print_lines},
+    reader::Reader,
 };
 use crate::{
     Error,
     cluster::ClusterClient,
     offsets::EARLIEST,
-    records::{Outcome, Snapshot, StoredRecord, TopicReader, invalid_records, records_of, visible_records},
+    records::{Outcome, StoredRecord, TopicReader, invalid_records, records_of, visible_records},
 };
 
 const FETCH_BYTES: i32 = 1 << 20;
@@ -32,18 +33,37 @@ const CHUNK_BYTES: u64 = 16 << 20;
 /// An estimate of the memory of a kept record without its fields, and of a header without its name and value.
 const OVERHEAD_BYTES: usize = 192;
 
+/// Prints the last `count` matches in `ranges`, and returns the next positions. Those from `stable_ends` on are left to the reader,
+/// which waits for their outcomes.
+pub(super) async fn print_last(
+    cluster: &mut ClusterClient,
+    reader: &mut Reader,
+    ranges: BTreeMap<i32, Range<i64>>,
+    stable_ends: &BTreeMap<i32, i64>,
+    count: usize,
+) -> Result<BTreeMap<i32, i64>, Error> {
+    let mut positions = BTreeMap::from_iter(ranges.iter().map(|(index, range)| (*index, range.end)));
+    let mut search = Search { cluster, topic: TopicReader { topic: reader.topic.clone() }, reader };
+    let mut places = search.find(ranges, count).await?;
+    for place in places.extract_if(.., |place| Some(&place.offset) >= stable_ends.get(&place.partition)) {
+        positions.entry(place.partition).and_modify(|at| *at = place.offset.min(*at));
+    }
+    places.truncate(usize::try_from(search.reader.remaining).unwrap_or(usize::MAX));
+    search.print(&places).await?;
+    Ok(positions)
+}
+
 #[derive(Clone, Copy)]
-pub(super) struct Place {
-    pub(super) partition: i32,
-    pub(super) offset: i64,
+struct Place {
+    partition: i32,
+    offset: i64,
     bytes: u32,
 }
 
-pub(super) struct Search<'a> {
-    pub(super) cluster: &'a mut ClusterClient,
-    pub(super) topic: TopicReader,
-    pub(super) snapshot: &'a mut Snapshot,
-    pub(super) hides_uncommitted: bool,
+struct Search<'a> {
+    cluster: &'a mut ClusterClient,
+    topic: TopicReader,
+    reader: &'a mut Reader,
 }
 
 /// The search in one partition.
@@ -59,12 +79,7 @@ struct Cursor {
 
 impl Search<'_> {
     /// Returns the places of the newest `count` matches in the ranges of the partitions, the oldest first.
-    pub(super) async fn find(
-        &mut self,
-        ranges: BTreeMap<i32, Range<i64>>,
-        count: usize,
-        formatter: &mut Formatter,
-    ) -> Result<Vec<Place>, Error> {
+    async fn find(&mut self, ranges: BTreeMap<i32, Range<i64>>, count: usize) -> Result<Vec<Place>, Error> {
         let share = |total: usize| (total / ranges.len().max(1)).max(STEP_MIN);
         let (step, matches_max) = (i64::try_from(share(count)).unwrap_or(i64::MAX), share(MATCHES_MAX));
         let cursor = |(partition, unread)| Cursor { partition, unread, step, matches: VecDeque::new() };
@@ -75,7 +90,7 @@ impl Search<'_> {
         while places.len() < count {
             while let Some(index) = advanced.pop() {
                 let Some(cursor) = cursors.get_mut(index) else { continue };
-                self.refill(cursor, matches_max.min(count - places.len()), formatter).await?;
+                self.refill(cursor, matches_max.min(count - places.len())).await?;
                 heads.extend(cursor.matches.back().map(|(timestamp, _)| (*timestamp, index)));
             }
             let Some((_, index)) = heads.pop() else { break };
@@ -87,13 +102,9 @@ impl Search<'_> {
         Ok(places)
     }
 
-    /// Prints the records at `places` in that order, and returns their number. Retention or compaction may have removed some.
-    pub(super) async fn print(
-        &mut self,
-        mut places: &[Place],
-        formatter: &mut Formatter,
-    ) -> Result<u64, Error> {
-        let (mut lines, mut printed) = (Vec::new(), 0);
+    /// Prints the records at `places` in that order. Retention or compaction may have removed some.
+    async fn print(&mut self, mut places: &[Place]) -> Result<(), Error> {
+        let mut lines = Vec::new();
         while !places.is_empty() {
             let mut bytes = 0;
             let fitting = places.iter().take_while(|place| {
@@ -109,8 +120,9 @@ impl Search<'_> {
                 };
                 for record in Records::of(copy, 1).flatten() {
                     let stored = StoredRecord { offset: place.offset, timestamp: *timestamp, record };
-                    printed +=
-                        u64::from(formatter.append(&mut lines, place.partition, &stored, *outcome).await);
+                    if self.reader.formatter.append(&mut lines, place.partition, &stored, *outcome).await {
+                        self.reader.remaining -= 1;
+                    }
                 }
                 if lines.len() >= FULL_BYTES {
                     print_lines(&mut lines)?;
@@ -118,22 +130,17 @@ impl Search<'_> {
             }
             print_lines(&mut lines)?;
         }
-        Ok(printed)
+        Ok(())
     }
 
     /// Steps backwards until the cursor has a match, or has reached the start of its range.
-    async fn refill(
-        &mut self,
-        cursor: &mut Cursor,
-        matches_max: usize,
-        formatter: &mut Formatter,
-    ) -> Result<(), Error> {
+    async fn refill(&mut self, cursor: &mut Cursor, matches_max: usize) -> Result<(), Error> {
         let Cursor { partition, unread, step, matches } = cursor;
         while matches.is_empty() && !unread.is_empty() {
             let from = unread.end.saturating_sub(*step).max(unread.start);
             let (mut at, mut searched_from) = (from, from);
             while at < unread.end {
-                let visit = async |stored: &StoredRecord<'_>, _| {
+                let visit = async |formatter: &mut Formatter, stored: &StoredRecord<'_>, _| {
                     if formatter.matches(*partition, stored).await {
                         let place =
                             Place { partition: *partition, offset: stored.offset, bytes: weight(stored) };
@@ -164,7 +171,7 @@ impl Search<'_> {
         for (partition, offsets) in offsets {
             let mut wanted = offsets.as_slice();
             while let (Some(first), Some(last)) = (wanted.first(), wanted.last()) {
-                let visit = async |stored: &StoredRecord<'_>, outcome| {
+                let visit = async |_: &mut Formatter, stored: &StoredRecord<'_>, outcome| {
                     if wanted.binary_search(&stored.offset).is_ok() {
                         let mut copy = Vec::new();
                         encode_record(&mut copy, &stored.record, usize::MAX, usize::MAX);
@@ -183,7 +190,7 @@ impl Search<'_> {
         &mut self,
         partition: i32,
         range: Range<i64>,
-        mut visit: impl AsyncFnMut(&StoredRecord<'_>, Outcome),
+        mut visit: impl AsyncFnMut(&mut Formatter, &StoredRecord<'_>, Outcome),
     ) -> Result<i64, Error> {
         let Some(fetched) = self.topic.try_read(self.cluster, partition, range.start, FETCH_BYTES).await?
         else {
@@ -191,7 +198,8 @@ impl Search<'_> {
             let starts = self.topic.try_offsets(self.cluster, &[partition], EARLIEST).await?;
             return Ok(starts.into_values().find(|start| *start > range.start).unwrap_or(range.end));
         };
-        let batches = self.snapshot.batches(self.cluster, &mut self.topic, partition, &fetched).await?;
+        let batches =
+            self.reader.snapshot.batches(self.cluster, &mut self.topic, partition, &fetched).await?;
         let invalid = |error| invalid_records(&self.topic.topic.name, partition, error);
         let mut next = range.start + 1;
         for (batch, outcome) in batches {
@@ -200,12 +208,12 @@ impl Search<'_> {
                 return Ok(range.end);
             }
             next = next.max(header.next_offset().0);
-            let is_hidden = self.hides_uncommitted && outcome != Outcome::Committed;
+            let is_hidden = self.reader.hides_uncommitted && outcome != Outcome::Committed;
             let Some(payload) = visible_records(&batch, is_hidden).await.map_err(invalid)? else { continue };
             for stored in records_of(header, &payload) {
                 let stored = stored.map_err(|error| invalid(error.to_string()))?;
                 if range.contains(&stored.offset) {
-                    visit(&stored, outcome).await;
+                    visit(&mut self.reader.formatter, &stored, outcome).await;
                 }
             }
         }

@@ -6,18 +6,16 @@ mod last;
 mod line_buffer;
 pub(super) mod output;
 mod reader;
-mod selection;
 mod share;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::Range,
     time::Duration,
 };
 
 use self::{
     formatter::{Formatter, Marks},
-    last::Search,
+    last::print_last,
     reader::Reader,
 };
 use super::args::{ConsumeArgs, Layout};
@@ -88,14 +86,8 @@ async fn read_selected(
     let mut positions = if start >= 0 {
         selected.iter().map(|index| (*index, start)).collect()
     } else {
-        offsets(
-            &mut cluster,
-            &args.topic,
-            &selected,
-            start,
-            args.isolation.unwrap_or(Isolation::ReadUncommitted),
-        )
-        .await?
+        let isolation = args.isolation.unwrap_or(Isolation::ReadUncommitted);
+        offsets(&mut cluster, &args.topic, &selected, start, isolation).await?
     };
     let (mut ends, mut high_watermarks) = (BTreeMap::new(), BTreeMap::new());
     if !args.follow || args.last.is_some() || args.print.since.is_some() {
@@ -108,11 +100,8 @@ async fn read_selected(
         };
         let beyond = ends.iter().find(|(index, end)| positions.get(index).is_some_and(|at| at > end));
         if let Some((partition, end)) = beyond {
-            return Err(format!(
-                "{}: offset {start} is beyond the log end offset {end}",
-                subject(&args.topic, *partition)
-            )
-            .into());
+            let subject = subject(&args.topic, *partition);
+            return Err(format!("{subject}: offset {start} is beyond the log end offset {end}").into());
         }
         high_watermarks.clone_from(&ends);
         if reader.isolation == Isolation::ReadCommitted {
@@ -141,31 +130,6 @@ async fn read_selected(
     reader.warn_of_transactions(&mut cluster, remedy).await
 }
 
-/// Prints the last `count` matches in `ranges`, and returns the next positions. Those from `stable_ends` on are left to the reader,
-/// which waits for their outcomes.
-async fn print_last(
-    cluster: &mut ClusterClient,
-    reader: &mut Reader,
-    ranges: BTreeMap<i32, Range<i64>>,
-    stable_ends: &BTreeMap<i32, i64>,
-    count: usize,
-) -> Result<BTreeMap<i32, i64>, Error> {
-    let mut positions = BTreeMap::from_iter(ranges.iter().map(|(index, range)| (*index, range.end)));
-    let mut search = Search {
-        cluster,
-        topic: TopicReader { topic: reader.topic.clone() },
-        snapshot: &mut reader.snapshot,
-        hides_uncommitted: reader.hides_uncommitted,
-    };
-    let mut places = search.find(ranges, count, &mut reader.formatter).await?;
-    for place in places.extract_if(.., |place| Some(&place.offset) >= stable_ends.get(&place.partition)) {
-        positions.entry(place.partition).and_modify(|at| *at = place.offset.min(*at));
-    }
-    places.truncate(usize::try_from(reader.remaining).unwrap_or(usize::MAX));
-    reader.remaining -= search.print(&places, &mut reader.formatter).await?;
-    Ok(positions)
-}
-
 /// Lowers `ends` to the last stable offsets. An export first waits for the running transactions, as committed ones lie behind them.
 async fn stable_ends(
     cluster: &mut ClusterClient,
@@ -189,10 +153,10 @@ async fn stable_ends(
 
 /// Reads added partitions from their beginning, as all their records are new.
 async fn assign_added_partitions(cluster: &mut ClusterClient, reader: &mut Reader) -> Result<(), Error> {
-    let added: BTreeSet<i32> = (0..).take(reader.partition_count).skip(reader.positions().len()).collect();
+    let added: BTreeSet<i32> = (0..).take(reader.partition_count).skip(reader.positions.len()).collect();
     if !added.is_empty() {
         let mut positions = offsets(cluster, &reader.topic.name, &added, EARLIEST, reader.isolation).await?;
-        positions.extend(reader.positions());
+        positions.extend(&reader.positions);
         reader.assign(positions, BTreeMap::new());
     }
     Ok(())

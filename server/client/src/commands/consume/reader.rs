@@ -27,8 +27,8 @@ pub(super) struct Reader {
     pub(super) topic: TopicDescription,
     /// The number of partitions at the last fetch.
     pub(super) partition_count: usize,
-    /// The offset of the next record of each partition.
-    positions: BTreeMap<i32, i64>,
+    /// The offset of the next record of each partition. The records before are printed, or do not match.
+    pub(super) positions: BTreeMap<i32, i64>,
     /// The offsets at which the partitions are complete; empty with `--follow`.
     ends: BTreeMap<i32, i64>,
     /// Decides whether reading stops at an open transaction.
@@ -52,16 +52,13 @@ impl Reader {
     ) -> Result<Self, Error> {
         // A copy could not return to a record whose transaction was unfinished.
         let waits = formatter.marks == Marks::Binding && (args.follow || args.group.is_some());
+        let default_isolation = if waits { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
         Ok(Self {
             partition_count: topic.partitions.len(),
             topic,
             positions: BTreeMap::new(),
             ends: BTreeMap::new(),
-            isolation: args.isolation.unwrap_or(if waits {
-                Isolation::ReadCommitted
-            } else {
-                Isolation::ReadUncommitted
-            }),
+            isolation: args.isolation.unwrap_or(default_isolation),
             hides_uncommitted: args.isolation == Some(Isolation::ReadCommitted),
             follow: args.follow,
             remaining: args.print.max.unwrap_or(u64::MAX),
@@ -86,11 +83,8 @@ impl Reader {
         remedy: &str,
     ) -> Result<(), Error> {
         let is_whole = self.snapshot.is_whole && self.snapshot.ends == self.ends;
-        if is_whole
-            || !(self.has_transactions || self.snapshot.is_whole)
-            || !self.formatter.is_jsonl()
-            || self.ends.is_empty()
-        {
+        let may_have_transactions = self.has_transactions || self.snapshot.is_whole;
+        if is_whole || !may_have_transactions || !self.formatter.is_jsonl() || self.ends.is_empty() {
             return Ok(());
         }
         let (mut topic, partitions) =
@@ -104,11 +98,6 @@ impl Reader {
             );
         }
         Ok(())
-    }
-
-    /// The offset of the next record of each partition. The records before are printed, or do not match.
-    pub(super) fn positions(&self) -> &BTreeMap<i32, i64> {
-        &self.positions
     }
 
     /// Returns whether all records are printed, or as many as were requested.
@@ -171,11 +160,8 @@ impl Reader {
         }
         if chunks.is_empty() {
             let error = topic.partitions.iter().find_map(|partition| partition.reachable_leader().err());
-            return Err(AttemptError::new(
-                error.unwrap_or(ErrorCode::LEADER_NOT_AVAILABLE),
-                &format!("topic '{}'", topic.name),
-                None,
-            ));
+            let error = error.unwrap_or(ErrorCode::LEADER_NOT_AVAILABLE);
+            return Err(AttemptError::new(error, &format!("topic '{}'", topic.name), None));
         }
         Ok((TopicReader { topic }, chunks))
     }
