@@ -178,12 +178,8 @@ fn role_operations(options: &Options, kind: ResourceType) -> Vec<Operation> {
         ("consumer", ResourceType::Topic, &[Read, Describe]),
         ("consumer", ResourceType::Group, &[Read]),
     ];
-    roles
-        .into_iter()
-        .filter(|role| options.has(role.0) && role.1 == kind)
-        .flat_map(|role| role.2)
-        .copied()
-        .collect()
+    let given = roles.into_iter().filter(|(flag, own, _)| options.has(flag) && *own == kind);
+    given.flat_map(|(.., operations)| operations).copied().collect()
 }
 
 fn principals<'a>(options: &'a Options, flag: &str) -> Result<BTreeSet<&'a str>, String> {
@@ -271,10 +267,8 @@ fn confirm_removal(selection: &Selection<'_>, entries: &BTreeSet<Acl>) -> Result
 fn print_by_pattern<'a>(acls: impl Iterator<Item = &'a Acl>) {
     let mut patterns = BTreeMap::<String, BTreeSet<&Acl>>::new();
     for acl in acls {
-        patterns
-            .entry(pattern_text(acl.resource_type, &acl.name, acl.pattern_type.name()))
-            .or_default()
-            .insert(acl);
+        let pattern = pattern_text(acl.resource_type, &acl.name, acl.pattern_type.name());
+        patterns.entry(pattern).or_default().insert(acl);
     }
     for (pattern, entries) in patterns {
         outputln!("Current ACLs for resource `{pattern}`:");

@@ -81,14 +81,11 @@ pub(super) async fn wait_for_brokers(cluster: &mut ClusterClient) -> Result<Vec<
 }
 
 /// Sends a request until its response has no transient error. Other errors in it are up to the caller.
-pub(super) async fn call<R>(
+pub(super) async fn call<R: RequestBody<Response: ResponseBody>>(
     cluster: &mut ClusterClient,
     node: Node<'_>,
     request: &R,
-) -> Result<R::Response, Error>
-where
-    R: RequestBody<Response: ResponseBody>,
-{
+) -> Result<R::Response, Error> {
     let response = cluster.with_retries(async |cluster| {
         let response = match node {
             Node::Any => cluster.send(request).await?,

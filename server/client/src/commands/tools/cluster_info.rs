@@ -106,10 +106,8 @@ async fn print_api_versions(options: &Options) -> Outcome {
             Ok(lines) => {
                 outputln!("{node} -> (");
                 for (number, line) in (1..).zip(&lines) {
-                    print_fields(&[
-                        String::new(),
-                        format!("{line}{}", if number < lines.len() { "," } else { "" }),
-                    ]);
+                    let comma = if number < lines.len() { "," } else { "" };
+                    print_fields(&[String::new(), format!("{line}{comma}")]);
                 }
                 outputln!(")");
             }

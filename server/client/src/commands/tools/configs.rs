@@ -192,11 +192,8 @@ async fn alter(
     changes: &Changes,
 ) -> Result<(), Error> {
     let changes = Vec::from_iter(changes.iter().map(|(key, value)| (key.as_str(), value.as_deref())));
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![config_changes(
-        resource_type,
-        name,
-        &changes,
-    )]);
+    let resource = config_changes(resource_type, name, &changes);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let results =
         call(cluster, node_of(resource_type, name).unwrap_or(Node::Controller), &request).await?.responses;
     results.iter().try_for_each(|result| check(result.error_code, result.error_message.as_deref()))

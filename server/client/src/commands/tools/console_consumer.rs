@@ -22,7 +22,7 @@ use crate::{
     cluster::{AttemptError, ClusterClient},
     groups::member::{Member, ServerAssignment},
     offsets::{EARLIEST, Isolation, LATEST, TopicPartition},
-    records::{self, FetchedBatches, invalid_records, records_of, visible_records},
+    records::{self, invalid_records, records_of, visible_records},
     terminal::signals::Signals,
 };
 
@@ -199,15 +199,10 @@ impl Printer {
             properties.extend(class.map(|class| (format!("{part}.deserializer"), class.to_owned())));
         }
         properties.extend(options.pairs("formatter-property property"));
-        Ok(Self {
-            formatter: Formatter::new(properties, stdout().is_terminal())?,
-            skips_errors: options.has("skip-message-on-error"),
-            count: 0,
-            count_max: options
-                .number::<i64>("max-messages")?
-                .and_then(|max| max.try_into().ok())
-                .unwrap_or(u64::MAX),
-        })
+        let formatter = Formatter::new(properties, stdout().is_terminal())?;
+        let max = options.number::<i64>("max-messages")?;
+        let count_max = max.and_then(|max| max.try_into().ok()).unwrap_or(u64::MAX);
+        Ok(Self { formatter, skips_errors: options.has("skip-message-on-error"), count: 0, count_max })
     }
 
     async fn consume(
@@ -238,7 +233,14 @@ impl Printer {
             };
             let before = self.count;
             for (partition, fetched) in polled.ok_or_else(timed_out)?? {
-                self.print_partition(consumer, &partition, fetched).await?;
+                let Some(position) = consumer.positions.get_mut(&partition) else { continue };
+                for (batch, outcome) in fetched.to_vec() {
+                    self.print_batch(&partition, &batch, outcome, position).await?;
+                    if self.count == self.count_max {
+                        break;
+                    }
+                    *position = batch.header().next_offset().0.max(*position);
+                }
             }
             if self.count > before {
                 last_record = clock.now();
@@ -247,50 +249,31 @@ impl Printer {
         Ok(())
     }
 
-    async fn print_partition(
-        &mut self,
-        consumer: &mut Consumer,
-        partition: &TopicPartition,
-        fetched: FetchedBatches,
-    ) -> Outcome {
-        let Some(position) = consumer.positions.get_mut(partition) else { return Ok(()) };
-        for (batch, outcome) in fetched.to_vec() {
-            self.print_batch(partition, &batch, outcome, position).await?;
-            if self.count == self.count_max {
-                break;
-            }
-            *position = batch.header().next_offset().0.max(*position);
-        }
-        Ok(())
-    }
-
     /// Advances `position` only over records that are printed, as the group commits it.
     async fn print_batch(
         &mut self,
-        partition: &TopicPartition,
+        (topic, index): &TopicPartition,
         batch: &Batch<'_>,
         outcome: records::Outcome,
         position: &mut i64,
     ) -> Outcome {
         let payload = visible_records(batch, outcome != records::Outcome::Committed).await;
-        let Some(payload) = payload.map_err(|error| invalid_records(&partition.0, partition.1, error))?
-        else {
+        let Some(payload) = payload.map_err(|error| invalid_records(topic, *index, error))? else {
             return Ok(());
         };
         let (mut lines, mut next, mut outcome) = (Vec::new(), *position, Ok(()));
         for stored in records_of(batch.header(), &payload) {
-            let stored = stored.map_err(|error| invalid_records(&partition.0, partition.1, error))?;
+            let stored = stored.map_err(|error| invalid_records(topic, *index, error))?;
             if stored.offset < next || self.count == self.count_max || outcome.is_err() {
                 continue;
             }
             (self.count, next) = (self.count + 1, stored.offset.saturating_add(1));
-            match self.formatter.line(partition.1, &stored, batch.header().attributes.is_log_append_time()) {
+            match self.formatter.line(*index, &stored, batch.header().attributes.is_log_append_time()) {
                 Some(line) => lines.extend(line),
                 None => {
-                    let (topic, index) = partition;
+                    let offset = stored.offset;
                     errorln!(
-                        "ERROR offset {} of {topic}-{index} has the wrong size for its deserializer",
-                        stored.offset
+                        "ERROR offset {offset} of {topic}-{index} has the wrong size for its deserializer"
                     );
                     outcome = if self.skips_errors { Ok(()) } else { Err(Failure::Exit(1)) };
                 }

@@ -39,7 +39,6 @@ pub(super) struct Settings {
 
 pub(super) struct Consumer {
     settings: Settings,
-    member: Option<Member>,
     is_joined: bool,
     topics: Vec<TopicDescription>,
     /// The partition counts in the first response to Metadata. All records of other partitions are new.
@@ -55,9 +54,8 @@ pub(super) struct Consumer {
 }
 
 impl Consumer {
-    pub(super) fn new(mut settings: Settings, now: Moment) -> Self {
+    pub(super) fn new(settings: Settings, now: Moment) -> Self {
         Self {
-            member: settings.member.take(),
             settings,
             is_joined: false,
             topics: Vec::new(),
@@ -107,7 +105,7 @@ impl Consumer {
     /// Commits the positions, and leaves the group.
     pub(super) async fn close(&mut self, cluster: &mut ClusterClient) -> Result<(), Error> {
         let committed = cluster.with_retries(async |cluster| self.commit(cluster).await).await;
-        let Some(member) = &self.member else { return committed };
+        let Some(member) = &self.settings.member else { return committed };
         committed.and(member.leave(cluster).await)
     }
 
@@ -149,7 +147,7 @@ impl Consumer {
 
     async fn refresh_assignment(&mut self, cluster: &mut ClusterClient) -> Result<(), AttemptError> {
         self.commit(cluster).await?;
-        let Some(member) = &mut self.member else {
+        let Some(member) = &mut self.settings.member else {
             let all = self
                 .topics
                 .iter()
@@ -232,7 +230,8 @@ impl Consumer {
     async fn commit(&mut self, cluster: &mut ClusterClient) -> Result<(), AttemptError> {
         let mut changed = self.positions.clone();
         changed.retain(|partition, at| self.committed.get(partition) != Some(&*at));
-        let Some(member) = self.member.as_ref().filter(|_| self.settings.commits && !changed.is_empty())
+        let Some(member) =
+            self.settings.member.as_ref().filter(|_| self.settings.commits && !changed.is_empty())
         else {
             return Ok(());
         };

@@ -60,6 +60,16 @@ pub(super) fn print_fields(fields: &[String]) {
     write_unescaped(joined(fields.iter().map(escaped), "\t") + "\n");
 }
 
+/// A title, a width, true if the column is printed, and the cell of an item.
+pub(super) type Column<'a, T> = (&'a str, usize, bool, &'a dyn Fn(&T) -> String);
+
+/// As [`table`], with a row for each item.
+pub(super) fn table_of<T>(columns: &[Column<'_, T>], items: &[T]) -> String {
+    let printed = || columns.iter().filter(|column| column.2);
+    let rows = items.iter().map(|item| printed().map(|(.., cell)| cell(item)).collect());
+    table(&Vec::from_iter(printed().map(|&(title, width, ..)| (title, width))), &Vec::from_iter(rows))
+}
+
 /// Formats the lines of a table. A column has a title and a width. All but the last one grow with their cells.
 pub(super) fn table(columns: &[(&str, usize)], rows: &[Vec<String>]) -> String {
     let mut lines = vec![Vec::from_iter(columns.iter().map(|(title, _)| (*title).to_owned()))];

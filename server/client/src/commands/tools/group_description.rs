@@ -3,6 +3,8 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
+    iter::repeat,
+    slice,
 };
 
 use quorate_protocol::{
@@ -18,7 +20,7 @@ use quorate_protocol::{
 
 use super::{
     admin::{Node, call, check_with_class},
-    format::{joined, table},
+    format::{Column, joined, table_of},
     options::Options,
 };
 use crate::{
@@ -26,14 +28,10 @@ use crate::{
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT},
     groups::coordinator,
     offsets::{LATEST, TopicPartition, list_offsets},
+    terminal::table::cell_or,
 };
 
-/// The cell of an unknown value.
-const MISSING: &str = "-";
-
 type Partitions = BTreeSet<TopicPartition>;
-/// A title, a width, and true if the column is printed.
-type Column = (&'static str, usize, bool);
 
 #[derive(Default)]
 pub(super) struct Group {
@@ -105,12 +103,11 @@ pub(super) async fn describe(
             }
             state => {
                 errorln!("");
-                let (start, end) = if state == "Empty" {
-                    ("", "has no active members")
+                if state == "Empty" {
+                    errorln!("Consumer group '{}' has no active members.", group.name);
                 } else {
-                    ("Warning: ", "is rebalancing")
-                };
-                errorln!("{start}Consumer group '{}' {end}.", group.name);
+                    errorln!("Warning: Consumer group '{}' is rebalancing.", group.name);
+                }
             }
         }
         if options.has("members") {
@@ -217,35 +214,28 @@ impl Group {
             assignment: committed.keys().filter(is_unassigned).cloned().collect(),
             ..Member::default()
         };
-        let mut rows = Vec::new();
-        for member in owners.into_iter().chain([&unassigned]) {
-            rows.extend(member.assignment.iter().map(|partition| {
-                let (offset, epoch) = committed.get(partition).copied().unzip();
-                let end = ends.get(partition).copied();
-                let mut row = vec![self.name.clone(), partition.0.clone(), partition.1.to_string()];
-                row.push(cell(epoch.filter(|epoch| *epoch >= 0)));
-                row.extend(
-                    [offset, end, end.zip(offset).map(|(end, offset)| end.saturating_sub(offset))].map(cell),
-                );
-                let owner = [&member.id, &member.host, &member.client_id];
-                row.extend(owner.map(|text| cell(Some(text).filter(|_| !member.id.is_empty()))));
-                row
-            }));
-        }
-        let columns = [
-            ("GROUP", 15, true),
-            ("TOPIC", 15, true),
-            ("PARTITION", 10, true),
-            ("LEADER-EPOCH", 15, is_verbose),
-            ("CURRENT-OFFSET", 15, true),
-            ("LOG-END-OFFSET", 15, true),
-            ("LAG", 15, true),
-            ("CONSUMER-ID", 15, true),
-            ("HOST", 15, true),
-            ("CLIENT-ID", 0, true),
+        let owners = owners.into_iter().chain([&unassigned]);
+        let rows = Vec::from_iter(owners.flat_map(|member| member.assignment.iter().zip(repeat(member))));
+        let offset = |partition: &TopicPartition| committed.get(partition).map(|found| found.0);
+        let epoch = |partition: &TopicPartition| {
+            committed.get(partition).map(|found| found.1).filter(|epoch| *epoch >= 0)
+        };
+        let lag = |partition: &TopicPartition| Some(ends.get(partition)?.saturating_sub(offset(partition)?));
+        let of_owner = |member: &Member, text: &str| cell(Some(text).filter(|_| !member.id.is_empty()));
+        let columns: [Column<'_, (&TopicPartition, &Member)>; _] = [
+            ("GROUP", 15, true, &|_| self.name.clone()),
+            ("TOPIC", 15, true, &|((topic, _), _)| topic.clone()),
+            ("PARTITION", 10, true, &|((_, index), _)| index.to_string()),
+            ("LEADER-EPOCH", 15, is_verbose, &|(partition, _)| cell(epoch(partition))),
+            ("CURRENT-OFFSET", 15, true, &|(partition, _)| cell(offset(partition))),
+            ("LOG-END-OFFSET", 15, true, &|(partition, _)| cell(ends.get(*partition))),
+            ("LAG", 15, true, &|(partition, _)| cell(lag(partition))),
+            ("CONSUMER-ID", 15, true, &|(_, member)| of_owner(member, &member.id)),
+            ("HOST", 15, true, &|(_, member)| of_owner(member, &member.host)),
+            ("CLIENT-ID", 0, true, &|(_, member)| of_owner(member, &member.client_id)),
         ];
         if !rows.is_empty() {
-            print_table(&columns, rows);
+            output!("\n{}", table_of(&columns, &rows));
         }
     }
 
@@ -253,51 +243,39 @@ impl Group {
         let any = |condition: fn(&Member) -> bool| self.members.iter().any(condition);
         let is_mixed =
             any(|member| member.is_upgraded == Some(true)) && any(|member| member.is_upgraded == Some(false));
-        let target_widths = self.members.iter().map(|member| assignment_text(&member.target).len());
-        let columns = [
-            ("GROUP", 15, true),
-            ("CONSUMER-ID", 15, true),
-            ("GROUP-INSTANCE-ID", 17, any(|member| !member.instance.is_empty())),
-            ("HOST", 15, true),
-            ("CLIENT-ID", 15, true),
-            ("#PARTITIONS", 15, true),
-            ("", 0, !is_verbose),
-            ("CURRENT-EPOCH", 15, is_verbose),
-            ("CURRENT-ASSIGNMENT", 20, is_verbose),
-            ("TARGET-EPOCH", 15, is_verbose),
-            ("TARGET-ASSIGNMENT", target_widths.fold(20, usize::max), is_verbose),
-            ("UPGRADED", 0, is_verbose && is_mixed),
+        let has_instances = any(|member| !member.instance.is_empty());
+        let target = |member: &Member| assignment_text(&member.target);
+        let target_width = self.members.iter().map(|member| target(member).len()).fold(20, usize::max);
+        let columns: [Column<'_, Member>; _] = [
+            ("GROUP", 15, true, &|_| self.name.clone()),
+            ("CONSUMER-ID", 15, true, &|member| member.id.clone()),
+            ("GROUP-INSTANCE-ID", 17, has_instances, &|member| member.instance.clone()),
+            ("HOST", 15, true, &|member| member.host.clone()),
+            ("CLIENT-ID", 15, true, &|member| member.client_id.clone()),
+            ("#PARTITIONS", 15, true, &|member| member.assignment.len().to_string()),
+            ("", 0, !is_verbose, &|_| String::new()),
+            ("CURRENT-EPOCH", 15, is_verbose, &|member| cell(member.epoch)),
+            ("CURRENT-ASSIGNMENT", 20, is_verbose, &|member| assignment_text(&member.assignment)),
+            ("TARGET-EPOCH", 15, is_verbose, &|_| cell(self.epochs.unzip().1)),
+            ("TARGET-ASSIGNMENT", target_width, is_verbose, &target),
+            ("UPGRADED", 0, is_verbose && is_mixed, &|member| cell(member.is_upgraded)),
         ];
-        let rows = self.members.iter().map(|member| {
-            let names = [&self.name, &member.id, &member.instance, &member.host, &member.client_id];
-            let mut row = Vec::from(names.map(String::clone));
-            row.extend([member.assignment.len().to_string(), String::new()]);
-            row.extend([cell(member.epoch), assignment_text(&member.assignment)]);
-            row.extend([
-                cell(self.epochs.unzip().1),
-                assignment_text(&member.target),
-                cell(member.is_upgraded),
-            ]);
-            row
-        });
-        print_table(&columns, rows.collect());
+        output!("\n{}", table_of(&columns, &self.members));
     }
 
     fn print_state(&self, coordinator: String, is_verbose: bool) {
-        let columns = [
-            ("GROUP", 15, true),
-            ("COORDINATOR (ID)", 25, true),
-            ("ASSIGNMENT-STRATEGY", 20, true),
-            ("STATE", 20, true),
-            ("GROUP-EPOCH", 15, is_verbose),
-            ("TARGET-ASSIGNMENT-EPOCH", 25, is_verbose),
-            ("#MEMBERS", 0, true),
-        ];
         let (epoch, target_epoch) = self.epochs.unzip();
-        let assignor = cell(Some(&self.assignor).filter(|name| !name.is_empty()));
-        let mut row = vec![self.name.clone(), coordinator, assignor, self.state.clone()];
-        row.extend([cell(epoch), cell(target_epoch), self.members.len().to_string()]);
-        print_table(&columns, vec![row]);
+        let assignor = Some(&self.assignor).filter(|name| !name.is_empty());
+        let columns: [Column<'_, Self>; _] = [
+            ("GROUP", 15, true, &|group| group.name.clone()),
+            ("COORDINATOR (ID)", 25, true, &|_| coordinator.clone()),
+            ("ASSIGNMENT-STRATEGY", 20, true, &|_| cell(assignor)),
+            ("STATE", 20, true, &|group| group.state.clone()),
+            ("GROUP-EPOCH", 15, is_verbose, &|_| cell(epoch)),
+            ("TARGET-ASSIGNMENT-EPOCH", 25, is_verbose, &|_| cell(target_epoch)),
+            ("#MEMBERS", 0, true, &|group| group.members.len().to_string()),
+        ];
+        output!("\n{}", table_of(&columns, slice::from_ref(self)));
     }
 }
 
@@ -306,7 +284,7 @@ fn flattened(topics: impl Iterator<Item = (String, Vec<i32>)>) -> Partitions {
 }
 
 fn cell(value: Option<impl ToString>) -> String {
-    value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
+    cell_or(value, "-")
 }
 
 /// Formats `a:0,1;b:2`.
@@ -317,12 +295,4 @@ fn assignment_text(partitions: &Partitions) -> String {
     });
     let topics = BTreeSet::from_iter(topics);
     cell((!topics.is_empty()).then(|| joined(&topics, ";")))
-}
-
-fn print_table(columns: &[Column], rows: Vec<Vec<String>>) {
-    let printed = |row: Vec<String>| {
-        Vec::from_iter(row.into_iter().zip(columns).filter_map(|(cell, column)| column.2.then_some(cell)))
-    };
-    let titles = Vec::from_iter(columns.iter().filter(|column| column.2).map(|column| (column.0, column.1)));
-    output!("\n{}", table(&titles, &Vec::from_iter(rows.into_iter().map(printed))));
 }

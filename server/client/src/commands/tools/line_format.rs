@@ -7,7 +7,7 @@ use regex::bytes::{Regex, RegexBuilder};
 
 use super::{
     format::decimal,
-    options::{Failure, Outcome, is_true, usage},
+    options::{Outcome, is_true, usage},
 };
 use crate::{
     records::{Header, StoredRecord},
@@ -100,14 +100,11 @@ impl LineParser {
     /// Removes the part before `separator` from `rest`, and returns it. The outer `None` is an error.
     fn cut<'a>(&self, rest: &mut &'a [u8], separator: Option<&[u8]>) -> Option<Option<&'a [u8]>> {
         let (Some(separator), whole) = (separator, *rest) else { return Some(None) };
-        let splits = (0..=whole.len()).map(|at| whole.split_at(at));
-        match splits.filter_map(|(before, after)| Some((before, after.strip_prefix(separator)?))).next() {
-            Some((before, after)) => {
-                *rest = after;
-                Some(Some(before))
-            }
-            None => self.ignores_errors.then_some(None),
-        }
+        let mut splits = (0..=whole.len()).map(|at| whole.split_at(at));
+        let found = splits.find_map(|(before, after)| Some((before, after.strip_prefix(separator)?)));
+        let Some((before, after)) = found else { return self.ignores_errors.then_some(None) };
+        *rest = after;
+        Some(Some(before))
     }
 
     fn nullable(&self, bytes: &[u8]) -> Option<Vec<u8>> {
@@ -136,11 +133,9 @@ impl Formatter {
         let [headers, key, value] = ["headers", "key", "value"].map(|part| {
             unread.0.remove(&format!("{part}.deserializer")).map(|class| deserializer(&class)).transpose()
         });
+        let is_printed = |name: &&str| unread.switch(&format!("print.{name}"), *name == "value");
         let formatter = Self {
-            columns: COLUMNS
-                .into_iter()
-                .filter(|name| unread.switch(&format!("print.{name}"), *name == "value"))
-                .collect(),
+            columns: COLUMNS.into_iter().filter(is_printed).collect(),
             column_separator: unread.text("key.separator", "\t"),
             line_separator: unread.text("line.separator", "\n"),
             headers_separator: unread.text("headers.separator", ","),
@@ -170,22 +165,16 @@ impl Formatter {
             "headers" if record.headers.is_empty() => Some(b"NO_HEADERS".to_vec()),
             "headers" => {
                 let headers = record.headers.map(|header| {
-                    Some(
-                        [self.field(Some(header.name), None)?, self.field(header.value, for_headers)?]
-                            .join(&b':'),
-                    )
+                    let name = self.field(Some(header.name), None)?;
+                    Some([name, self.field(header.value, for_headers)?].join(&b':'))
                 });
                 Some(headers.collect::<Option<Vec<_>>>()?.join(self.headers_separator.as_slice()))
             }
             "key" => self.field(record.key, for_key),
             _ => self.field(record.value, for_value),
         };
-        let mut line = self
-            .columns
-            .iter()
-            .map(column)
-            .collect::<Option<Vec<_>>>()?
-            .join(self.column_separator.as_slice());
+        let cells = self.columns.iter().map(column).collect::<Option<Vec<_>>>()?;
+        let mut line = cells.join(self.column_separator.as_slice());
         line.extend(self.line_separator.iter().filter(|_| !self.columns.is_empty()));
         Some(line)
     }
@@ -199,23 +188,18 @@ impl Formatter {
 }
 
 fn deserializer(class: &str) -> Outcome<Deserializer> {
-    Ok(
-        match class
-            .trim()
-            .strip_prefix(DESERIALIZER_PACKAGE)
-            .and_then(|name| name.strip_suffix("Deserializer"))
-        {
-            Some("String") => |bytes| Some(String::from_utf8_lossy(bytes).into_owned()),
-            Some("Short") => |bytes| Some(i16::from_be_bytes(bytes.try_into().ok()?).to_string()),
-            Some("Integer") => |bytes| Some(i32::from_be_bytes(bytes.try_into().ok()?).to_string()),
-            Some("Long") => |bytes| Some(i64::from_be_bytes(bytes.try_into().ok()?).to_string()),
-            Some("Float") => |bytes| Some(decimal(f32::from_be_bytes(bytes.try_into().ok()?))),
-            Some("Double") => |bytes| Some(decimal(f64::from_be_bytes(bytes.try_into().ok()?))),
-            _ => {
-                return Err(Failure::Usage(format!(
-                    "the deserializer {class} is not supported: use Kafka's for String, Short, Integer, Long, Float or Double"
-                )));
-            }
-        },
-    )
+    let name = class.trim().strip_prefix(DESERIALIZER_PACKAGE);
+    Ok(match name.and_then(|name| name.strip_suffix("Deserializer")) {
+        Some("String") => |bytes| Some(String::from_utf8_lossy(bytes).into_owned()),
+        Some("Short") => |bytes| Some(i16::from_be_bytes(bytes.try_into().ok()?).to_string()),
+        Some("Integer") => |bytes| Some(i32::from_be_bytes(bytes.try_into().ok()?).to_string()),
+        Some("Long") => |bytes| Some(i64::from_be_bytes(bytes.try_into().ok()?).to_string()),
+        Some("Float") => |bytes| Some(decimal(f32::from_be_bytes(bytes.try_into().ok()?))),
+        Some("Double") => |bytes| Some(decimal(f64::from_be_bytes(bytes.try_into().ok()?))),
+        _ => {
+            return usage(format!(
+                "the deserializer {class} is not supported: use Kafka's for String, Short, Integer, Long, Float or Double"
+            ));
+        }
+    })
 }

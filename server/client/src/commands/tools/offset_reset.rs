@@ -99,7 +99,7 @@ async fn reset(
     target: &Target,
 ) -> Outcome<Offsets> {
     let committed = cluster.with_retries(async |cluster| committed_offsets(cluster, group).await).await?;
-    let (planned, unknown) = (target_offsets(target, group), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0);
+    let planned = if let Target::File(groups) = target { groups.get(group) } else { None };
     let partitions = match (planned, target) {
         (Some(planned), _) => planned.keys().cloned().collect(),
         (None, Target::File(_)) => {
@@ -109,7 +109,7 @@ async fn reset(
         _ if options.has("all-topics") => committed.keys().cloned().collect(),
         _ => match selected_partitions(options, cluster).await? {
             (partitions, missing) if missing.is_empty() => partitions,
-            _ => return Ok(check(unknown, None).map(|()| Offsets::new())?),
+            _ => return Ok(check(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0, None).map(|()| Offsets::new())?),
         },
     };
     let topics = describe_partitions(cluster, &partitions).await?;
@@ -153,10 +153,6 @@ async fn reset(
         check(code.await?.0, None)?;
     }
     Ok(offsets)
-}
-
-fn target_offsets<'a>(target: &'a Target, group: &str) -> Option<&'a Offsets> {
-    if let Target::File(groups) = target { groups.get(group) } else { None }
 }
 
 /// Returns the topics of partitions that all exist.

@@ -26,13 +26,14 @@ use crate::{
 };
 
 type Condition<'a> = &'a dyn Fn(&PartitionDescription) -> bool;
+/// The eligible leader replicas, and the last known ones.
+type Elr = BTreeMap<TopicPartition, [String; 2]>;
+type Reassignments = BTreeMap<TopicPartition, OngoingPartitionReassignment>;
 
 /// The state of partitions that Metadata lacks.
-#[derive(Default)]
 struct Details {
-    /// The eligible leader replicas, and the last known ones.
-    elr: BTreeMap<TopicPartition, [String; 2]>,
-    reassignments: BTreeMap<TopicPartition, OngoingPartitionReassignment>,
+    elr: Elr,
+    reassignments: Reassignments,
 }
 
 /// Kafka prints no eligible leader replicas for a topic that is selected by its id.
@@ -43,12 +44,8 @@ pub(super) async fn describe(
     is_by_id: bool,
 ) -> Outcome {
     let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
-    let mut details = Details::default();
-    if !is_by_id {
-        let limit = options.number("partition-size-limit-per-response")?.unwrap_or(2000);
-        details.add_elr(cluster, &names, limit).await?;
-    }
-    details.add_reassignments(cluster).await?;
+    let elr = if is_by_id { Elr::new() } else { request_elr(options, cluster, &names).await? };
+    let details = Details { elr, reassignments: request_reassignments(cluster).await? };
     let mut configs = describe_configs(cluster, Node::Any, TOPIC, &names).await?;
     sort_by_name_hash(&mut topics, FITTED_BUCKETS, |topic| &topic.name);
     for topic in &topics {
@@ -59,54 +56,47 @@ pub(super) async fn describe(
     Ok(())
 }
 
-impl Details {
-    async fn add_elr(
-        &mut self,
-        cluster: &mut ClusterClient,
-        names: &[String],
-        limit: i32,
-    ) -> Result<(), Error> {
-        for names in names.chunks(PARTITIONS_PER_REQUEST) {
-            let topics = names.iter().map(|name| TopicRequest::default().with_name(topic_name(name.clone())));
-            let mut request = DescribeTopicPartitionsRequest::default()
-                .with_topics(topics.collect())
-                .with_response_partition_limit(limit.max(1));
-            loop {
-                let response = call(cluster, Node::Any, &request).await?;
-                for topic in response.topics {
-                    let name = topic.name.unwrap_or_default().to_string();
-                    self.elr.extend(topic.partitions.into_iter().map(|partition| {
-                        let lists = [partition.eligible_leader_replicas, partition.last_known_elr];
-                        (
-                            (name.clone(), partition.partition_index),
-                            lists.map(|list| ids(&list.unwrap_or_default())),
-                        )
-                    }));
+async fn request_elr(options: &Options, cluster: &mut ClusterClient, names: &[String]) -> Outcome<Elr> {
+    let limit: i32 = options.number("partition-size-limit-per-response")?.unwrap_or(2000);
+    let mut elr = Elr::new();
+    for names in names.chunks(PARTITIONS_PER_REQUEST) {
+        let topics = names.iter().map(|name| TopicRequest::default().with_name(topic_name(name.clone())));
+        let mut request = DescribeTopicPartitionsRequest::default()
+            .with_topics(topics.collect())
+            .with_response_partition_limit(limit.max(1));
+        loop {
+            let response = call(cluster, Node::Any, &request).await?;
+            for topic in response.topics {
+                let name = topic.name.unwrap_or_default().to_string();
+                for partition in topic.partitions {
+                    let lists = [partition.eligible_leader_replicas, partition.last_known_elr];
+                    let lists = lists.map(|list| ids(&list.unwrap_or_default()));
+                    elr.insert((name.clone(), partition.partition_index), lists);
                 }
-                let Some(next) = response.next_cursor else { break };
-                let cursor = Cursor::default().with_topic_name(next.topic_name);
-                request.cursor = Some(cursor.with_partition_index(next.partition_index));
             }
+            let Some(next) = response.next_cursor else { break };
+            let cursor = Cursor::default().with_topic_name(next.topic_name);
+            request.cursor = Some(cursor.with_partition_index(next.partition_index));
         }
-        Ok(())
     }
+    Ok(elr)
+}
 
-    async fn add_reassignments(&mut self, cluster: &mut ClusterClient) -> Result<(), Error> {
-        let request = ListPartitionReassignmentsRequest::default()
-            .with_topics(None)
-            .with_timeout_ms(CONTROLLER_TIMEOUT_MS);
-        let response = call(cluster, Node::Controller, &request).await?;
-        if ErrorCode(response.error_code) != ErrorCode::CLUSTER_AUTHORIZATION_FAILED {
-            check(response.error_code, response.error_message.as_deref())?;
-        }
-        for topic in response.topics {
-            let moves = topic.partitions.into_iter();
-            self.reassignments
-                .extend(moves.map(|moved| ((topic.name.to_string(), moved.partition_index), moved)));
-        }
-        Ok(())
+async fn request_reassignments(cluster: &mut ClusterClient) -> Result<Reassignments, Error> {
+    let request =
+        ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(CONTROLLER_TIMEOUT_MS);
+    let response = call(cluster, Node::Controller, &request).await?;
+    if ErrorCode(response.error_code) != ErrorCode::CLUSTER_AUTHORIZATION_FAILED {
+        check(response.error_code, response.error_message.as_deref())?;
     }
+    let moves = response.topics.into_iter().flat_map(|topic| {
+        let moves = topic.partitions.into_iter();
+        moves.map(move |moved| ((topic.name.to_string(), moved.partition_index), moved))
+    });
+    Ok(moves.collect())
+}
 
+impl Details {
     fn print_topic(
         &self,
         options: &Options,
