@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_protocol::bodies::RequestBody;
+use quorate_protocol::{bodies::RequestBody, errors::ErrorCode};
 
 use crate::cluster::{AttemptError, CONNECT_TIMEOUT, ClusterClient, Coordinator, CoordinatorKey};
 
@@ -65,4 +65,9 @@ pub(crate) async fn call_coordinator_within<R: RequestBody>(
         cluster.rebalance_wait += waited;
     }
     result
+}
+
+/// As [`AttemptError::new`], for an error about a group.
+pub(crate) fn group_error(error: ErrorCode, group: &str) -> AttemptError {
+    AttemptError::new(error, &CoordinatorKey::Group(group).to_string(), None)
 }

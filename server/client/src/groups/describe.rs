@@ -14,7 +14,7 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use super::{coordinator::coordinator, streams::StreamsDetails};
+use super::{coordinator, group_error, streams::StreamsDetails};
 use crate::cluster::{AttemptError, ClusterClient, Coordinator, REQUEST_TIMEOUT};
 
 /// The type of share groups.
@@ -58,12 +58,11 @@ pub(super) async fn describe_with_type(
     name: &str,
 ) -> Result<Option<(&'static str, Group)>, AttemptError> {
     let coordinator = coordinator(cluster, name).await?;
-    let subject = format!("group '{name}'");
     match describe_at(cluster, &coordinator, &[name.to_owned()]).await?.remove(name) {
         Some(Description { protocol, group: Ok(group), .. }) => Ok(Some((protocol, group))),
         Some(Description { group: Err(ErrorCode::GROUP_ID_NOT_FOUND), .. }) => Ok(None),
-        Some(Description { group: Err(error), .. }) => Err(AttemptError::new(error, &subject, None)),
-        None => Err(AttemptError::Fatal(format!("{subject}: missing in the response"))),
+        Some(Description { group: Err(error), .. }) => Err(group_error(error, name)),
+        None => Err(AttemptError::Fatal(format!("group '{name}': missing in the response"))),
     }
 }
 
@@ -143,18 +142,14 @@ impl Descriptions<'_> {
     }
 
     fn add(&mut self, protocol: &'static str, code: i16, group: Group, streams: Option<StreamsDetails>) {
-        let name = group.name.clone();
-        let description = match ErrorCode(code) {
-            ErrorCode::NONE => Description { protocol, group: Ok(group), streams },
-            // A broker has the API even if the type is disabled.
-            ErrorCode::UNSUPPORTED_VERSION | ErrorCode::GROUP_ID_NOT_FOUND
-                if self.groups.contains_key(&name) =>
-            {
-                return;
-            }
-            error => Description { protocol, group: Err(error), streams: None },
-        };
-        self.groups.insert(name, description);
+        let (name, error) = (group.name.clone(), ErrorCode(code));
+        // A broker has the API even if the type is disabled.
+        let is_other_type = matches!(error, ErrorCode::UNSUPPORTED_VERSION | ErrorCode::GROUP_ID_NOT_FOUND);
+        if error.is_none() {
+            self.groups.insert(name, Description { protocol, group: Ok(group), streams });
+        } else if !(is_other_type && self.groups.contains_key(&name)) {
+            self.groups.insert(name, Description { protocol, group: Err(error), streams: None });
+        }
     }
 
     fn add_classic(&mut self, found: DescribedGroup) {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{describe::Member, offsets::Offsets};
+use super::offsets::Offsets;
 use crate::{
     cluster::{AttemptError, ClusterClient, TopicDescription},
     offsets::{Isolation, LATEST, LedPartitions, TopicPartition, request_offsets},
@@ -54,11 +54,6 @@ impl TotalLag {
             leaderless: committed().filter(|partition| partition.log_end == LogEnd::NoLeader).count(),
         }
     }
-}
-
-pub(super) fn consumed_topics<'a>(members: &'a [Member], committed: &'a Offsets) -> BTreeSet<&'a String> {
-    let assigned = members.iter().filter_map(|member| member.assignment.as_ref());
-    committed.keys().chain(assigned.flat_map(BTreeMap::keys)).collect()
 }
 
 pub(super) struct LogEnds {

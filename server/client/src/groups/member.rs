@@ -21,7 +21,7 @@ use quorate_protocol::{
 
 pub(crate) use self::server_assignment::ServerAssignment;
 use super::{
-    coordinator::{call_coordinator, call_coordinator_within, coordinator},
+    coordinator::{call_coordinator, call_coordinator_within, coordinator, group_error},
     describe::{SHARE, describe_with_type},
     offsets::Membership,
 };
@@ -38,10 +38,10 @@ const CONSUMER: &str = "consumer";
 const ASSIGNOR: &str = "range";
 
 /// The default of Kafka's consumers (`session.timeout.ms`).
-const SESSION_TIMEOUT: Duration = Duration::from_secs(45);
+const SESSION_TIMEOUT_MS: i32 = 45_000;
 
 /// The time in which this member joins a rebalance. It does so with the next heartbeat, unless its output is blocked.
-const REBALANCE_TIMEOUT: Duration = Duration::from_secs(60);
+const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 
 /// The time that JoinGroup and SyncGroup wait for the other members: the default of `max.poll.interval.ms`, and some seconds.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(305);
@@ -49,8 +49,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(305);
 /// A member of a consumer group.
 pub(crate) struct Member {
     pub(crate) group: String,
-    pub(crate) topic: String,
-    /// The subscription, which is `topic` unless it is replaced.
+    /// The subscription.
     pub(crate) topics: Vec<String>,
     pub(crate) membership: Membership,
     /// `group.instance.id`. A static member keeps its partitions for a session after it has ended.
@@ -67,20 +66,19 @@ impl Member {
     pub(crate) fn new(group: &str, topic: &str) -> Self {
         Self {
             group: group.to_owned(),
-            topic: topic.to_owned(),
             topics: vec![topic.to_owned()],
             membership: Membership::none(),
             instance: None,
             server_assignment: None,
-            session_timeout_ms: milliseconds(SESSION_TIMEOUT),
+            session_timeout_ms: SESSION_TIMEOUT_MS,
             assigned_counts: BTreeMap::new(),
             sync_failing_since: None,
         }
     }
 
-    /// Joins the group, or its next generation, and returns the assigned partitions.
+    /// Joins the group, or its next generation, and returns the assigned partitions of its only topic.
     pub(crate) async fn join(&mut self, cluster: &mut ClusterClient) -> Result<BTreeSet<i32>, Error> {
-        Ok(self.join_topics(cluster).await?.remove(&self.topic).into_iter().flatten().collect())
+        Ok(self.join_topics(cluster).await?.into_values().flatten().collect())
     }
 
     /// As [`Member::join`], with the partitions of all topics.
@@ -123,7 +121,7 @@ impl Member {
             .with_assignments(if joined.skip_assignment { Vec::new() } else { assignments });
         let synced = call_coordinator_within(cluster, &self.group, &request, JOIN_TIMEOUT).await?;
         self.check_sync_timeout(cluster, ErrorCode(synced.error_code))?;
-        if !self.check(synced.error_code)? {
+        if !self.check(ErrorCode(synced.error_code))? {
             return Ok(None);
         }
         let assignment = Assignment::decode(&synced.assignment).map_err(|error| {
@@ -167,25 +165,23 @@ impl Member {
             .with_group_id(self.group_id())
             .with_group_instance_id(self.instance.clone())
             .with_session_timeout_ms(self.session_timeout_ms)
-            .with_rebalance_timeout_ms(milliseconds(REBALANCE_TIMEOUT))
+            .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
             .with_protocol_type(text(CONSUMER))
             .with_protocols(vec![protocol]);
         let mut has_new_id = false;
         loop {
             let request = request.clone().with_member_id(text(self.membership.member.clone()));
             let joined = call_coordinator_within(cluster, &self.group, &request, JOIN_TIMEOUT).await?;
-            if ErrorCode(joined.error_code) == ErrorCode::MEMBER_ID_REQUIRED {
+            let error = ErrorCode(joined.error_code);
+            if error == ErrorCode::MEMBER_ID_REQUIRED {
                 self.membership.member = joined.member_id.to_string();
                 has_new_id = true;
                 continue;
             }
-            if ErrorCode(joined.error_code) == ErrorCode::INVALID_SESSION_TIMEOUT
-                && self.adapt_session_timeout(cluster).await?
-            {
+            if error == ErrorCode::INVALID_SESSION_TIMEOUT && self.adapt_session_timeout(cluster).await? {
                 return Ok(None);
             }
             // A new id is also lost if the coordinator cannot store the rebalance of other members.
-            let error = ErrorCode(joined.error_code);
             let has_lost_id = has_new_id && error == ErrorCode::UNKNOWN_MEMBER_ID;
             if has_lost_id || error == ErrorCode::COORDINATOR_NOT_AVAILABLE {
                 self.check_sync_timeout(cluster, error)?;
@@ -198,7 +194,7 @@ impl Member {
                     self.group
                 )));
             }
-            if !self.check(joined.error_code)? {
+            if !self.check(error)? {
                 return Ok(None);
             }
             self.membership.member = joined.member_id.to_string();
@@ -228,12 +224,11 @@ impl Member {
             .with_group_id(self.group_id())
             .with_generation_id(self.membership.generation)
             .with_member_id(text(self.membership.member.clone()));
-        let group = self.group.clone();
         let response = cluster.with_retries(async |cluster| {
-            let response = call_coordinator(cluster, &group, &request).await?;
+            let response = call_coordinator(cluster, &self.group, &request).await?;
             match ErrorCode(response.error_code) {
                 error if error.is_retriable() || error == ErrorCode::FENCED_INSTANCE_ID => {
-                    Err(AttemptError::new(error, &format!("group '{group}'"), None))
+                    Err(group_error(error, &self.group))
                 }
                 error => Ok(error),
             }
@@ -258,29 +253,24 @@ impl Member {
 
     /// Leaves the group, so that the other members need not wait for the end of the session.
     pub(crate) async fn leave(&self, cluster: &mut ClusterClient) -> Result<(), Error> {
-        if self.membership == Membership::none()
-            || (self.instance.is_some() && self.server_assignment.is_none())
-        {
+        let is_classic = self.server_assignment.is_none();
+        if self.membership == Membership::none() || (is_classic && self.instance.is_some()) {
             return Ok(());
-        } else if self.server_assignment.is_some() {
-            return cluster
-                .with_retries(async |cluster| {
-                    call_coordinator(cluster, &self.group, &self.last_heartbeat()).await
-                })
-                .await
-                .map(drop);
         }
         let member = MemberIdentity::default().with_member_id(text(self.membership.member.clone()));
         let request = LeaveGroupRequest::default().with_group_id(self.group_id()).with_members(vec![member]);
-        cluster
-            .with_retries(async |cluster| call_coordinator(cluster, &self.group, &request).await)
-            .await
-            .map(drop)
+        let left = cluster.with_retries(async |cluster| {
+            if is_classic {
+                call_coordinator(cluster, &self.group, &request).await.map(drop)
+            } else {
+                call_coordinator(cluster, &self.group, &self.last_heartbeat()).await.map(drop)
+            }
+        });
+        left.await
     }
 
     /// Checks the result of JoinGroup or SyncGroup. Returns false if the group has changed, and this member must join again.
-    fn check(&mut self, code: i16) -> Result<bool, AttemptError> {
-        let error = ErrorCode(code);
+    fn check(&mut self, error: ErrorCode) -> Result<bool, AttemptError> {
         let subject = format!("group '{}'", self.group);
         match error {
             ErrorCode::NONE => Ok(true),
@@ -340,8 +330,4 @@ async fn assign(
             .with_assignment(Assignment::encode(0, &assigned))
     });
     Ok(assignments.collect())
-}
-
-fn milliseconds(duration: Duration) -> i32 {
-    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }

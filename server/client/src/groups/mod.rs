@@ -27,11 +27,11 @@ use crate::{
 };
 
 pub(crate) use self::{
-    coordinator::{call_coordinator, coordinator},
-    offset_deletion::deletion_request,
+    coordinator::{call_coordinator, coordinator, group_error},
+    offset_deletion::{deletion_codes, deletion_request},
     offsets::fetch_offsets,
     positions::{Position, positions},
-    share_offsets::{serves_share_offsets, share_error},
+    share_offsets::{check_share, serves_share_offsets, share_error},
 };
 pub use self::{
     describe::{Group, Member, describe_group},
@@ -64,10 +64,7 @@ pub async fn list(cluster: &mut ClusterClient) -> Result<GroupList, AttemptError
     for node in cluster.brokers().await? {
         let response = cluster.send_to(node, &ListGroupsRequest::default()).await;
         let Some(response) = cluster.unless_unresponsive(node, response)? else { continue };
-        match ErrorCode(response.error_code) {
-            ErrorCode::NONE => {}
-            error => return Err(AttemptError::new(error, &format!("the groups of broker {node}"), None)),
-        }
+        AttemptError::check(ErrorCode(response.error_code), &format!("the groups of broker {node}"), None)?;
         for mut group in response.groups {
             // Kafka before 3.8 has no other type, and names none.
             if group.group_type.is_empty() {
@@ -87,23 +84,21 @@ pub async fn describe_with_lag(
     cluster: &mut ClusterClient,
     name: &str,
 ) -> Result<(Group, Vec<PartitionLag>), AttemptError> {
-    let Report { group, partitions, .. } =
-        detailed_report(cluster, name).await?.ok_or_else(|| unknown(name))?.report;
-    Ok((group.ok_or_else(|| withheld(name))?, partitions))
+    let report = detailed_report(cluster, name).await?.ok_or_else(|| unknown(name))?.report;
+    Ok((report.group.ok_or_else(|| withheld(name))?, report.partitions))
 }
 
 /// The error for a [`Report`] without a group.
 pub(crate) fn withheld(name: &str) -> AttemptError {
-    AttemptError::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, &format!("group '{name}'"), None)
+    group_error(ErrorCode::TOPIC_AUTHORIZATION_FAILED, name)
 }
 
 pub(crate) fn unknown(name: &str) -> AttemptError {
-    AttemptError::new(ErrorCode::GROUP_ID_NOT_FOUND, &format!("group '{name}'"), None)
+    group_error(ErrorCode::GROUP_ID_NOT_FOUND, name)
 }
 
 /// Deletes a group without members, with its offsets.
 pub async fn try_delete(cluster: &mut ClusterClient, name: &str) -> Result<(), Error> {
-    let subject = format!("group '{name}'");
     let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(name))]);
     let mut has_failed_attempt = false;
     let deleted = cluster.with_retries(async |cluster| {
@@ -116,8 +111,8 @@ pub async fn try_delete(cluster: &mut ClusterClient, name: &str) -> Result<(), E
         match result.map(|result| ErrorCode(result.error_code)) {
             Some(ErrorCode::NONE) => Ok(()),
             Some(ErrorCode::GROUP_ID_NOT_FOUND) if may_have_deleted => Ok(()),
-            Some(error) => Err(AttemptError::new(error, &subject, None)),
-            None => Err(AttemptError::Fatal(format!("{subject}: missing in the response"))),
+            Some(error) => Err(group_error(error, name)),
+            None => Err(AttemptError::Fatal(format!("group '{name}': missing in the response"))),
         }
     });
     deleted.await

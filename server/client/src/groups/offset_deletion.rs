@@ -1,10 +1,10 @@
 //! Deletes offsets of a group, which then starts in those partitions as a new group does (KIP-496, KIP-932).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_protocol::{
     bodies::{
-        DeleteShareGroupOffsetsRequest, GroupId, OffsetDeleteRequest,
+        DeleteShareGroupOffsetsRequest, GroupId, OffsetDeleteRequest, OffsetDeleteResponse,
         delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
         offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
         text, topic_name,
@@ -13,11 +13,11 @@ use quorate_protocol::{
 };
 
 use super::{
-    coordinator::call_coordinator,
+    coordinator::{call_coordinator, group_error},
     describe::{SHARE, describe_with_type},
     offsets::committed_offsets,
     reset::TopicPartitions,
-    share_offsets::{share_error, share_start_offsets},
+    share_offsets::{check_share, share_start_offsets},
 };
 use crate::{
     Error,
@@ -43,13 +43,11 @@ impl OffsetDeletion {
         group: &str,
         scope: &[TopicPartitions],
     ) -> Result<Self, AttemptError> {
-        let subject = format!("group '{group}'");
-        let described = describe_with_type(cluster, group).await?;
         let (protocol, found) =
-            described.ok_or_else(|| AttemptError::new(ErrorCode::GROUP_ID_NOT_FOUND, &subject, None))?;
+            describe_with_type(cluster, group).await?.ok_or_else(|| super::unknown(group))?;
         let is_share = protocol == SHARE;
         if is_share && !found.members.is_empty() {
-            return Err(AttemptError::new(ErrorCode::NON_EMPTY_GROUP, &subject, None));
+            return Err(group_error(ErrorCode::NON_EMPTY_GROUP, group));
         }
         if is_share && scope.iter().any(|selected| !selected.partitions.is_empty()) {
             return Err(AttemptError::Fatal(format!(
@@ -63,7 +61,7 @@ impl OffsetDeletion {
         };
         let offsets = select(offsets, scope).map_err(|place| {
             AttemptError::Fatal(format!(
-                "{subject} has no offset{place} that you may describe; 'quorate group describe' lists its offsets"
+                "group '{group}' has no offset{place} that you may describe; 'quorate group describe' lists its offsets"
             ))
         })?;
         Ok(Self { offsets, group: group.to_owned(), is_share })
@@ -112,34 +110,21 @@ impl OffsetDeletion {
         }
     }
 
-    fn by_topic(&self) -> BTreeMap<&String, Vec<i32>> {
-        let mut topics = BTreeMap::<_, Vec<_>>::new();
-        self.offsets.keys().for_each(|(topic, index)| topics.entry(topic).or_default().push(*index));
-        topics
-    }
-
     async fn delete_committed(&self, cluster: &mut ClusterClient) -> Result<Codes, AttemptError> {
-        let request = deletion_request(&self.group, self.by_topic());
+        let request = deletion_request(&self.group, self.offsets.keys());
         let response = call_coordinator(cluster, &self.group, &request).await?;
         AttemptError::check(ErrorCode(response.error_code), &format!("group '{}'", self.group), None)?;
-        let codes = response.topics.iter().flat_map(|topic| {
-            let results = topic.partitions.iter();
-            results.map(|one| ((topic.name.to_string(), one.partition_index), ErrorCode(one.error_code)))
-        });
-        Ok(codes.collect())
+        Ok(deletion_codes(&response))
     }
 
     async fn delete_start_offsets(&self, cluster: &mut ClusterClient) -> Result<Codes, AttemptError> {
         let topic = |name| DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(name));
+        let names = BTreeSet::from_iter(self.offsets.keys().map(|(name, _)| name));
         let request = DeleteShareGroupOffsetsRequest::default()
             .with_group_id(GroupId(text(&self.group)))
-            .with_topics(self.by_topic().into_keys().map(topic).collect());
+            .with_topics(names.into_iter().map(topic).collect());
         let response = call_coordinator(cluster, &self.group, &request).await?;
-        if let error = ErrorCode(response.error_code)
-            && !error.is_none()
-        {
-            return Err(share_error(error, &format!("group '{}'", self.group), None));
-        }
+        check_share(ErrorCode(response.error_code), &self.group, None)?;
         let results =
             response.responses.iter().map(|one| (one.topic_name.as_str(), ErrorCode(one.error_code)));
         let results = BTreeMap::from_iter(results);
@@ -149,15 +134,27 @@ impl OffsetDeletion {
     }
 }
 
-/// An OffsetDelete request for the indexes of partitions by topic.
-pub(crate) fn deletion_request(group: &str, topics: BTreeMap<&String, Vec<i32>>) -> OffsetDeleteRequest {
-    let partition = |index| OffsetDeleteRequestPartition::default().with_partition_index(index);
-    let topics = topics.into_iter().map(|(name, indexes)| {
-        OffsetDeleteRequestTopic::default()
-            .with_name(topic_name(name))
-            .with_partitions(indexes.into_iter().map(partition).collect())
+pub(crate) fn deletion_request<'a>(
+    group: &str,
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+) -> OffsetDeleteRequest {
+    let mut topics = BTreeMap::<_, Vec<_>>::new();
+    for (name, index) in partitions {
+        let partition = OffsetDeleteRequestPartition::default().with_partition_index(*index);
+        topics.entry(name).or_default().push(partition);
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        OffsetDeleteRequestTopic::default().with_name(topic_name(name)).with_partitions(partitions)
     });
     OffsetDeleteRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.collect())
+}
+
+pub(crate) fn deletion_codes(response: &OffsetDeleteResponse) -> Codes {
+    let codes = response.topics.iter().flat_map(|topic| {
+        let results = topic.partitions.iter();
+        results.map(|one| ((topic.name.to_string(), one.partition_index), ErrorCode(one.error_code)))
+    });
+    codes.collect()
 }
 
 /// Returns the offsets in `scope`. The error names a part of the scope that has none, because it may be mistyped.

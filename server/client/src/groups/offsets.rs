@@ -12,7 +12,7 @@ use quorate_protocol::{
     topics::TopicRef,
 };
 
-use super::coordinator::coordinator;
+use super::coordinator::{coordinator, group_error};
 use crate::{
     cluster::{AttemptError, ClusterClient, REQUEST_TIMEOUT, TopicDescription, is_denial},
     offsets::{Isolation, TopicPartition},
@@ -52,23 +52,14 @@ pub(crate) async fn fetch_offsets(
     group: &str,
     isolation: Isolation,
 ) -> Result<BTreeMap<TopicPartition, i64>, AttemptError> {
-    let topics = offsets_by_topic(cluster, group, isolation).await?;
-    let offsets = topics.iter().flat_map(|(topic, offsets)| {
-        offsets.iter().map(move |&(index, offset)| ((topic.clone(), index), offset))
-    });
-    Ok(offsets.collect())
-}
-
-async fn offsets_by_topic(
-    cluster: &mut ClusterClient,
-    group: &str,
-    isolation: Isolation,
-) -> Result<Offsets, AttemptError> {
     let client = coordinator(cluster, group).await?.client;
     let fetched = fetch_at(cluster, &client, &[group.to_owned()], isolation).await?.remove(group);
-    let fetched =
-        fetched.transpose().map_err(|error| AttemptError::new(error, &format!("group '{group}'"), None));
-    Ok(fetched?.unwrap_or_default())
+    let topics = fetched.transpose().map_err(|error| group_error(error, group))?;
+    Ok(by_partition(&topics.unwrap_or_default()).collect())
+}
+
+pub(super) fn by_partition(topics: &Offsets) -> impl Iterator<Item = (TopicPartition, i64)> {
+    topics.iter().flat_map(|(topic, own)| own.iter().map(|&(index, offset)| ((topic.clone(), index), offset)))
 }
 
 /// Requests the committed offsets of groups of one coordinator.
@@ -142,9 +133,7 @@ pub async fn commit_offsets(
     let response = cluster.check_result(&client, response)?;
     let mut results = response.topics.iter().flat_map(|(_, partitions)| partitions).map(|(_, error)| *error);
     match results.find(|error| !error.is_none()) {
-        Some(error) if error.is_retriable() || is_denial(error) => {
-            Err(AttemptError::new(error, &format!("group '{group}'"), None))
-        }
+        Some(error) if error.is_retriable() || is_denial(error) => Err(group_error(error, group)),
         error => Ok(error.unwrap_or(ErrorCode::NONE)),
     }
 }

@@ -5,7 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_metadata::internal_topics::CONSUMER_OFFSETS;
 use quorate_protocol::{bodies::text, errors::ErrorCode};
 
-use super::{describe::describe_at, list, offsets::fetch_at, share_error, share_offsets::share_offsets_at};
+use super::{
+    describe::{Group, describe_at},
+    group_error, list,
+    offsets::{by_partition, fetch_at},
+    share_offsets::{ShareOffsets, check_share, share_offsets_at},
+};
 use crate::{
     cluster::{AttemptError, ClusterClient, Coordinator, REQUEST_TIMEOUT},
     offsets::{Isolation, TopicPartition},
@@ -31,6 +36,26 @@ impl Position {
     pub(crate) fn consumes(&self, selects: &dyn Fn(&String) -> bool) -> bool {
         let has_offsets = || self.offsets.keys().any(|(topic, _)| selects(topic));
         self.has_members && (self.assigned.iter().any(selects) || (!self.is_settled && has_offsets()))
+    }
+
+    fn set_assignments(&mut self, group: Group) {
+        self.is_settled =
+            group.state == "Stable" && group.members.iter().all(|member| member.assignment.is_some());
+        let assigned = group.members.into_iter().filter_map(|member| member.assignment).flatten();
+        self.assigned = assigned.filter(|(_, indexes)| !indexes.is_empty()).map(|(topic, _)| topic).collect();
+    }
+
+    fn add_start_offsets(&mut self, described: Result<ShareOffsets, ErrorCode>) -> Result<(), ErrorCode> {
+        if described == Err(ErrorCode::GROUP_ID_NOT_FOUND) {
+            return Ok(());
+        }
+        for (partition, offset) in described? {
+            if !offset.error.is_none() {
+                return Err(offset.error);
+            }
+            self.offsets.insert(partition, offset.start.unwrap_or(0));
+        }
+        Ok(())
     }
 }
 
@@ -61,58 +86,25 @@ pub(crate) async fn positions(
     }
     for (node, names) in coordinated {
         let coordinator = Coordinator { node, client: cluster.broker(node).await? };
-        add_assignments(cluster, &coordinator, &names, &mut positions).await?;
+        let is_active = |name: &&String| positions.get(*name).is_some_and(|position| position.has_members);
+        let active = Vec::from_iter(names.iter().filter(is_active).cloned());
+        if !active.is_empty() {
+            for (name, description) in describe_at(cluster, &coordinator, &active).await? {
+                // A group of another protocol has no description, and stays unsettled.
+                if let (Some(position), Ok(group)) = (positions.get_mut(&name), description.group) {
+                    position.set_assignments(group);
+                }
+            }
+        }
         let (shares, others): (Vec<_>, Vec<_>) =
             names.into_iter().partition(|name| positions.get(name).is_some_and(|group| group.is_share_group));
-        add_start_offsets(cluster, &coordinator, &shares, &mut positions).await?;
+        for (name, described) in share_offsets_at(cluster, &coordinator.client, &shares).await? {
+            let Some(position) = positions.get_mut(&name) else { continue };
+            position.add_start_offsets(described).or_else(|error| check_share(error, &name, None))?;
+        }
         add_offsets(cluster, &coordinator, others, &mut positions).await?;
     }
     Ok(positions)
-}
-
-async fn add_assignments(
-    cluster: &mut ClusterClient,
-    coordinator: &Coordinator,
-    names: &[String],
-    positions: &mut BTreeMap<String, Position>,
-) -> Result<(), AttemptError> {
-    let is_active = |name: &&String| positions.get(*name).is_some_and(|position| position.has_members);
-    let active = Vec::from_iter(names.iter().filter(is_active).cloned());
-    if active.is_empty() {
-        return Ok(());
-    }
-    for (name, description) in describe_at(cluster, coordinator, &active).await? {
-        // A group of another protocol has no description, and stays unsettled.
-        let (Some(position), Ok(group)) = (positions.get_mut(&name), description.group) else { continue };
-        position.is_settled =
-            group.state == "Stable" && group.members.iter().all(|member| member.assignment.is_some());
-        let assigned = group.members.into_iter().filter_map(|member| member.assignment).flatten();
-        position.assigned =
-            assigned.filter(|(_, indexes)| !indexes.is_empty()).map(|(topic, _)| topic).collect();
-    }
-    Ok(())
-}
-
-async fn add_start_offsets(
-    cluster: &mut ClusterClient,
-    coordinator: &Coordinator,
-    names: &[String],
-    positions: &mut BTreeMap<String, Position>,
-) -> Result<(), AttemptError> {
-    for (name, described) in share_offsets_at(cluster, &coordinator.client, names).await? {
-        let failed = |error| share_error(error, &format!("group '{name}'"), None);
-        let Some(position) = positions.get_mut(&name) else { continue };
-        if described == Err(ErrorCode::GROUP_ID_NOT_FOUND) {
-            continue;
-        }
-        for (partition, offset) in described.map_err(failed)? {
-            if !offset.error.is_none() {
-                return Err(failed(offset.error));
-            }
-            position.offsets.insert(partition, offset.start.unwrap_or(0));
-        }
-    }
-    Ok(())
 }
 
 async fn add_offsets(
@@ -125,24 +117,17 @@ async fn add_offsets(
         if names.is_empty() {
             break;
         }
-        for (name, fetched) in
-            fetch_at(cluster, &coordinator.client, &std::mem::take(&mut names), isolation).await?
-        {
+        let requested = std::mem::take(&mut names);
+        for (name, fetched) in fetch_at(cluster, &coordinator.client, &requested, isolation).await? {
             let Some(position) = positions.get_mut(&name) else { continue };
-            let topics = match fetched {
-                Ok(topics) => topics,
+            match fetched {
+                Ok(topics) => position.offsets.extend(by_partition(&topics)),
                 Err(ErrorCode::UNSTABLE_OFFSET_COMMIT) => {
                     position.is_unstable = true;
                     names.push(name);
-                    continue;
                 }
-                Err(ErrorCode::GROUP_ID_NOT_FOUND) => continue,
-                Err(error) => return Err(AttemptError::new(error, &format!("group '{name}'"), None)),
-            };
-            for (topic, offsets) in topics {
-                position
-                    .offsets
-                    .extend(offsets.into_iter().map(|(index, offset)| ((topic.clone(), index), offset)));
+                Err(ErrorCode::GROUP_ID_NOT_FOUND) => {}
+                Err(error) => return Err(group_error(error, &name)),
             }
         }
     }

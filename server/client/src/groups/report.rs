@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_protocol::{bodies::text, errors::ErrorCode};
 
 use super::{
-    coordinator::coordinator,
+    coordinator::{coordinator, group_error},
     describe::{Description, Group, SHARE, describe_at},
-    lag::{LogEnd, LogEnds, PartitionLag, TotalLag, consumed_topics},
+    lag::{LogEnd, LogEnds, PartitionLag, TotalLag},
     offsets::{Offsets, fetch_at},
     share_offsets::{ShareOffset, ShareOffsets, share_offsets_at},
     streams::StreamsDetails,
@@ -98,20 +98,13 @@ struct State {
 type States = Vec<(String, Result<State, ErrorCode>)>;
 
 impl State {
-    fn new(
-        Description { protocol, group, streams }: Description,
-        committed: Offsets,
-    ) -> Result<Self, ErrorCode> {
-        match group {
-            Ok(_) | Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => Ok(Self {
-                protocol,
-                group: group.ok(),
-                streams,
-                committed,
-                share_offsets: ShareOffsets::new(),
-            }),
-            Err(error) => Err(error),
-        }
+    fn new(description: Description, committed: Offsets) -> Result<Self, ErrorCode> {
+        let Description { protocol, group, streams } = description;
+        let group = match group {
+            Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => None,
+            group => Some(group?),
+        };
+        Ok(Self { protocol, group, streams, committed, share_offsets: ShareOffsets::new() })
     }
 
     fn of_share_group(description: Description, share_offsets: ShareOffsets) -> Result<Self, ErrorCode> {
@@ -123,7 +116,9 @@ impl State {
     }
 
     fn topics(&self) -> BTreeSet<&String> {
-        consumed_topics(self.group.as_ref().map_or(&[], |group| &group.members), &self.committed)
+        let members = self.group.iter().flat_map(|group| &group.members);
+        let assigned = members.filter_map(|member| member.assignment.as_ref());
+        self.committed.keys().chain(assigned.flat_map(BTreeMap::keys)).collect()
     }
 
     fn limit_to(&mut self, topic: &str) {
@@ -184,7 +179,7 @@ pub async fn detailed_report(
     let states = states_at(cluster, &coordinator, &[name.to_owned()]).await?;
     match with_lags(cluster, states).await?.next().map(|(_, report)| report).transpose() {
         Err(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(None),
-        report => report.map_err(|error| AttemptError::new(error, &format!("group '{name}'"), None)),
+        report => report.map_err(|error| group_error(error, name)),
     }
 }
 

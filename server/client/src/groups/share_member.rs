@@ -8,7 +8,7 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use super::{coordinator::call_coordinator, share_offsets::share_error};
+use super::{call_coordinator, group_error, share_error};
 use crate::cluster::{AttemptError, ClusterClient, TopicDescription};
 
 const JOIN_EPOCH: i32 = 0;
@@ -80,12 +80,8 @@ impl ShareMember {
             return Ok(());
         }
         let response = call_coordinator(cluster, &self.group, &self.request(LEAVE_EPOCH)).await?;
-        match ErrorCode(response.error_code) {
-            error if error.is_retriable() => {
-                Err(AttemptError::new(error, &format!("group '{}'", self.group), None))
-            }
-            _ => Ok(()),
-        }
+        let error = ErrorCode(response.error_code);
+        if error.is_retriable() { Err(group_error(error, &self.group)) } else { Ok(()) }
     }
 
     fn request(&self, epoch: i32) -> ShareGroupHeartbeatRequest {

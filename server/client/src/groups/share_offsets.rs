@@ -61,17 +61,15 @@ pub async fn share_start_offsets(
     cluster: &mut ClusterClient,
     group: &str,
 ) -> Result<BTreeMap<TopicPartition, i64>, AttemptError> {
-    let offsets = share_offsets(cluster, group).await?.into_iter().map(|((topic, index), offset)| {
-        if offset.error.is_none() {
-            return Ok(((topic, index), offset.start.unwrap_or(-1)));
+    let mut starts = BTreeMap::new();
+    for ((topic, index), offset) in share_offsets(cluster, group).await? {
+        if !offset.error.is_none() {
+            let subject = format!("group '{group}' in partition {index} of topic '{topic}'");
+            return Err(share_error(offset.error, &subject, None));
         }
-        Err(share_error(
-            offset.error,
-            &format!("group '{group}' in partition {index} of topic '{topic}'"),
-            None,
-        ))
-    });
-    offsets.collect()
+        starts.insert((topic, index), offset.start.unwrap_or(-1));
+    }
+    Ok(starts)
 }
 
 /// Returns whether the start offsets of `group` could be set. Kafka 4.1 lists the APIs, but disables them by default.
@@ -150,14 +148,16 @@ pub async fn alter_share_offsets(
     let response = call_coordinator(cluster, group, &request).await?;
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     let codes = [response.error_code].into_iter().chain(partitions.map(|partition| partition.error_code));
-    match codes.map(ErrorCode).find(|error| !error.is_none()) {
-        Some(error)
-            if error.is_retriable() || is_denial(error) || error == ErrorCode::UNSUPPORTED_VERSION =>
-        {
-            Err(share_error(error, &format!("group '{group}'"), None))
-        }
-        error => Ok(error.unwrap_or(ErrorCode::NONE)),
+    let error = codes.map(ErrorCode).find(|error| !error.is_none()).unwrap_or(ErrorCode::NONE);
+    if error.is_retriable() || is_denial(error) || error == ErrorCode::UNSUPPORTED_VERSION {
+        check_share(error, group, None)?;
     }
+    Ok(error)
+}
+
+/// As [`share_error`], for a code about a group that may be a success.
+pub(crate) fn check_share(code: ErrorCode, group: &str, message: Option<&str>) -> Result<(), AttemptError> {
+    if code.is_none() { Ok(()) } else { Err(share_error(code, &format!("group '{group}'"), message)) }
 }
 
 /// As [`AttemptError::new`], for a request that reaches the share coordinator.

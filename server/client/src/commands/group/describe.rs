@@ -120,10 +120,8 @@ fn member_json(member: &Member, streams: Option<&StreamsDetails>) -> Value {
 
 /// Iterates over the partitions of each topic or subtopology.
 fn pairs(assignment: Option<&BTreeMap<String, Vec<i32>>>) -> impl Iterator<Item = (&String, &i32)> {
-    assignment
-        .into_iter()
-        .flatten()
-        .flat_map(|(name, indexes)| indexes.iter().map(move |index| (name, index)))
+    let lists = assignment.into_iter().flatten();
+    lists.flat_map(|(name, indexes)| indexes.iter().map(move |index| (name, index)))
 }
 
 fn member_row(member: &Member) -> [String; 4] {

@@ -1,8 +1,7 @@
 //! `quorate group`: lists, describes and deletes groups of all types, and resets their offsets.
 
-mod delete_offsets;
 mod describe;
-mod reset_offsets;
+mod offsets;
 
 use std::collections::BTreeMap;
 
@@ -28,8 +27,8 @@ pub(crate) async fn run(command: &GroupCommand, cx: &mut Context<'_>) -> Result<
         GroupCommand::List(args) => list(args, cx).await,
         GroupCommand::Describe(args) => describe(args, cx).await,
         GroupCommand::Delete(args) => delete(args, cx).await,
-        GroupCommand::ResetOffsets(args) => reset_offsets::run(args, cx).await,
-        GroupCommand::DeleteOffsets(args) => delete_offsets::run(args, cx).await,
+        GroupCommand::ResetOffsets(args) => offsets::reset(args, cx).await,
+        GroupCommand::DeleteOffsets(args) => offsets::delete(args, cx).await,
     }
 }
 

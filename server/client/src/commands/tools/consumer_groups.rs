@@ -10,7 +10,7 @@ use quorate_protocol::{
 use super::{
     admin::{Node, admin_client, call, check, check_with_class, wait_for_brokers},
     client::{BOOTSTRAP_SERVER, COMMAND_CONFIG, milliseconds},
-    format::{DEFAULT_BUCKETS, joined, sort_by_name_hash, table},
+    format::{Column, DEFAULT_BUCKETS, joined, sort_by_name_hash, table, table_of},
     group_description::{describe, print_error},
     offset_reset::{self, TARGETS, selected_partitions},
     options::{Options, Outcome, Rule, usage},
@@ -134,18 +134,14 @@ fn print_list(options: &Options, listed: &[ListedGroup]) {
         return listed.iter().for_each(|group| outputln!("{}", group.group_id.as_str()));
     }
     let width = listed.iter().map(|group| group.group_id.chars().count()).fold(15, usize::max) + 10;
-    let mut columns = vec![("GROUP", width)];
-    columns.extend(options.has("type").then_some(("TYPE", 20)));
-    columns.extend(options.has("state").then_some(("STATE", 20)));
-    let rows = listed.iter().map(|group| {
-        let kind =
-            TYPES.into_iter().find(|kind| kind.eq_ignore_ascii_case(&group.group_type)).unwrap_or("Unknown");
-        let mut row = vec![group.group_id.to_string()];
-        row.extend(options.has("type").then(|| kind.to_owned()));
-        row.extend(options.has("state").then(|| group.group_state.to_string()));
-        row
-    });
-    output!("{}", table(&columns, &Vec::from_iter(rows)));
+    let kind =
+        |name: &str| TYPES.into_iter().find(|kind| kind.eq_ignore_ascii_case(name)).unwrap_or("Unknown");
+    let columns: [Column<'_, ListedGroup>; _] = [
+        ("GROUP", width, true, &|group| group.group_id.to_string()),
+        ("TYPE", 20, options.has("type"), &|group| kind(&group.group_type).to_owned()),
+        ("STATE", 20, options.has("state"), &|group| group.group_state.to_string()),
+    ];
+    output!("{}", table_of(&columns, listed));
 }
 
 async fn delete(cluster: &mut ClusterClient, mut names: Vec<&str>) -> Result<(), Error> {
@@ -174,32 +170,22 @@ async fn delete(cluster: &mut ClusterClient, mut names: Vec<&str>) -> Result<(),
 
 async fn delete_offsets(options: &Options, cluster: &mut ClusterClient, group: &str) -> Outcome {
     let (partitions, unknown_topics) = selected_partitions(options, cluster).await?;
-    let mut topics = BTreeMap::<&String, Vec<_>>::new();
-    for (topic, index) in &partitions {
-        topics.entry(topic).or_default().push(*index);
-    }
-    let request = groups::deletion_request(group, topics);
+    let request = groups::deletion_request(group, &partitions);
     let response = call(cluster, Node::Coordinator(group), &request).await?;
-    let mut codes =
-        BTreeMap::from_iter(partitions.into_iter().map(|partition| (partition, response.error_code)));
-    for topic in &response.topics {
-        let results = topic.partitions.iter();
-        codes.extend(
-            results.map(|result| ((topic.name.to_string(), result.partition_index), result.error_code)),
-        );
-    }
+    let of_group = ErrorCode(response.error_code);
+    let mut codes = BTreeMap::from_iter(partitions.into_iter().map(|partition| (partition, of_group)));
+    codes.extend(groups::deletion_codes(&response));
     match check(response.error_code, None) {
         Err(error) => print_error(&error.message),
-        Ok(()) if codes.values().any(|code| *code != 0) => {
+        Ok(()) if codes.values().any(|code| !code.is_none()) => {
             print_error("Encountered some partition-level error, see the follow-up details.");
         }
         Ok(()) => outputln!("Request succeeded for deleting offsets from group {group}."),
     }
-    codes.extend(
-        unknown_topics.into_iter().map(|topic| ((topic, -1), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0)),
-    );
+    let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+    codes.extend(unknown_topics.into_iter().map(|topic| ((topic, -1), unknown)));
     let rows = codes.into_iter().map(|((topic, index), code)| {
-        let status = check_with_class(code, None)
+        let status = check_with_class(code.0, None)
             .map_or_else(|error| format!("Error: {error}"), |()| "Successful".into());
         vec![topic, if index < 0 { "-".to_owned() } else { index.to_string() }, status]
     });

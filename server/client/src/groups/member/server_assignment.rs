@@ -9,7 +9,7 @@ use quorate_protocol::{
     errors::ErrorCode,
 };
 
-use super::{Member, Membership, REBALANCE_TIMEOUT, call_coordinator, milliseconds};
+use super::{Member, Membership, REBALANCE_TIMEOUT_MS, call_coordinator};
 use crate::cluster::{AttemptError, ClusterClient};
 
 const JOIN_EPOCH: i32 = 0;
@@ -70,7 +70,7 @@ impl Member {
         });
         // The response to a request with all fields has the assignment, so a lost one does not matter.
         let request = request
-            .with_rebalance_timeout_ms(milliseconds(REBALANCE_TIMEOUT))
+            .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
             .with_subscribed_topic_names(Some(self.topics.iter().map(topic_name).collect()))
             .with_server_assignor(state.assignor.clone())
             .with_topic_partitions(Some(owned.collect()));

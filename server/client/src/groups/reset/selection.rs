@@ -58,20 +58,10 @@ pub(super) async fn select(
     let topics = cluster.topics(Some(&names), false).await?;
     let (by_name, mut partitions) = (TopicDescription::by_name(&topics), BTreeSet::new());
     for TopicPartitions { topic, partitions: selected } in scope {
-        let described = by_name.get(topic);
-        let count = described.map_or(0, |described| described.partitions.len());
-        let all: BTreeSet<i32> = described
-            .into_iter()
-            .flat_map(|topic| &topic.partitions)
-            .map(|partition| partition.index)
-            .collect();
-        if let Some(missing) = selected.iter().find(|index| !all.contains(index)) {
-            return Err(AttemptError::Fatal(format!(
-                "topic '{topic}' has no partition {missing}; it has {count}, from 0"
-            )));
-        }
-        let selected = if selected.is_empty() { all } else { selected.iter().copied().collect() };
-        partitions.extend(selected.into_iter().map(|index| (topic.clone(), index)));
+        let omitted =
+            TopicDescription { name: topic.clone(), id: Default::default(), partitions: Vec::new() };
+        let selected = by_name.get(topic).copied().unwrap_or(&omitted).select_all(selected)?;
+        partitions.extend(selected.iter().map(|partition| (topic.clone(), partition.index)));
     }
     Ok((topics, partitions))
 }

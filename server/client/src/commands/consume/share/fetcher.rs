@@ -8,10 +8,10 @@ use std::{
 use quorate_consensus::runtime::Moment;
 use quorate_protocol::{bodies::share_fetch_response::PartitionData, errors::ErrorCode};
 
-use super::session::Session;
+use super::session::{ACCEPT, RENEW, Session};
 use crate::{
     Error,
-    cluster::{AttemptError, ClusterClient, TopicDescription},
+    cluster::{AttemptError, ClusterClient, TopicDescription, subject},
     groups::{share_error, share_member::ShareMember, share_offsets},
     records::describe_again,
 };
@@ -102,10 +102,8 @@ impl Fetcher {
         printed: &[(&PartitionData, i64)],
     ) {
         let Some(session) = self.sessions.get_mut(&leader) else { return };
-        if let Err(
-            AttemptError::Retriable(problem) | AttemptError::Fatal(problem) | AttemptError::Denied(problem),
-        ) = session.accept(cluster, &self.member, printed).await
-        {
+        if let Err(problem) = session.acknowledge(cluster, &self.member, printed, ACCEPT).await {
+            let problem = Error::from(problem);
             errorln!(
                 "quorate: some printed records may be delivered again, as accepting them has failed: {problem}"
             );
@@ -121,7 +119,8 @@ impl Fetcher {
         acquired: &[PartitionData],
     ) {
         if let Some(session) = self.sessions.get_mut(&leader) {
-            drop(session.renew(cluster, &self.member, acquired).await);
+            let all = Vec::from_iter(acquired.iter().map(|data| (data, i64::MAX)));
+            drop(session.acknowledge(cluster, &self.member, &all, RENEW).await);
         }
         drop(self.heartbeat(cluster).await);
     }
@@ -190,11 +189,8 @@ impl Fetcher {
             return fetched;
         };
         let failed = partitions.iter().find(|data| !ErrorCode(data.error_code).is_none()).map(|data| {
-            self.partition_error(
-                data.partition_index,
-                ErrorCode(data.error_code),
-                data.error_message.as_deref(),
-            )
+            let message = data.error_message.as_deref();
+            self.partition_error(data.partition_index, ErrorCode(data.error_code), message)
         });
         partitions.retain(|data| !data.acquired_records.is_empty());
         // The next fetch repeats an error that lasts.
@@ -223,6 +219,6 @@ impl Fetcher {
     }
 
     fn partition_error(&self, index: i32, error: ErrorCode, message: Option<&str>) -> AttemptError {
-        share_error(error, &format!("partition {index} of topic '{}'", self.topic.name), message)
+        share_error(error, &subject(&self.topic.name, index), message)
     }
 }

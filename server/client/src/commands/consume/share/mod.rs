@@ -3,9 +3,9 @@
 mod fetcher;
 mod printer;
 mod session;
-mod start;
 
 use std::{
+    collections::BTreeSet,
     pin::pin,
     sync::{
         Arc,
@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_protocol::bodies::share_fetch_response::PartitionData;
+use quorate_protocol::{bodies::share_fetch_response::PartitionData, errors::ErrorCode};
 
 use self::{
     fetcher::{Fetched, Fetcher},
@@ -23,9 +23,11 @@ use self::{
 use super::formatter::Formatter;
 use crate::{
     Error,
-    cluster::{ClusterClient, TopicDescription},
+    cluster::{AttemptError, ClusterClient, TopicDescription},
     commands::args::ConsumeArgs,
-    groups::share_member::ShareMember,
+    groups::{alter_share_offsets, check_share, share_member::ShareMember, share_start_offsets},
+    offsets::{EARLIEST, TopicPartition, list_offsets},
+    records::describe_again,
     terminal::signals::Signals,
 };
 
@@ -45,10 +47,10 @@ pub(super) async fn consume(
 ) -> Result<(), Error> {
     let mut is_new = false;
     if args.from_beginning {
-        cluster.with_retries(async |cluster| start::start_at_beginning(cluster, group, &topic).await).await?;
+        cluster.with_retries(async |cluster| start_at_beginning(cluster, group, &topic).await).await?;
     } else if !args.follow {
         // Only for a hint, so a failure does not matter.
-        let unstarted = start::unstarted(&mut cluster, group, &topic).await;
+        let unstarted = unstarted(&mut cluster, group, &topic).await;
         is_new = unstarted.is_ok_and(|unstarted| unstarted.len() == topic.partitions.len());
     }
     let mut consumer = ShareConsumer {
@@ -148,5 +150,40 @@ impl ShareConsumer {
             Vec::from_iter(positions.iter().map(|(data, position)| (*data, position.load(Relaxed))));
         self.fetcher.accept(&mut self.cluster, leader, &printed).await;
         outcome.map(|()| !is_interrupted)
+    }
+}
+
+/// Returns the partitions in which the group has no start offset.
+async fn unstarted(
+    cluster: &mut ClusterClient,
+    group: &str,
+    topic: &TopicDescription,
+) -> Result<BTreeSet<TopicPartition>, AttemptError> {
+    let starts = share_start_offsets(cluster, group).await?;
+    let all = topic.partitions.iter().map(|partition| (topic.name.clone(), partition.index));
+    Ok(all.filter(|partition| starts.get(partition).is_none_or(|start| *start < 0)).collect())
+}
+
+/// Sets the missing start offsets to the log start offsets. Unlike a group config, this needs only the permission to read, and
+/// does not affect other topics.
+async fn start_at_beginning(
+    cluster: &mut ClusterClient,
+    group: &str,
+    topic: &TopicDescription,
+) -> Result<(), AttemptError> {
+    let partitions = unstarted(cluster, group, topic).await?;
+    if partitions.is_empty() {
+        return Ok(());
+    }
+    let topics = [describe_again(cluster, topic).await?];
+    let starts = list_offsets(cluster, &topics, &partitions, EARLIEST).await?;
+    match alter_share_offsets(cluster, group, &starts).await? {
+        // A member that was started at the same time has set them.
+        ErrorCode::NON_EMPTY_GROUP if unstarted(cluster, group, topic).await?.is_empty() => Ok(()),
+        ErrorCode::NON_EMPTY_GROUP => Err(AttemptError::Fatal(format!(
+            "--from-beginning cannot set the start offsets of group '{group}' while it has members: stop them, or omit the \
+             option and set the group config share.auto.offset.reset to earliest"
+        ))),
+        code => check_share(code, group, None),
     }
 }

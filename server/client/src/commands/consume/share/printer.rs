@@ -113,11 +113,8 @@ impl Printer {
         lines: &mut LineBuffer,
     ) -> Result<(), Error> {
         let Some(payload) = visible_records(batch, false).await? else { return Ok(()) };
-        let outcome = self
-            .outcomes
-            .get(&(data.partition_index, batch.header().base_offset.0))
-            .copied()
-            .unwrap_or(Outcome::Committed);
+        let place = (data.partition_index, batch.header().base_offset.0);
+        let outcome = self.outcomes.get(&place).copied().unwrap_or(Outcome::Committed);
         for stored in records_of(batch.header(), &payload) {
             let stored = stored.map_err(|error| error.to_string())?;
             let offset = stored.offset;

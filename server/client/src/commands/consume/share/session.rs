@@ -17,15 +17,15 @@ use quorate_protocol::{
 
 use crate::{
     cluster::{AttemptError, CONNECT_TIMEOUT, ClusterClient, REQUEST_TIMEOUT},
-    groups::{share_error, share_member::ShareMember},
+    groups::{check_share, share_member::ShareMember},
 };
 
 /// The limit of a response. A larger first batch is returned whole.
 const MAX_BYTES: i32 = 4 << 20;
 /// The acquire mode that does not exceed MaxRecords (KIP-1206).
 const RECORD_LIMIT: i8 = 1;
-const ACCEPT: i8 = 1;
-const RENEW: i8 = 4;
+pub(super) const ACCEPT: i8 = 1;
+pub(super) const RENEW: i8 = 4;
 /// The first version of ShareAcknowledge with [`RENEW`] (KIP-1222).
 const RENEW_VERSION: i16 = 2;
 const OPEN_EPOCH: i32 = 0;
@@ -74,36 +74,13 @@ impl Session {
             .with_topics(topics);
         let response =
             cluster.check_result(&self.client, self.client.call(&request, REQUEST_TIMEOUT).await)?;
-        check(response.error_code, member, response.error_message.as_deref())?;
+        check_share(ErrorCode(response.error_code), &member.group, response.error_message.as_deref())?;
         self.is_throttled = response.throttle_time_ms > 0;
         Ok(response.responses.into_iter().flat_map(|topic| topic.partitions).collect())
     }
 
-    /// Accepts the acquired records below the position of each partition.
-    pub(super) async fn accept(
-        &mut self,
-        cluster: &mut ClusterClient,
-        member: &ShareMember,
-        printed: &[(&PartitionData, i64)],
-    ) -> Result<(), AttemptError> {
-        self.acknowledge(cluster, member, printed, ACCEPT).await
-    }
-
-    /// Renews the locks of all acquired records, if the leader can.
-    pub(super) async fn renew(
-        &mut self,
-        cluster: &mut ClusterClient,
-        member: &ShareMember,
-        acquired: &[PartitionData],
-    ) -> Result<(), AttemptError> {
-        if self.client.version(ApiKey::SHARE_ACKNOWLEDGE) < Some(RENEW_VERSION) {
-            return Ok(());
-        }
-        let all = Vec::from_iter(acquired.iter().map(|data| (data, i64::MAX)));
-        self.acknowledge(cluster, member, &all, RENEW).await
-    }
-
-    async fn acknowledge(
+    /// Accepts or renews the acquired records below the position of each partition. A leader that cannot renew gets no request.
+    pub(super) async fn acknowledge(
         &mut self,
         cluster: &mut ClusterClient,
         member: &ShareMember,
@@ -114,17 +91,18 @@ impl Session {
             (data.partition_index, batches_below(&data.acquired_records, *position, kind))
         });
         let topics = self.topics(partitions.filter(|(_, batches)| !batches.is_empty()));
-        if topics.is_empty() {
+        let can_renew = self.client.version(ApiKey::SHARE_ACKNOWLEDGE) >= Some(RENEW_VERSION);
+        if topics.is_empty() || (kind == RENEW && !can_renew) {
             return Ok(());
         }
         let request =
             acknowledgement(member, self.next_epoch()).with_is_renew_ack(kind == RENEW).with_topics(topics);
         let response =
             cluster.check_result(&self.client, self.client.call(&request, REQUEST_TIMEOUT).await)?;
-        check(response.error_code, member, response.error_message.as_deref())?;
-        let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-        partitions
-            .try_for_each(|partition| check(partition.error_code, member, partition.error_message.as_deref()))
+        check_share(ErrorCode(response.error_code), &member.group, response.error_message.as_deref())?;
+        response.responses.iter().flat_map(|topic| &topic.partitions).try_for_each(|result| {
+            check_share(ErrorCode(result.error_code), &member.group, result.error_message.as_deref())
+        })
     }
 
     /// Releases all records of the member. If the request fails, the end of the connection or of the locks does that.
@@ -154,13 +132,6 @@ fn acknowledgement(member: &ShareMember, epoch: i32) -> ShareAcknowledgeRequest 
         .with_group_id(Some(text(&member.group)))
         .with_member_id(Some(text(&member.id)))
         .with_share_session_epoch(epoch)
-}
-
-fn check(code: i16, member: &ShareMember, message: Option<&str>) -> Result<(), AttemptError> {
-    match ErrorCode(code) {
-        ErrorCode::NONE => Ok(()),
-        error => Err(share_error(error, &format!("group '{}'", member.group), message)),
-    }
 }
 
 /// Offsets without a record are accepted with their neighbours, which finishes them as the type GAP would.

@@ -1,4 +1,4 @@
-//! `quorate group delete-offsets`: deletes the offsets that a group has for topics or partitions.
+//! `quorate group reset-offsets` and `delete-offsets`: change the offsets that a group has for topics or partitions.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +8,58 @@ use serde_json::json;
 use super::describe::offset_column;
 use crate::{
     Error,
-    commands::{Context, args::DeleteOffsetsArgs, fail_with_last},
-    groups::OffsetDeletion,
+    commands::{
+        Context,
+        args::{DeleteOffsetsArgs, ResetOffsetsArgs},
+        fail_with_last,
+    },
+    groups::{OffsetDeletion, reset::Plan},
     offsets::TopicPartition,
-    terminal::{confirmation::confirm, json, plural::plural, table::table},
+    terminal::{
+        Output,
+        confirmation::confirm,
+        json,
+        plural::plural,
+        table::{cell_or, table},
+    },
 };
 
-pub(super) async fn run(args: &DeleteOffsetsArgs, cx: &mut Context<'_>) -> Result<(), Error> {
+/// Prints the old and new offsets, and commits the new ones with `--execute`.
+pub(super) async fn reset(args: &ResetOffsetsArgs, cx: &mut Context<'_>) -> Result<(), Error> {
+    let (group, target) = (&args.group, args.target.target());
+    let plan = cx.cluster.with_retries(async |cluster| {
+        if args.share {
+            Plan::for_share_group(cluster, group, &args.scope.topics, target).await
+        } else {
+            Plan::new(cluster, group, &args.scope.topics, target).await
+        }
+    });
+    let plan = plan.await?;
+    let (title, absent) = offset_column(plan.is_share());
+    let rows = plan.resets.iter().map(|((topic, index), reset)| {
+        row! {
+            "topic": topic, "partition": index, "committed_offset": reset.from => cell_or(reset.from, absent),
+            "new_offset": reset.to, "note": json::non_empty(&reset.note),
+        }
+    });
+    cx.out.set(json!({ "group": group, "dry_run": !args.execute }));
+    cx.out.print(Output::table("partitions", ["TOPIC", "PARTITION", title, "NEW OFFSET", "NOTE"], rows));
+    if !args.execute {
+        outputln!("dry run: no offset was changed; commit the new offsets with --execute");
+        return Ok(());
+    }
+    plan.try_commit(cx.cluster).await?;
+    cx.out.line(format!("committed {} of group '{group}'", plural(plan.resets.len(), "offset")));
+    Ok(())
+}
+
+pub(super) async fn delete(args: &DeleteOffsetsArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let (group, topics) = (&args.group, &args.scope.topics);
     let plan =
         cx.cluster.with_retries(async |cluster| OffsetDeletion::plan(cluster, group, topics).await).await?;
     let (title, absent) = offset_column(plan.is_share());
     let rows = plan.offsets.iter().map(|((topic, index), offset)| {
-        [topic.clone(), index.to_string(), if *offset < 0 { absent.to_owned() } else { offset.to_string() }]
+        [topic.clone(), index.to_string(), cell_or(json::known(*offset), absent)]
     });
     output!("{}", table(["TOPIC", "PARTITION", title], &Vec::from_iter(rows)));
     let offsets = |count: usize| format!("{} of group '{group}'", plural(count, "offset"));
