@@ -15,7 +15,7 @@ use super::{
     create::{self, Changes},
     fence,
     operator::StepResult,
-    requests, selection,
+    selection,
     session::Session,
     source,
     wording::{counted, grouped, short_table},
@@ -39,14 +39,7 @@ pub async fn try_run(session: &mut Session<'_>, changes: &Changes) -> Result<(),
         .flat_map(|status| selection::in_states(status, &changes.topics, MirrorState::is_copy));
     let names = Vec::from_iter(copies.map(|copy| copy.name));
     if let Some(status) = existing.filter(|_| !names.is_empty()) {
-        match source::open_briefly(
-            session.cluster,
-            &session.source_access,
-            &status.bootstrap_servers,
-            &status.source_cluster,
-        )
-        .await
-        {
+        match session.open_briefly(&status.bootstrap_servers, &status.source_cluster).await {
             Ok(mut source) => differences.extend(
                 Box::pin(copies::require(session, &mut source, &names, Stage::Copying, Omissions::default()))
                     .await?,
@@ -69,9 +62,7 @@ pub(super) async fn examine(
 ) -> Result<Vec<Difference>, Error> {
     let existing = session.try_find().await?;
     let spec = changes.apply(&session.name, existing.as_ref())?;
-    let checked =
-        session.cluster.with_retries(async |cluster| requests::check_source(cluster, &spec, true).await);
-    let reports = Box::pin(checked).await?;
+    let reports = session.check_source(&spec, true).await?;
     let mut findings = findings(&reports);
     findings
         .retain(|finding| finding.topic.is_empty() || selection::matches(&changes.topics, &finding.topic));
@@ -165,21 +156,17 @@ fn show_source(session: &mut Session<'_>, report: &CheckReport, patterns: &[Stri
 
 /// Returns the reason why a promotion with the operator's access could not create the fence.
 async fn check_fence(session: &mut Session<'_>, report: &CheckReport) -> Result<(), Error> {
-    let opened = source::open_briefly(
-        session.cluster,
-        &session.source_access,
-        &report.bootstrap_servers,
-        &report.source_cluster,
-    )
-    .await;
+    let opened = session.open_briefly(&report.bootstrap_servers, &report.source_cluster).await;
     let mut source = opened.map_err(|error| {
         error.map(|problem| format!("a promotion needs --source-config with your own login: {problem}"))
     })?;
     source.timeout = source::BRIEF_TIMEOUT;
     let is_known = session.allows_everyone.is_some();
-    let checked = source.with_retries(async |source| {
+    let checked = source::with_retries(&mut source, async |source| {
         if !acls::has_authorizer(source).await? {
-            return Ok(Some("the source has no authorizer, so a promotion cannot fence it: stop its producers first"));
+            return Ok(Some(
+                "the source has no authorizer, so a promotion cannot fence it: stop its producers first",
+            ));
         }
         let remedy = "a promotion cannot fence the source: add --source-config with a login that has Alter on its cluster";
         if !fence::may_alter(source).await? {
@@ -187,10 +174,8 @@ async fn check_fence(session: &mut Session<'_>, report: &CheckReport) -> Result<
         }
         let names = Vec::from_iter(report.topics.iter().map(|topic| topic.name.as_str()));
         let acls = acls::of_topics(source, None).await?;
-        Ok((!is_known && fence::are_open(source, &names, &acls).await?.is_none()).then_some(fence::UNKNOWN_ACCESS))
+        Ok((!is_known && fence::are_open(source, &names, &acls).await?.is_none())
+            .then_some(fence::UNKNOWN_ACCESS))
     });
-    Box::pin(checked)
-        .await
-        .map_err(source::attributed)?
-        .map_or(Ok(()), |problem| Err(problem.to_owned().into()))
+    checked.await?.map_or(Ok(()), |problem| Err(problem.into()))
 }

@@ -15,7 +15,7 @@ use quorate_metadata::{
 use super::{
     comparison::{self, Difference},
     difference_kind::DifferenceKind,
-    requests, selection,
+    selection,
     session::Session,
     source,
     status::MirrorStatus,
@@ -127,9 +127,7 @@ pub async fn try_run(session: &mut Session<'_>, changes: &Changes) -> Result<(),
     let selection =
         |spec: &MirrorSpec| [&spec.topics, &spec.excluded_topics, &spec.departed_topics].map(Clone::clone);
     if existing.as_ref().is_none_or(|status| selection(&status.spec) != selection(&spec)) {
-        let checked =
-            session.cluster.with_retries(async |cluster| requests::check_source(cluster, &spec, false).await);
-        let reports = Box::pin(checked).await?;
+        let reports = session.check_source(&spec, false).await?;
         if let Some(report) = reports.iter().find(|report| !report.source_cluster.is_empty()) {
             let differences = Box::pin(preview(session, (spec, existing), &changes.topics, report)).await?;
             comparison::require(session, &differences)?;
@@ -148,14 +146,7 @@ pub(super) async fn preview(
 ) -> Result<Vec<Difference>, Error> {
     let before = existing.as_ref().map(|status| status.spec.clone()).unwrap_or_default();
     let status = MirrorStatus { spec, ..existing.unwrap_or_default() };
-    let mut source = source::open_briefly(
-        session.cluster,
-        &session.source_access,
-        &report.bootstrap_servers,
-        &report.source_cluster,
-    )
-    .await
-    .ok();
+    let mut source = session.open_briefly(&report.bootstrap_servers, &report.source_cluster).await.ok();
     let mut names = match &mut source {
         Some(source) => Vec::from_iter(source::list_topics(source).await?.into_keys()),
         None => Vec::new(),

@@ -55,7 +55,7 @@ pub async fn try_plan(
     topics: &[TopicStatus],
     allows_everyone: Option<bool>,
 ) -> Result<Plan, Error> {
-    let planned = source.with_retries(async |source| {
+    let planned = source::with_retries(source, async |source| {
         if !acls::has_authorizer(source).await? {
             let unrecorded = topics.iter().filter(|topic| topic.fence != Some(Fence::default()));
             let records = unrecorded.map(|topic| (topic.id, Some(Fence::default()))).collect();
@@ -74,13 +74,12 @@ pub async fn try_plan(
         let is_open = is_open.ok_or_else(|| AttemptError::Fatal(UNKNOWN_ACCESS.to_owned()))?;
         Ok(Plan::new(topics, &acls, is_open))
     });
-    Box::pin(planned).await.map_err(source::attributed)
+    planned.await
 }
 
 /// Returns whether the operator may create and delete ACLs.
 pub(super) async fn may_alter(source: &mut ClusterClient) -> Result<bool, AttemptError> {
-    let node = source.brokers().await?.pop().unwrap_or_default();
-    let client = source.broker(node).await?;
+    let client = source::any_broker(source).await?;
     let allowed = is_allowed(&client, Operation::Alter, REQUEST_TIMEOUT).await;
     source.check_result(&client, allowed)
 }
@@ -107,7 +106,7 @@ pub async fn try_unfenced_brokers(
     source: &mut ClusterClient,
     topics: &[TopicStatus],
 ) -> Result<Vec<i32>, Error> {
-    let listed = source.with_retries(async |source| {
+    let listed = source::with_retries(source, async |source| {
         let mut unfenced = Vec::new();
         for node in source.brokers().await? {
             let acls = BTreeSet::from_iter(acls::of_topics(source, Some(node)).await?);
@@ -117,7 +116,7 @@ pub async fn try_unfenced_brokers(
         }
         Ok(unfenced)
     });
-    Box::pin(listed).await.map_err(source::attributed)
+    listed.await
 }
 
 /// Describes the ACLs that [`remove`] deletes, in a line for each kind.
@@ -174,17 +173,14 @@ impl OldFences {
         if denied.is_empty() {
             return Ok(Self::default());
         }
-        let request = topics_request(Some(Vec::new()));
-        let own = Box::pin(session.cluster.with_retries(async |cluster| cluster.send(&request).await))
-            .await?
-            .cluster_id
-            .unwrap_or_default();
-        let listed = source.with_retries(async |source| match status::describe(source, None).await {
-            // Kafka has no mirrors.
-            Err(AttemptError::Fatal(_)) => Ok(Vec::new()),
-            listed => listed,
-        });
-        let mirrors = Box::pin(listed).await.map_err(source::attributed)?;
+        let own = session.brokers_metadata().await?.cluster_id.unwrap_or_default();
+        let listed =
+            source::with_retries(source, async |source| match status::describe(source, None).await {
+                // Kafka has no mirrors.
+                Err(AttemptError::Fatal(_)) => Ok(Vec::new()),
+                listed => listed,
+            });
+        let mirrors = listed.await?;
         let Some(mirror) = mirrors.iter().find(|mirror| mirror.source_cluster == own.as_str()) else {
             return Ok(Self::default());
         };

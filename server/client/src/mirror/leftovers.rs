@@ -44,8 +44,7 @@ impl Leftovers {
         source: &mut ClusterClient,
     ) -> Result<(), Error> {
         let existing =
-            Box::pin(source.with_retries(async |source| source.existing_topics(self.0.keys()).await)).await;
-        let existing = existing.map_err(source::attributed)?;
+            source::with_retries(source, async |source| source.existing_topics(self.0.keys()).await).await?;
         let saved = existing
             .iter()
             .filter_map(|topic| Some((topic.name.as_str(), &self.0.get(&topic.name)?.saved_configs)));

@@ -35,7 +35,7 @@ pub(super) async fn record(
     if groups.is_empty() || records.is_empty() {
         return Ok(());
     }
-    let listed = source.with_retries(groups::list).await.map_err(source::attributed)?.groups;
+    let listed = source::with_retries(source, groups::list).await?.groups;
     for (name, group) in groups {
         let mut promoted = PromotedGroup::default();
         if listed.get(name).is_some_and(group_configs::moves_with) {

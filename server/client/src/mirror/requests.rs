@@ -30,15 +30,6 @@ const SOURCE_TIMEOUT: Duration = Duration::from_secs(60);
 const IMAGE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const IMAGE_POLLS_MAX: usize = 20;
 
-#[derive(Clone, Copy, Default)]
-pub(super) struct DescribeOptions<'a> {
-    /// Empty selects all.
-    pub(super) mirror: &'a str,
-    pub(super) imports_offsets: bool,
-    /// A report of an earlier image counts as none.
-    pub(super) index_min: u64,
-}
-
 #[derive(Default)]
 pub(super) struct Reports {
     pub(super) reports: Vec<MirrorsReport>,
@@ -61,13 +52,16 @@ pub async fn try_alter(cluster: &mut ClusterClient, name: &str, action: MirrorAc
     altered.await
 }
 
-/// Requests the reports of all brokers. Fails if none has one.
+/// Requests the reports of all brokers on `mirror`, or on all if that is empty. Fails if none has one. A report of an image before
+/// `index_min` counts as none.
 pub(super) async fn describe(
     cluster: &mut ClusterClient,
-    options: DescribeOptions<'_>,
+    mirror: &str,
+    imports_offsets: bool,
+    index_min: u64,
 ) -> Result<Reports, AttemptError> {
     let mut request = DescribeMirrorsRequest::default();
-    (request.mirror, request.imports_offsets) = (options.mirror.to_owned(), options.imports_offsets);
+    (request.mirror, request.imports_offsets) = (mirror.to_owned(), imports_offsets);
     let (mut clients, mut absent, mut reports) = (Vec::new(), Vec::new(), Vec::new());
     for node in cluster.brokers().await? {
         match cluster.broker(node).await {
@@ -77,7 +71,7 @@ pub(super) async fn describe(
     }
     let (clock, mut calls) = (cluster.runtime.clock.clone(), Vec::new());
     for (node, client) in &clients {
-        calls.push(cluster.watchdog(*node).run(describe_at(client, &request, options.index_min, &clock)));
+        calls.push(cluster.watchdog(*node).run(describe_at(client, &request, index_min, &clock)));
     }
     for ((node, _), result) in clients.iter().zip(join_all(calls).await) {
         match result {

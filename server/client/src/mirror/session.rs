@@ -4,20 +4,26 @@ use std::{collections::BTreeSet, time::Duration};
 
 use quorate_consensus::runtime::Moment;
 use quorate_metadata::mirror::{
-    MirrorState,
+    MirrorSpec, MirrorState,
     action::{MirrorAction, SetState, TopicEnds},
     check_name,
+    report::CheckReport,
 };
+use quorate_protocol::bodies::MetadataResponse;
 
 use super::{
     difference_kind::DifferenceKind,
     operator::Operator,
-    requests::{self, DescribeOptions},
+    requests,
     source::{self, SourceAccess},
     status::{MirrorStatus, Overview, TopicStatus},
     wording::{self, ROWS_MAX, some_of},
 };
-use crate::{Error, cluster::ClusterClient, terminal::units::duration};
+use crate::{
+    Error,
+    cluster::{ClusterClient, topics_request},
+    terminal::units::duration,
+};
 
 /// A wait polls after a tenth of its time so far, within these limits.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
@@ -70,23 +76,17 @@ impl<'a> Session<'a> {
 
     /// Describes the mirror, with all changes of this session. It is an error if there is none.
     pub async fn try_status(&mut self) -> Result<MirrorStatus, Error> {
-        let overview = self.overview(false).await?;
-        self.expect_mirror(overview)
+        self.describe(false).await?.ok_or_else(|| self.no_mirror())
     }
 
     /// As [`Session::status`], after each broker has imported the offsets of the groups once more.
     pub async fn try_import_offsets(&mut self) -> Result<MirrorStatus, Error> {
-        let overview = self.overview(true).await?;
-        self.expect_mirror(overview)
+        self.describe(true).await?.ok_or_else(|| self.no_mirror())
     }
 
     /// Returns `None` if the source is defined, and has no mirror.
     pub async fn try_find(&mut self) -> Result<Option<MirrorStatus>, Error> {
-        let mut overview = self.overview(false).await?;
-        if overview.mirrors.is_empty() && !overview.unused_sources.contains(&self.name) {
-            return Err(self.unknown_source(&overview).into());
-        }
-        Ok(overview.mirrors.pop())
+        self.describe(false).await
     }
 
     /// Changes the mirror, with retries.
@@ -108,6 +108,13 @@ impl<'a> Session<'a> {
     pub async fn try_open_source(&self, status: &MirrorStatus) -> Result<ClusterClient, Error> {
         let (servers, id) = (&status.bootstrap_servers, &status.source_cluster);
         Box::pin(source::try_open(self.cluster, &self.source_access, servers, id)).await
+    }
+
+    /// As [`Session::open_source`], also without a mirror, and with a short timeout for the first response.
+    pub(super) async fn open_briefly(&self, servers: &[String], id: &str) -> Result<ClusterClient, Error> {
+        let brief = ClusterClient::new("", source::BRIEF_TIMEOUT, self.cluster.runtime.clone());
+        let source = Box::pin(source::try_open(&brief, &self.source_access, servers, id)).await?;
+        Ok(source.with_timeout(self.cluster.timeout))
     }
 
     /// Returns a command line for this mirror, in quotes: `'quorate mirror VERB NAME FLAGS ARGUMENTS'`.
@@ -157,26 +164,41 @@ impl<'a> Session<'a> {
         if self.operator.is_interrupted() { Err("interrupted".to_owned()) } else { Ok(()) }
     }
 
-    async fn overview(&mut self, imports_offsets: bool) -> Result<Overview, Error> {
+    /// See [`requests::check_source`].
+    pub(super) async fn check_source(
+        &mut self,
+        spec: &MirrorSpec,
+        includes_topics: bool,
+    ) -> Result<Vec<CheckReport>, Error> {
+        let check =
+            async |cluster: &mut ClusterClient| requests::check_source(cluster, spec, includes_topics).await;
+        Box::pin(self.cluster.with_retries(check)).await
+    }
+
+    /// Requests the id and the brokers of this cluster.
+    pub(super) async fn brokers_metadata(&mut self) -> Result<MetadataResponse, Error> {
+        let request = topics_request(Some(Vec::new()));
+        Box::pin(self.cluster.with_retries(async |cluster| cluster.send(&request).await)).await
+    }
+
+    async fn describe(&mut self, imports_offsets: bool) -> Result<Option<MirrorStatus>, Error> {
         check_name(&self.name)?;
-        let options = DescribeOptions { mirror: &self.name, imports_offsets, index_min: self.index };
-        let described = self.cluster.with_retries(async |cluster| requests::describe(cluster, options).await);
-        Ok(Overview::merge(Box::pin(described).await?))
-    }
-
-    fn expect_mirror(&self, mut overview: Overview) -> Result<MirrorStatus, Error> {
-        match overview.mirrors.pop() {
-            Some(status) => Ok(status),
-            None if overview.unused_sources.contains(&self.name) => {
-                Err(format!("source '{}' has no mirror: run {}", self.name, self.command("create", ""))
-                    .into())
-            }
-            None => Err(self.unknown_source(&overview).into()),
+        let described = self.cluster.with_retries(async |cluster| {
+            requests::describe(cluster, &self.name, imports_offsets, self.index).await
+        });
+        let Overview { mut mirrors, unused_sources } = Overview::merge(Box::pin(described).await?);
+        if mirrors.is_empty() && !unused_sources.contains(&self.name) {
+            return Err(self.unknown_source(&unused_sources).into());
         }
+        Ok(mirrors.pop())
     }
 
-    fn unknown_source(&self, overview: &Overview) -> String {
-        let known = match overview.unused_sources.as_slice() {
+    fn no_mirror(&self) -> Error {
+        format!("source '{}' has no mirror: run {}", self.name, self.command("create", "")).into()
+    }
+
+    fn unknown_source(&self, unused_sources: &[String]) -> String {
+        let known = match unused_sources {
             [] => String::new(),
             sources => format!(" (the nodes have {})", some_of(sources)),
         };

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_consensus::runtime::Runtime;
-use quorate_protocol::errors::ErrorCode;
+use quorate_protocol::{client::Client, errors::ErrorCode};
 
 pub use crate::released::{failed, source::*};
 use crate::{
@@ -50,7 +50,7 @@ pub async fn try_open(
     source.denial_remedy =
         Some("add --source-config with the login of an administrator of the source".to_owned());
     source.pool.is_administrator = true;
-    let identified = source.with_retries(async |source| {
+    let identified = with_retries(&mut source, async |source| {
         // Later connections are checked against the id of the first response.
         source.identify_cluster().await?;
         let found = source.send(&topics_request(Some(Vec::new()))).await?.cluster_id.unwrap_or_default();
@@ -61,26 +61,27 @@ pub async fn try_open(
             "{servers} is cluster '{found}', but the mirror follows '{cluster_id}': set bootstrap.servers in --source-config"
         )))
     });
-    identified.await.map_err(attributed)?;
-    Ok(source)
-}
-
-/// As [`open`], with a short timeout for the first response.
-pub(super) async fn open_briefly(
-    cluster: &ClusterClient,
-    access: &SourceAccess,
-    bootstrap_servers: &[String],
-    cluster_id: &str,
-) -> Result<ClusterClient, Error> {
-    let brief = ClusterClient::new("", BRIEF_TIMEOUT, cluster.runtime.clone());
-    let mut source = Box::pin(try_open(&brief, access, bootstrap_servers, cluster_id)).await?;
-    source.timeout = cluster.timeout;
+    identified.await?;
     Ok(source)
 }
 
 pub(super) async fn list_topics(source: &mut ClusterClient) -> Result<Listing, Error> {
-    let listed = source.with_retries(async |source| source.metadata(&topics_request(None)).await);
-    Ok(Box::pin(listed).await.map_err(attributed)?.into_iter().collect())
+    let listed = with_retries(source, async |source| source.metadata(&topics_request(None)).await);
+    Ok(listed.await?.into_iter().collect())
+}
+
+/// Connects to one broker, for a question that all brokers answer alike.
+pub(super) async fn any_broker(source: &mut ClusterClient) -> Result<Client, AttemptError> {
+    let node = source.brokers().await?.pop().unwrap_or_default();
+    source.broker(node).await
+}
+
+/// As [`ClusterClient::with_retries`], with an error that is [`attributed`] to the source.
+pub(super) async fn with_retries<T>(
+    source: &mut ClusterClient,
+    attempt: impl AsyncFnMut(&mut ClusterClient) -> Result<T, AttemptError>,
+) -> Result<T, Error> {
+    Box::pin(source.with_retries(attempt)).await.map_err(attributed)
 }
 
 /// Attributes the error of a request to the source, and replaces the flags that its remedy names.

@@ -16,7 +16,7 @@ use quorate_metadata::{
     },
 };
 
-use super::requests::{self, DescribeOptions, Reports};
+use super::requests::{self, Reports};
 use crate::cluster::{AttemptError, ClusterClient};
 
 #[derive(Clone, Debug, Default)]
@@ -106,8 +106,7 @@ pub async fn describe(
 /// # Errors
 /// [`AttemptError`], if no broker responds.
 pub async fn overview(cluster: &mut ClusterClient, name: Option<&str>) -> Result<Overview, AttemptError> {
-    let options = DescribeOptions { mirror: name.unwrap_or_default(), ..DescribeOptions::default() };
-    Ok(Overview::merge(Box::pin(requests::describe(cluster, options)).await?))
+    Ok(Overview::merge(Box::pin(requests::describe(cluster, name.unwrap_or_default(), false, 0)).await?))
 }
 
 impl Overview {

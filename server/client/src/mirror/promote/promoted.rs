@@ -31,11 +31,11 @@ pub(super) async fn differences(
     if topics.is_empty() {
         return Ok(Vec::new());
     }
-    let read = source.with_retries(async |source| {
+    let read = source::with_retries(source, async |source| {
         let described = source.existing_topics(topics.iter().map(|topic| &topic.name)).await?;
         Ok((reader::offsets(source, &described, Bound::LogEnd).await?, described))
     });
-    let (ends, described) = Box::pin(read).await.map_err(source::attributed)?;
+    let (ends, described) = read.await?;
     let (mut differences, mut returning) = (Vec::new(), Vec::new());
     for (topic, found) in described.iter().filter_map(|found| Some((status.topic(&found.name)?, found))) {
         let is_written = found.partitions.iter().any(|partition| {

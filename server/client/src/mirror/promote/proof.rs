@@ -47,7 +47,7 @@ pub(super) async fn observe(
     topics: &[TopicStatus],
 ) -> Result<Observation, Error> {
     let names = BTreeSet::from_iter(topics.iter().map(|topic| topic.name.as_str()));
-    let observed = source.with_retries(async |source| {
+    let observed = source::with_retries(source, async |source| {
         let groups = Box::pin(consumers(source, topics)).await?;
         let transactions = Box::pin(open_transactions(source, &names)).await?;
         let listing = Listing::from_iter(source.metadata(&topics_request(None)).await?);
@@ -56,7 +56,7 @@ pub(super) async fn observe(
         let ends = reader::offsets(source, &described, Bound::LogEnd).await?;
         Ok(Observation { listing, transactions, groups, ends })
     });
-    Box::pin(observed).await.map_err(source::attributed)
+    observed.await
 }
 
 /// Reads only the groups, and returns the time after that.
@@ -65,11 +65,8 @@ pub(super) async fn observe_groups(
     topics: &[TopicStatus],
 ) -> Result<(Observation, Moment), Error> {
     let groups =
-        Box::pin(source.with_retries(async |source| Box::pin(consumers(source, topics)).await)).await;
-    Ok((
-        Observation { groups: groups.map_err(source::attributed)?, ..Observation::default() },
-        source.runtime.clock.now(),
-    ))
+        source::with_retries(source, async |source| Box::pin(consumers(source, topics)).await).await?;
+    Ok((Observation { groups, ..Observation::default() }, source.runtime.clock.now()))
 }
 
 /// Waits until no group consumes `topics` in the source. One that assigns its partitions itself shows only by its commits since the
@@ -269,8 +266,7 @@ async fn open_transactions(
     source: &mut ClusterClient,
     topics: &BTreeSet<&str>,
 ) -> Result<Vec<String>, AttemptError> {
-    let node = source.brokers().await?.pop().unwrap_or_default();
-    if source.broker(node).await?.version(ApiKey::LIST_TRANSACTIONS).is_none() {
+    if source::any_broker(source).await?.version(ApiKey::LIST_TRANSACTIONS).is_none() {
         return Ok(Vec::new());
     }
     let listed = Vec::from_iter(transactions::list_in_states(source, &OPEN_STATES).await?.ids);

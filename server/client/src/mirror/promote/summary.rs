@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{promoted, proof::Observation};
 use crate::{
     Error,
-    cluster::{endpoint, topics_request},
+    cluster::endpoint,
     groups::Position,
     mirror::{
         comparison::Difference,
@@ -77,9 +77,7 @@ pub(super) fn show_promoted(session: &mut Session<'_>, topics: &[TopicStatus]) {
 }
 
 pub(super) async fn show_address(session: &mut Session<'_>) -> Result<(), Error> {
-    let request = topics_request(Some(Vec::new()));
-    let brokers =
-        Box::pin(session.cluster.with_retries(async |cluster| cluster.send(&request).await)).await?.brokers;
+    let brokers = session.brokers_metadata().await?.brokers;
     let addresses = Vec::from_iter(brokers.iter().map(|broker| endpoint(&broker.host, broker.port)));
     session.operator.record(StepResult::BootstrapServers(&addresses));
     session.operator.show(&format!("Start the applications with bootstrap.servers={}", addresses.join(",")));

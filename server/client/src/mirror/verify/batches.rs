@@ -104,15 +104,20 @@ impl<'a> Sides<'a> {
         }
     }
 
+    pub(super) async fn source_offsets(
+        &mut self,
+        bound: Bound,
+    ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
+        self.theirs.try_offsets(self.source, bound).await.map_err(source::attributed)
+    }
+
     /// Returns the higher of the two log start offsets of each partition.
     pub(super) async fn starts(
         &mut self,
         session: &mut Session<'_>,
     ) -> Result<BTreeMap<TopicPartition, i64>, Error> {
         let mut starts = self.ours.try_offsets(session.cluster, Bound::LogStart).await?;
-        for (partition, theirs) in
-            self.theirs.try_offsets(self.source, Bound::LogStart).await.map_err(source::attributed)?
-        {
+        for (partition, theirs) in self.source_offsets(Bound::LogStart).await? {
             starts.entry(partition).and_modify(|ours| *ours = theirs.max(*ours));
         }
         Ok(starts)
@@ -141,7 +146,7 @@ impl<'a> Sides<'a> {
         };
         let mut ends = BTreeMap::new();
         if theirs.iter().zip(&window).any(is_short) {
-            ends = self.theirs.try_offsets(self.source, Bound::LogEnd).await.map_err(source::attributed)?;
+            ends = self.source_offsets(Bound::LogEnd).await?;
         }
         for (mut range, chunks) in window.into_iter().zip(ours.iter().zip(&theirs)) {
             let before = range.start;

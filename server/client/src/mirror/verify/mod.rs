@@ -57,12 +57,11 @@ pub(super) async fn recent(
     copies: &[TopicStatus],
 ) -> Result<(), Error> {
     let mut source = session.try_open_source(status).await?;
-    let is_old = source.with_retries(async |source| {
-        let node = source.brokers().await?.pop().unwrap_or_default();
-        Ok(source.broker(node).await?.offered_version(ApiKey::FETCH) < Some(13))
+    let is_old = source::with_retries(&mut source, async |source| {
+        Ok(source::any_broker(source).await?.offered_version(ApiKey::FETCH) < Some(13))
     });
     // Kafka before 3.1 ages tombstones by the times of files, so a missed one causes no halt.
-    let mut whole = match Box::pin(is_old).await.map_err(source::attributed)? {
+    let mut whole = match is_old.await? {
         true => compacted(session.cluster, copies.iter().map(|topic| &topic.name)).await?,
         false => BTreeSet::new(),
     };
@@ -181,8 +180,7 @@ async fn provable(
     if halted.is_empty() {
         return Ok(Vec::new());
     }
-    let theirs =
-        sides.theirs.try_offsets(sides.source, Bound::LastStable).await.map_err(source::attributed)?;
+    let theirs = sides.source_offsets(Bound::LastStable).await?;
     let wait = session.wait(Some(session.cluster.timeout));
     loop {
         let ours = sides.ours.try_offsets(session.cluster, Bound::LastStable).await?;
@@ -261,8 +259,7 @@ async fn ranges(
 ) -> Result<Vec<Range>, Error> {
     let ends = sides.ours.try_offsets(session.cluster, Bound::HighWatermark).await?;
     let our_starts = sides.ours.try_offsets(session.cluster, Bound::LogStart).await?;
-    let their_starts =
-        sides.theirs.try_offsets(sides.source, Bound::LogStart).await.map_err(source::attributed)?;
+    let their_starts = sides.source_offsets(Bound::LogStart).await?;
     let mut ranges = Vec::new();
     for (topic, one) in topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one))) {
         let partition = (topic.name.clone(), one.index);

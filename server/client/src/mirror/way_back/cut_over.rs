@@ -115,13 +115,13 @@ async fn commit_offsets(
     ends: &Offsets,
 ) -> Result<Vec<(String, String)>, Error> {
     let (names, mut left) = (copier.names.clone(), Vec::new());
-    let listed = copier.source.with_retries(groups::of_source).await.map_err(source::attributed)?;
+    let listed = source::with_retries(&mut copier.source, groups::of_source).await?;
     for (group, ours) in commits {
         session.check_interrupt()?;
-        let examined = copier.source.with_retries(async |source| {
+        let examined = source::with_retries(&mut copier.source, async |source| {
             groups::examine(source, (status, &listed), &names, (group, ours)).await
         });
-        let treatment = Box::pin(examined).await.map_err(source::attributed)?;
+        let treatment = examined.await?;
         comparison::require(session, &treatment.differences)?;
         let commits = (group.as_str(), &treatment.commits);
         match ours.is_share_group {
@@ -135,8 +135,9 @@ async fn commit_offsets(
         left.extend(treatment.kept.into_iter().map(|topic| (group.clone(), topic)));
     }
     let is_returned = |group: &str| commits.contains_key(group);
-    let theirs = copier.source.with_retries(async |source| positions(source, &is_returned).await);
-    let theirs = &Box::pin(theirs).await.map_err(source::attributed)?;
+    let theirs =
+        source::with_retries(&mut copier.source, async |source| positions(source, &is_returned).await);
+    let theirs = &theirs.await?;
     let offsets = commits.iter().flat_map(|(group, ours)| {
         ours.commits
             .iter()

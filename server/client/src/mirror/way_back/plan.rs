@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     Error, FailureCause,
-    cluster::{AttemptError, ClusterClient},
+    cluster::ClusterClient,
     mirror::{
         Session,
         comparison::{self, ChangedConfigs, Comparison, Difference, Stage},
@@ -61,12 +61,7 @@ impl Plan {
     ) -> Result<Self, Error> {
         let mut plan = Self::default();
         let names = copier.names.clone();
-        copier.source().describe(&names).await.map_err(|error| {
-            let (AttemptError::Retriable(problem)
-            | AttemptError::Fatal(problem)
-            | AttemptError::Denied(problem)) = error;
-            problem
-        })?;
+        copier.source().describe(&names).await.map_err(|error| Error::from(error).message)?;
         plan.find_topics(&copier.source(), selection)?;
         let existing = Vec::from_iter(copier.source_topics.iter().map(|topic| topic.name.clone()));
         let configs =
@@ -75,8 +70,7 @@ impl Plan {
         check_first_run(copier, selection)?;
         let read = Comparison::read(session, Some(&mut copier.source), (status, &names), Stage::Returning);
         let mut compared = Box::pin(read).await?;
-        let brokers =
-            copier.source.with_retries(ClusterClient::brokers).await.map_err(source::attributed)?.len();
+        let brokers = source::with_retries(&mut copier.source, ClusterClient::brokers).await?.len();
         plan.carried = compared.plan_return(status, brokers);
         plan.carried.late.retain(|_, _| !options.follow);
         plan.check_permissions(copier, selection, &configs).await?;
@@ -279,18 +273,18 @@ impl Plan {
         status: &MirrorStatus,
     ) -> Result<(), Error> {
         let (names, mut committed) = (&copier.names, Vec::new());
-        let listed = copier.source.with_retries(groups::of_source).await.map_err(source::attributed)?;
+        let listed = source::with_retries(&mut copier.source, groups::of_source).await?;
         for (group, ours) in
             Box::pin(groups::commits(session.cluster, names, Isolation::ReadUncommitted)).await?
         {
-            let examined = copier.source.with_retries(async |source| {
+            let examined = source::with_retries(&mut copier.source, async |source| {
                 let treatment = groups::examine(source, (status, &listed), names, (&group, &ours)).await?;
                 if !treatment.commits.is_empty() {
                     permissions::check_group(source, &group).await?;
                 }
                 Ok(treatment)
             });
-            let treatment = Box::pin(examined).await.map_err(source::attributed)?;
+            let treatment = examined.await?;
             if treatment.merges_configs {
                 Box::pin(self.describe_group_configs(session, &mut copier.source, status, &group)).await;
             }

@@ -183,7 +183,7 @@ async fn create_topics(
     plan: &Plan,
 ) -> Result<(), Error> {
     let source = &mut copier.source;
-    let brokers = source.with_retries(ClusterClient::brokers).await.map_err(source::attributed)?.len();
+    let brokers = source::with_retries(source, ClusterClient::brokers).await?.len();
     let factors = copier
         .our_topics
         .iter()
