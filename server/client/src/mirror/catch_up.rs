@@ -8,8 +8,8 @@ use quorate_metadata::mirror::MirrorState;
 use super::{
     selection,
     session::Session,
-    status::{MirrorStatus, TopicStatus},
-    wording::{self, some_of, topics_named},
+    status::{MirrorStatus, TopicStatus, partitions},
+    wording::{self, named, some_of},
 };
 pub use crate::released::catch_up::*;
 use crate::{Error, offsets::TopicPartition};
@@ -61,8 +61,8 @@ pub(super) async fn wait_since(
         if let Some(problem) = problem(&selected) {
             session.try_pause(wait, &format!("{awaited}: {problem}")).await?;
         } else if selected.lag() > 0 {
-            let lagging = selected.topics.iter().filter(|topic| topic.lag() > 0).map(|topic| &topic.name);
-            let text = format!("{}: copying {}", wording::lag(&selected), topics_named(lagging));
+            let lagging = selected.topics.iter().filter(|topic| topic.lag() > 0);
+            let text = format!("{}: copying {}", wording::lag(&selected), named(lagging));
             session.operator.progress(&text, Some(fraction(&selected)));
             session.try_sleep(wait, &format!("{awaited} ({})", wording::lag(&selected))).await?;
         } else {
@@ -102,8 +102,7 @@ pub fn partition_problem(topic: &TopicStatus) -> Option<String> {
 }
 
 fn fraction(status: &MirrorStatus) -> f64 {
-    let partitions = status.topics.iter().flat_map(|topic| &topic.partitions);
-    let progress = partitions.filter_map(|partition| partition.progress.as_ref());
+    let progress = status.topics.iter().flat_map(TopicStatus::progress);
     let copied: f64 =
         progress.map(|led| led.high_watermark.saturating_sub(led.log_start).max(0) as f64).sum();
     copied / (copied + status.lag() as f64).max(1.0)
@@ -113,9 +112,7 @@ impl Round {
     /// Returns the partitions that have not reached an end that the source has reported in the last `elapsed`.
     fn behind(&mut self, topics: &[TopicStatus], elapsed: Duration) -> Vec<String> {
         let mut behind = Vec::new();
-        for (topic, partition) in
-            topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)))
-        {
+        for (topic, partition) in partitions(topics) {
             let key = (topic.name.clone(), partition.index);
             let progress = partition.progress.as_ref().filter(|progress| progress.is_verified);
             let is_recent = |age: u64| Duration::from_millis(age) < elapsed;

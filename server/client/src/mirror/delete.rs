@@ -11,7 +11,7 @@ use super::{
     promote, selection,
     session::Session,
     status::TopicStatus,
-    wording::{ROWS_MAX, counted, topics_named},
+    wording::{ROWS_MAX, counted, named},
 };
 
 pub use crate::released::delete::*;
@@ -48,7 +48,7 @@ pub async fn try_run(
     if !copies.is_empty() && !deletes_topics {
         return Err(format!(
             "not promoted: {}. Keep the copies with {} or {}, or add --delete-topics",
-            topics_named(selection::names(&copies)),
+            named(&copies),
             session.command("promote", ""),
             session.command("failover", "")
         )
@@ -96,24 +96,22 @@ fn show_changes(session: &mut Session<'_>, is_whole: bool, copies: &[TopicStatus
         session.operator.show(&format!("This deletes mirror '{}'.", session.name));
     }
     if !copies.is_empty() {
-        let copies = topics_named(selection::names(copies));
+        let copies = named(copies);
         session
             .operator
             .show(&format!("This deletes the copy of {copies} in this cluster, with all records."));
     }
     if !kept.is_empty() {
-        let kept = topics_named(selection::names(kept));
+        let kept = named(kept);
         session.operator.show(&format!(
             "This keeps {kept}, and ends the way back: 'quorate mirror return' is no longer possible, and compaction removes tombstones again."
         ));
     }
-    let returned = Vec::from_iter(
-        kept.iter().filter(|topic| topic.state == MirrorState::Returned).map(|topic| &topic.name),
-    );
+    let returned = Vec::from_iter(kept.iter().filter(|topic| topic.state == MirrorState::Returned));
     if !returned.is_empty() {
         session
             .operator
-            .warn(&format!("both clusters will accept writes to the returned {}", topics_named(returned)));
+            .warn(&format!("both clusters will accept writes to the returned {}", named(returned)));
     }
 }
 

@@ -11,7 +11,7 @@ use super::{
     session::Session,
     status::TopicStatus,
     stop,
-    wording::{counted, extent, short_table, some_of, topic_lag, topics_named},
+    wording::{counted, extent, named, some_of, topic_lag, topics_named},
 };
 pub use crate::released::failover::*;
 use crate::{Error, terminal::units::duration};
@@ -30,7 +30,7 @@ pub async fn try_run(session: &mut Session<'_>, patterns: &[String], limit: Dura
     }
     show_lag(session, &topics);
     session.operator.record(StepResult::FailingOver(&topics));
-    let names = topics_named(selection::names(&topics));
+    let names = named(&topics);
     session
         .operator
         .show(&format!("This makes {names} writable without the source, and aborts open transactions."));
@@ -41,17 +41,13 @@ pub async fn try_run(session: &mut Session<'_>, patterns: &[String], limit: Dura
     let wait = session.wait(Some(limit));
     let again = session.command("failover", &selection::arguments(patterns, ""));
     let remedy = format!("; repeat {again}, or select the topics that have leaders with --topics");
+    let advise = |error: Error| error.map(|problem| problem + &remedy);
     let settled = loop {
-        let (_, settled) = stop::settle(session, &topics, wait)
-            .await
-            .map_err(|error| error.map(|problem| problem + &remedy))?;
+        let (_, settled) = stop::settle(session, &topics, wait).await.map_err(advise)?;
         if stop::promote(session, &settled).await? {
             break settled;
         }
-        session
-            .try_pause(wait, "new leaders")
-            .await
-            .map_err(|error| error.map(|problem| problem + &remedy))?;
+        session.try_pause(wait, "new leaders").await.map_err(advise)?;
     };
     show_aborted(session, &settled);
     session.operator.record(StepResult::FailedOver(&settled));
@@ -74,24 +70,22 @@ fn show_lag(session: &mut Session<'_>, topics: &[TopicStatus]) {
     let mut topics = Vec::from_iter(topics);
     topics.sort_by_key(|topic| std::cmp::Reverse(topic.lag()));
     let rows = topics.into_iter().map(|topic| {
-        let ages = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref()?.source_age_ms);
-        let age = ages
-            .max()
+        let age_ms = topic.progress().filter_map(|led| led.source_age_ms).max();
+        let age = age_ms
             .map_or_else(|| "-".to_owned(), |age| format!("{} ago", duration(Duration::from_millis(age))));
         [topic.name.clone(), topic_lag(topic), age]
     });
-    session.show_lines(&short_table(["TOPIC", "LAST KNOWN LAG", "SOURCE SEEN"], &Vec::from_iter(rows)));
+    session.show_table(["TOPIC", "LAST KNOWN LAG", "SOURCE SEEN"], rows);
 }
 
 fn show_aborted(session: &mut Session<'_>, topics: &[TopicStatus]) {
     let rows = topics.iter().flat_map(|topic| {
-        let led = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref());
-        led.filter(|led| !led.aborted_producers.is_empty())
-            .map(|led| [format!("{}-{}", topic.name, led.index), some_of(&led.aborted_producers)])
+        let aborted = topic.progress().filter(|led| !led.aborted_producers.is_empty());
+        aborted.map(|led| [format!("{}-{}", topic.name, led.index), some_of(&led.aborted_producers)])
     });
     let rows = Vec::from_iter(rows);
     if !rows.is_empty() {
         session.operator.show(&format!("aborted transactions in {}:", counted(rows.len(), "partition")));
-        session.show_lines(&short_table(["PARTITION", "PRODUCER IDS"], &rows));
+        session.show_table(["PARTITION", "PRODUCER IDS"], rows);
     }
 }

@@ -16,7 +16,7 @@ use super::{
     source,
     status::{MirrorStatus, TopicStatus},
     verify,
-    wording::{counted, topics_named},
+    wording::{counted, named},
 };
 pub use crate::released::migrate::*;
 use crate::{Error, brokers::describe_configs, cluster::AttemptError};
@@ -80,7 +80,7 @@ fn check_options(status: &MirrorStatus, changes: &Changes) -> Result<(), Error> 
     if moving.is_empty() {
         return Ok(());
     }
-    let names = topics_named(selection::names(&moving));
+    let names = named(&moving);
     Err(format!(
         "the mirror has {names} already, which --exclude-topics matches: name the topics to move with --topics"
     ).into())
@@ -98,7 +98,7 @@ fn check_promoted(status: &MirrorStatus, changes: &Changes, patterns: &[String])
     if promoted.is_empty() {
         return Ok(());
     }
-    let names = topics_named(selection::names(&promoted));
+    let names = named(&promoted);
     Err(format!(
         "the promotion of {names} is complete, so --from, --groups, --replication-factor and --tiered cannot change"
     ).into())
@@ -169,12 +169,11 @@ async fn follow_returned(
     returned: &[TopicStatus],
     options: &Options,
 ) -> Result<(), Error> {
-    let names = selection::names(returned);
-    session.operator.show(&format!(
-        "The applications of {} have returned to the source, so a resync comes first.",
-        topics_named(&names)
-    ));
-    resync::try_run(session, &names, options.wait_timeout).await
+    let topics = named(returned);
+    session
+        .operator
+        .show(&format!("The applications of {topics} have returned to the source, so a resync comes first."));
+    resync::try_run(session, &selection::names(returned), options.wait_timeout).await
 }
 
 /// The brokers of a new cluster register one after the other. If too few do, the check reports that.

@@ -2,11 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{
-    operator::StepResult,
-    session::Session,
-    wording::{ROWS_MAX, short_table},
-};
+use super::{operator::StepResult, session::Session, wording::ROWS_MAX};
 use crate::{groups::Position, offsets::TopicPartition};
 
 /// An offset in both clusters, with the name by which rows are summed and its own.
@@ -43,13 +39,9 @@ pub(super) fn offset_of(groups: &BTreeMap<String, Position>, group: &str, partit
 /// Shows each row, or sums if there are many. The names are those of a sum, of a row, and of the value.
 fn show_rows(session: &mut Session<'_>, [summed, single, value]: [&str; 3], rows: &[Row]) {
     if rows.len() <= ROWS_MAX {
-        let rows = Vec::from_iter(
-            rows.iter().map(|(_, name, theirs, ours)| [name.clone(), theirs.to_string(), ours.to_string()]),
-        );
-        if !rows.is_empty() {
-            session.show_lines(&short_table([single, &format!("{value} IN THE SOURCE"), "HERE"], &rows));
-        }
-        return;
+        let rows =
+            rows.iter().map(|(_, name, theirs, ours)| [name.clone(), theirs.to_string(), ours.to_string()]);
+        return session.show_table([single, &format!("{value} IN THE SOURCE"), "HERE"], rows);
     }
     let sums = rows.chunk_by(|one, next| one.0 == next.0).map(|rows| {
         let sum = |value: fn(&Row) -> i64| {
@@ -62,6 +54,5 @@ fn show_rows(session: &mut Session<'_>, [summed, single, value]: [&str; 3], rows
             sum(|row| row.3),
         ]
     });
-    let header = [summed, "PARTITIONS", &format!("SUM OF {value}S IN THE SOURCE"), "HERE"];
-    session.show_lines(&short_table(header, &Vec::from_iter(sums)));
+    session.show_table([summed, "PARTITIONS", &format!("SUM OF {value}S IN THE SOURCE"), "HERE"], sums);
 }

@@ -20,8 +20,8 @@ use super::{
     operator::StepResult,
     selection,
     session::Session,
-    status::{MirrorStatus, PartitionStatus, TopicStatus},
-    wording::{counted, short_table, some_of, topics_named},
+    status::{MirrorStatus, PartitionStatus, TopicStatus, partitions},
+    wording::{counted, named, some_of, topics_named},
 };
 pub use crate::released::resync::*;
 use crate::{Error, offsets::TopicPartition};
@@ -79,9 +79,7 @@ pub async fn try_run(session: &mut Session<'_>, patterns: &[String], limit: Dura
     if followed + rounds == 0 {
         session.operator.show("nothing to resync: no partition is halted");
     } else {
-        session
-            .operator
-            .show(&format!("resynced: the mirror copies {}", topics_named(selection::names(&topics))));
+        session.operator.show(&format!("resynced: the mirror copies {}", named(&topics)));
     }
     Ok(())
 }
@@ -179,12 +177,9 @@ async fn compared(
     let wait = session.wait(Some(limit));
     loop {
         let status = session.try_status().await?;
-        let mut pending = Vec::new();
-        for topic in selection::in_states(&status, patterns, |state| state == MirrorState::Mirroring) {
-            let open =
-                topic.partitions.iter().filter(|partition| !applied.is_decided(&topic.name, partition));
-            pending.extend(open.map(|partition| format!("{}-{}", topic.name, partition.index)));
-        }
+        let topics = selection::in_states(&status, patterns, |state| state == MirrorState::Mirroring);
+        let open = partitions(&topics).filter(|(topic, one)| !applied.is_decided(&topic.name, one));
+        let pending = Vec::from_iter(open.map(|(topic, one)| format!("{}-{}", topic.name, one.index)));
         if pending.is_empty() {
             return Ok(status);
         }
@@ -219,9 +214,8 @@ impl Applied {
             match fatal.and_then(|partition| partition.mirrored.halt.as_ref()).filter(|_| !may_be_promoted) {
                 Some(halt) if self.recreated.insert(topic.name.clone()) => {
                     self.resumed.retain(|(name, _), _| *name != topic.name);
-                    let led = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref());
                     let offsets: i128 =
-                        led.map(|led| i128::from(led.log_end) - i128::from(led.log_start)).sum();
+                        topic.progress().map(|led| i128::from(led.log_end) - i128::from(led.log_start)).sum();
                     plan.dropped.push([
                         format!("topic {}", topic.name),
                         format!("all {}", counted(offsets, "offset")),
@@ -282,7 +276,7 @@ impl Plan {
             session
                 .operator
                 .show("This drops records from this cluster, and copies those of the source instead:");
-            session.show_lines(&short_table(["FROM", "OFFSETS", "REASON"], &self.dropped));
+            session.show_table(["FROM", "OFFSETS", "REASON"], self.dropped);
             session
                 .operator
                 .show("The brokers keep them in directories that end with -stray, beside the partitions.");

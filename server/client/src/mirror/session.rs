@@ -135,6 +135,18 @@ impl<'a> Session<'a> {
         text.lines().for_each(|line| self.operator.show(line));
     }
 
+    /// Shows a [`wording::short_table`], unless it has no rows.
+    pub(super) fn show_table<const COLUMNS: usize>(
+        &mut self,
+        header: [&str; COLUMNS],
+        rows: impl IntoIterator<Item = [String; COLUMNS]>,
+    ) {
+        let rows = Vec::from_iter(rows);
+        if !rows.is_empty() {
+            self.show_lines(&wording::short_table(header, &rows));
+        }
+    }
+
     pub fn now(&self) -> Moment {
         self.cluster.runtime.clock.now()
     }
@@ -191,6 +203,11 @@ impl<'a> Session<'a> {
             return Err(self.unknown_source(&unused_sources).into());
         }
         Ok(mirrors.pop())
+    }
+
+    /// `verb` is that of the command which shows the reason.
+    pub(super) fn no_topics(&self, verb: &str) -> Error {
+        format!("mirror '{}' has no topics: see {}", self.name, self.command(verb, "")).into()
     }
 
     fn no_mirror(&self) -> Error {

@@ -109,6 +109,11 @@ pub async fn overview(cluster: &mut ClusterClient, name: Option<&str>) -> Result
     Ok(Overview::merge(Box::pin(requests::describe(cluster, name.unwrap_or_default(), false, 0)).await?))
 }
 
+/// Returns each partition of `topics` with its topic.
+pub(crate) fn partitions(topics: &[TopicStatus]) -> impl Iterator<Item = (&TopicStatus, &PartitionStatus)> {
+    topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
+}
+
 impl Overview {
     /// The newest image determines the mirrors, their topics and their states.
     pub(super) fn merge(Reports { mut reports, absent }: Reports) -> Self {
@@ -260,6 +265,11 @@ impl TopicStatus {
     /// Returns false for a topic that was created in this cluster.
     pub(super) fn was_promoted(&self) -> bool {
         self.partitions.iter().any(|partition| partition.mirrored.promotion.is_some())
+    }
+
+    /// Returns the progress of those partitions whose leader has reported it.
+    pub(crate) fn progress(&self) -> impl Iterator<Item = &PartitionProgress> {
+        self.partitions.iter().filter_map(|partition| partition.progress.as_ref())
     }
 
     /// Returns the halted partitions with their indexes.

@@ -9,7 +9,7 @@ use quorate_metadata::mirror::{
 
 use super::{
     session::{Session, Wait},
-    status::{MirrorStatus, TopicStatus},
+    status::{MirrorStatus, TopicStatus, partitions},
     wording::some_of,
 };
 use crate::Error;
@@ -68,10 +68,8 @@ fn ends<'a>(topics: impl Iterator<Item = &'a TopicStatus>) -> Vec<TopicEnds> {
 
 /// Names what keeps the log ends of `topics` from being final, each after "waiting for".
 pub(super) fn unsettled(topics: &[TopicStatus]) -> Vec<String> {
-    let topics = topics.iter().filter(|topic| topic.state != MirrorState::Promoted);
-    let partitions =
-        topics.flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
-    let unsettled = partitions.filter_map(|(topic, partition)| {
+    let unpromoted = partitions(topics).filter(|(topic, _)| topic.state != MirrorState::Promoted);
+    let unsettled = unpromoted.filter_map(|(topic, partition)| {
         let awaited = match partition.progress.as_ref().filter(|_| !topic.state.is_writable()) {
             None => "a leader",
             // A stopped copy gets no marker.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt::Display};
 
 use quorate_metadata::mirror::{Halt, HaltReason};
 
-use super::status::{MirrorStatus, TopicStatus};
+use super::status::{MirrorStatus, TopicStatus, partitions};
 use crate::terminal::{
     plural::plural,
     shell::quoted,
@@ -34,6 +34,11 @@ pub fn topics_named(names: impl IntoIterator<Item = impl AsRef<str>>) -> String 
         [name] => format!("topic {name}"),
         _ => format!("{} ({})", counted(names.len(), "topic"), some_of(&names)),
     }
+}
+
+/// As [`topics_named`], for topics of a mirror.
+pub(super) fn named<'a>(topics: impl IntoIterator<Item = &'a TopicStatus>) -> String {
+    topics_named(topics.into_iter().map(|topic| &topic.name))
 }
 
 /// `'quorate mirror VERB NAME FLAGS ARGUMENTS'`. Each of `flags` follows a space.
@@ -155,19 +160,16 @@ pub(super) fn short_table<const COLUMNS: usize>(
 
 /// Describes the records that the source has deleted before they were copied, if there are any.
 pub fn skipped(topics: &[TopicStatus]) -> Option<String> {
-    let ranges = topics.iter().flat_map(|topic| {
-        topic.partitions.iter().filter_map(|partition| {
-            let range = partition.mirrored.skipped?;
-            Some(format!(
-                "{}-{} ({} to {})",
-                topic.name,
-                partition.index,
-                range.start,
-                range.end.saturating_sub(1)
-            ))
-        })
-    });
-    let ranges = some_of(ranges);
+    let ranges = some_of(partitions(topics).filter_map(|(topic, partition)| {
+        let range = partition.mirrored.skipped?;
+        Some(format!(
+            "{}-{} ({} to {})",
+            topic.name,
+            partition.index,
+            range.start,
+            range.end.saturating_sub(1)
+        ))
+    }));
     (!ranges.is_empty()).then(|| format!("the source deleted offsets before they were copied: {ranges}"))
 }
 

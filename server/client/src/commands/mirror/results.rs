@@ -114,12 +114,12 @@ fn offsets((topic, index): &TopicPartition, theirs: i64, ours: i64) -> Value {
 }
 
 fn lag(topic: &TopicStatus) -> Value {
-    let ages = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref()?.source_age_ms);
+    let ages = topic.progress().filter_map(|led| led.source_age_ms);
     json!({ "topic": topic.name, "lag": topic.is_lag_known().then(|| topic.lag()), "contact_age_ms": ages.max() })
 }
 
 fn aborted(topic: &TopicStatus) -> impl Iterator<Item = Value> {
-    topic.partitions.iter().filter_map(|partition| partition.progress.as_ref()).flat_map(move |led| {
+    topic.progress().flat_map(move |led| {
         let producers = led.aborted_producers.iter();
         producers.map(move |id| json!({ "topic": topic.name, "partition": led.index, "producer_id": id }))
     })

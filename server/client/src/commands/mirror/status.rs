@@ -10,7 +10,7 @@ use crate::{
     commands::{Context, args::MirrorStatusArgs},
     mirror::{
         Session, catch_up,
-        status::{self, MirrorStatus, Overview, PartitionStatus, TopicStatus},
+        status::{self, MirrorStatus, Overview, TopicStatus},
         wording::{self, counted, some_of, topics_named},
     },
     terminal::{
@@ -111,7 +111,7 @@ fn topic_table(mirror: &MirrorStatus) -> String {
 }
 
 fn partition_table(mirror: &MirrorStatus) -> String {
-    let row = |topic: &TopicStatus, partition: &PartitionStatus| {
+    let rows = status::partitions(&mirror.topics).map(|(topic, partition)| {
         let cell = |value: Option<i64>| cell_or(value, "-");
         let (led, is_copy) = (partition.progress.as_ref(), topic.state.is_copy());
         [
@@ -125,11 +125,7 @@ fn partition_table(mirror: &MirrorStatus) -> String {
             cell(partition.lag().filter(|_| is_copy)),
             cell(partition.mirrored.promotion.map(|promotion| promotion.end)),
         ]
-    };
-    let rows = mirror
-        .topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(move |partition| row(topic, partition)));
+    });
     let header =
         ["TOPIC", "PARTITION", "STATE", "LEADER", "START", "END", "SOURCE END", "LAG", "PROMOTED AT"];
     table(header, &Vec::from_iter(rows))

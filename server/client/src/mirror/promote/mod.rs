@@ -30,7 +30,7 @@ use super::{
     session::Session,
     source,
     status::{MirrorStatus, TopicStatus},
-    wording::{extent, topics_named},
+    wording::{extent, named, topics_named},
 };
 pub use crate::released::promote::*;
 use crate::{Error, cluster::ClusterClient};
@@ -163,7 +163,7 @@ pub async fn try_abort(session: &mut Session<'_>, patterns: &[String]) -> Result
         return Ok(());
     }
     Box::pin(undo(session, source.as_mut(), patterns)).await?;
-    let topics = topics_named(selection::names(&topics));
+    let topics = named(&topics);
     session.operator.show(&format!(
         "aborted the promotion of {topics}: the source is not fenced, and the mirror continues"
     ));
@@ -174,9 +174,8 @@ pub async fn try_abort(session: &mut Session<'_>, patterns: &[String]) -> Result
 pub(super) async fn finish(session: &mut Session<'_>, patterns: &[String]) -> Result<(), Error> {
     let status = session.try_status().await?;
     create::close(session, &status, patterns).await?;
-    let rest = Vec::from_iter(status.copies().map(|topic| &topic.name));
-    if !rest.is_empty() {
-        session.operator.show(&format!("the mirror still copies {}", topics_named(rest)));
+    if status.copies().next().is_some() {
+        session.operator.show(&format!("the mirror still copies {}", named(status.copies())));
     }
     summary::show_address(session).await
 }
@@ -190,9 +189,7 @@ async fn repeat(
 ) -> Result<(), Error> {
     if topics.is_empty() {
         proof::check_conflicts(session, status, patterns)?;
-        return Err(
-            format!("mirror '{}' has no topics: see {}", session.name, session.command("check", "")).into()
-        );
+        return Err(session.no_topics("check"));
     }
     if let Some(topic) = topics.iter().find(|topic| topic.state == MirrorState::Returned) {
         let command = session.command("resync", "");
@@ -273,7 +270,7 @@ async fn confirm(
             .operator
             .warn("the source has no authorizer, so it is not fenced: stop its producers yourself");
     }
-    let names = topics_named(selection::names(topics));
+    let names = named(topics);
     session
         .operator
         .show(&format!("This promotes {names} once the applications on the source have stopped."));

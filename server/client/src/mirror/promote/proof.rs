@@ -19,7 +19,7 @@ use crate::{
         selection,
         session::{Session, Wait},
         source::{self, Listing},
-        status::{MirrorStatus, TopicStatus},
+        status::{MirrorStatus, TopicStatus, partitions},
         wording::{some_of, topics_named},
     },
     offsets::TopicPartition,
@@ -51,8 +51,8 @@ pub(super) async fn observe(
         let groups = Box::pin(consumers(source, topics)).await?;
         let transactions = Box::pin(open_transactions(source, &names)).await?;
         let listing = Listing::from_iter(source.metadata(&topics_request(None)).await?);
-        let described = Vec::from_iter(topics.iter().map(|topic| describe(&listing, topic)));
-        let described = described.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let described =
+            topics.iter().map(|topic| describe(&listing, topic)).collect::<Result<Vec<_>, _>>()?;
         let ends = reader::offsets(source, &described, Bound::LogEnd).await?;
         Ok(Observation { listing, transactions, groups, ends })
     });
@@ -177,8 +177,8 @@ impl Observation {
             .filter(|(_, group)| group.is_unstable && !group.has_members)
             .map(|(name, _)| name);
         let open = topics.iter().flat_map(|topic| {
-            let led = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref());
-            led.filter(|led| led.open_transactions > 0).map(|led| format!("{}-{}", topic.name, led.index))
+            let open = topic.progress().filter(|led| led.open_transactions > 0);
+            open.map(|led| format!("{}-{}", topic.name, led.index))
         });
         let awaited = [
             (some_of(&self.transactions), "the open transactions of these ids to end"),
@@ -194,8 +194,7 @@ impl Observation {
 
     /// Returns the partitions whose committed records are not proven to be those of the source.
     pub(super) fn lagging(&self, topics: &[TopicStatus]) -> Vec<String> {
-        let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)));
-        let lagging = partitions.filter_map(|(topic, partition)| {
+        let lagging = partitions(topics).filter_map(|(topic, partition)| {
             let state = match (&partition.progress, self.ends.get(&(topic.name.clone(), partition.index))) {
                 _ if partition.mirrored.halt.is_some() => "halted".to_owned(),
                 (None, _) => "no leader".to_owned(),
@@ -240,12 +239,9 @@ impl Observation {
     }
 
     pub(super) fn has_offsets_of(&self, other: &Self) -> bool {
-        let offsets = |observation: &Self| {
-            Vec::from_iter(
-                observation.groups.iter().map(|(name, group)| (name.clone(), group.offsets.clone())),
-            )
-        };
-        offsets(self) == offsets(other)
+        let [own, others] =
+            [self, other].map(|one| one.groups.iter().map(|(name, group)| (name, &group.offsets)));
+        own.eq(others)
     }
 }
 

@@ -12,8 +12,8 @@ use crate::{
         offset_tables::{offset_of, show_ends, show_offsets},
         operator::StepResult,
         session::Session,
-        status::{MirrorStatus, PartitionStatus, TopicStatus},
-        wording::{counted, extent, short_table, skipped, some_of},
+        status::{MirrorStatus, TopicStatus, partitions},
+        wording::{counted, extent, skipped, some_of},
     },
 };
 
@@ -70,10 +70,7 @@ pub(super) fn show_promoted(session: &mut Session<'_>, topics: &[TopicStatus]) {
     let rows = partitions(topics).filter_map(|(topic, partition)| {
         Some([format!("{}-{}", topic.name, partition.index), partition.mirrored.promotion?.end.to_string()])
     });
-    let rows = Vec::from_iter(rows);
-    if !rows.is_empty() {
-        session.show_lines(&short_table(["PARTITION", "END AT THE PROMOTION"], &rows));
-    }
+    session.show_table(["PARTITION", "END AT THE PROMOTION"], rows);
 }
 
 pub(super) async fn show_address(session: &mut Session<'_>) -> Result<(), Error> {
@@ -82,8 +79,4 @@ pub(super) async fn show_address(session: &mut Session<'_>) -> Result<(), Error>
     session.operator.record(StepResult::BootstrapServers(&addresses));
     session.operator.show(&format!("Start the applications with bootstrap.servers={}", addresses.join(",")));
     Ok(())
-}
-
-fn partitions(topics: &[TopicStatus]) -> impl Iterator<Item = (&TopicStatus, &PartitionStatus)> {
-    topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
 }

@@ -26,7 +26,7 @@ use super::{
     selection,
     session::Session,
     source,
-    status::{MirrorStatus, PartitionStatus, TopicStatus},
+    status::{MirrorStatus, PartitionStatus, TopicStatus, partitions},
     topic_configs,
     wording::{ROWS_MAX, counted, extent, some_of},
 };
@@ -91,12 +91,7 @@ pub(super) async fn records(session: &mut Session<'_>, patterns: &[String]) -> R
         topics.retain(|topic| topic.state.is_copy());
     }
     if topics.is_empty() {
-        return Err(format!(
-            "mirror '{}' has no topics: see {}",
-            session.name,
-            session.command("status", "")
-        )
-        .into());
+        return Err(session.no_topics("status"));
     }
     let mut source = session.try_open_source(&status).await?;
     let mut sides = Sides::open(session, &mut source, &selection::names(&topics)).await?;
@@ -111,22 +106,12 @@ pub(super) async fn records(session: &mut Session<'_>, patterns: &[String]) -> R
         let name = format!("{}-{}", partition.0, partition.1);
         let (topic, index) = (partition.0.as_str(), Some(partition.1));
         if !by_key.contains(topic) {
-            session.operator.record(StepResult::Difference {
-                topic,
-                partition: index,
-                offset: Some(offset),
-                text: &text,
-            });
+            record_difference(session, topic, index, Some(offset), &text);
             differences.push(format!("{name} at offset {offset}: {text}"));
         } else if status.topic(&partition.0).is_some_and(|topic| topic.state.is_copy()) {
             compacted_count += 1;
             if let Some(text) = Box::pin(keys::compare(session, &mut sides, &partition)).await? {
-                session.operator.record(StepResult::Difference {
-                    topic,
-                    partition: index,
-                    offset: None,
-                    text: &text,
-                });
+                record_difference(session, topic, index, None, &text);
                 differences.push(format!("{name}: {text}"));
             }
         } else {
@@ -173,9 +158,8 @@ async fn provable(
     sides: &mut Sides<'_>,
     topics: &[TopicStatus],
 ) -> Result<Vec<(Id, i32, Option<i64>)>, Error> {
-    let copies = topics.iter().filter(|topic| topic.state.takes_imports());
-    let all = copies.flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)));
-    let halted = all.filter(|(_, one)| one.awaits_verification());
+    let halted =
+        partitions(topics).filter(|(topic, one)| topic.state.takes_imports() && one.awaits_verification());
     let halted = Vec::from_iter(halted.map(|(topic, one)| (topic.id, (topic.name.clone(), one.index))));
     if halted.is_empty() {
         return Ok(Vec::new());
@@ -205,8 +189,7 @@ pub(super) async fn tails(
 ) -> Result<(), Error> {
     let mut ranges = Vec::new();
     for topic in topics {
-        let led = topic.partitions.iter().filter_map(|partition| partition.progress.as_ref());
-        ranges.extend(led.filter(|led| led.high_watermark > led.log_start).map(|led| Range {
+        ranges.extend(topic.progress().filter(|led| led.high_watermark > led.log_start).map(|led| Range {
             partition: (topic.name.clone(), led.index),
             start: led.high_watermark - 1,
             end: led.high_watermark,
@@ -239,16 +222,19 @@ fn other_topics(session: &mut Session<'_>, sides: &Sides<'_>, topics: &[TopicSta
         })
     };
     let differences = topics.iter().filter_map(|topic| {
-        let text = differs(topic)?;
-        session.operator.record(StepResult::Difference {
-            topic: &topic.name,
-            partition: None,
-            offset: None,
-            text: &text,
-        });
-        Some(text)
+        differs(topic).inspect(|text| record_difference(session, &topic.name, None, None, text))
     });
     differences.collect()
+}
+
+fn record_difference(
+    session: &mut Session<'_>,
+    topic: &str,
+    partition: Option<i32>,
+    offset: Option<i64>,
+    text: &str,
+) {
+    session.operator.record(StepResult::Difference { topic, partition, offset, text });
 }
 
 /// Returns the offsets that both sides must have.
@@ -261,7 +247,7 @@ async fn ranges(
     let our_starts = sides.ours.try_offsets(session.cluster, Bound::LogStart).await?;
     let their_starts = sides.source_offsets(Bound::LogStart).await?;
     let mut ranges = Vec::new();
-    for (topic, one) in topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one))) {
+    for (topic, one) in partitions(topics) {
         let partition = (topic.name.clone(), one.index);
         let end = if topic.state.is_copy() {
             ends.get(&partition).copied()

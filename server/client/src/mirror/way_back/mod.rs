@@ -48,7 +48,7 @@ use super::{
     promote::show_changes,
     selection::{arguments, in_states},
     status::{MirrorStatus, TopicStatus},
-    wording::topics_named,
+    wording::{named, topics_named},
 };
 pub use crate::released::way_back::*;
 use crate::{Error, FailureCause};
@@ -143,13 +143,12 @@ pub async fn try_abort(session: &mut Session<'_>, patterns: &[String]) -> Result
     if topics.is_empty() {
         return Err(format!("no selected topic is returning: see {}", session.command("status", "")).into());
     }
-    let completed =
-        Vec::from_iter(topics.iter().filter(|topic| is_completed(topic)).map(|topic| &topic.name));
+    let completed = Vec::from_iter(topics.iter().filter(|topic| is_completed(topic)));
     if !completed.is_empty() {
         session.operator.warn(&format!(
             "the return of {} is complete. Both clusters will accept writes, and this one lacks what the source has received \
              since; without --abort, 'quorate migrate' moves it here",
-            topics_named(completed)
+            named(completed)
         ));
         session.operator.confirm()?;
     }
@@ -288,7 +287,6 @@ fn not_restored(session: &Session<'_>, patterns: &[String], problem: &str) -> St
 }
 
 fn show_completion(session: &mut Session<'_>, topics: &[TopicStatus]) {
-    let names = topics_named(topics.iter().map(|topic| &topic.name));
-    session.operator.show(&format!("returned {names}"));
+    session.operator.show(&format!("returned {}", named(topics)));
     session.operator.show("Start the applications with the address of the source");
 }

@@ -30,7 +30,7 @@ use crate::{
         source,
         status::MirrorStatus,
         topic_configs::{self, Configs, Overrides, assignments},
-        wording::{counted, some_of, topics_named},
+        wording::{counted, named, some_of, topics_named},
     },
     offsets::{EARLIEST, Isolation, LATEST, TopicPartition, list_offsets},
 };
@@ -84,12 +84,10 @@ impl Plan {
         let is_changed = |record: &ReturnRecord| !record.saved_configs.is_empty();
         let changed =
             selection.topics.iter().filter(|topic| topic.return_record.as_ref().is_some_and(is_changed));
-        let changed = Vec::from_iter(changed.map(|topic| &topic.name));
+        let changed = Vec::from_iter(changed);
         if !changed.is_empty() {
-            plan.changes.push(format!(
-                "restore the configs that an earlier run has changed on {}",
-                topics_named(changed)
-            ));
+            plan.changes
+                .push(format!("restore the configs that an earlier run has changed on {}", named(changed)));
         }
         plan.describe_records(session, copier, selection).await?;
         if !options.follow {

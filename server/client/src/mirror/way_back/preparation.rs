@@ -26,7 +26,7 @@ use crate::{
         fence::{self, ACLS_PER_REQUEST, deny_write},
         source,
         topic_configs::{self, Overrides, assignments},
-        wording::topics_named,
+        wording::{named, topics_named},
     },
     topics::{self, new_topic},
 };
@@ -143,7 +143,7 @@ pub(super) async fn suspend(
     let mut fenced = claim.topics.clone();
     fenced.retain(|topic| topic.fence.is_some_and(|fence| fence.denies_write));
     if !fenced.is_empty() && !fence::try_unfenced_brokers(source, &fenced).await?.is_empty() {
-        let names = topics_named(fenced.iter().map(|topic| &topic.name));
+        let names = named(&fenced);
         session.operator.show(&format!(
             "restoring the fence, DENY Write for {WILDCARD_PRINCIPAL}, of {names} in the source"
         ));

@@ -15,8 +15,9 @@ use crate::{
         Session,
         comparison::Difference,
         difference_kind::DifferenceKind,
-        status::{self, MirrorStatus, TopicStatus},
-        wording::topics_named,
+        selection::in_states,
+        status::{self, MirrorStatus, TopicStatus, partitions},
+        wording::named,
     },
 };
 
@@ -49,16 +50,11 @@ impl Selection {
         ordinary.retain(|topic| !is_internal(&topic.name) && !mirrored.contains(&topic.name));
         let (joining, staying): (Vec<_>, Vec<_>) =
             ordinary.into_iter().partition(|topic| matches_any(patterns, &topic.name));
-        let selected =
-            status.topics.iter().filter(|topic| patterns.is_empty() || matches_any(patterns, &topic.name));
-        let (copies, promoted): (Vec<_>, Vec<_>) = selected.cloned().partition(|topic| topic.state.is_copy());
+        let copies = in_states(status, patterns, MirrorState::is_copy);
+        let promoted = in_states(status, patterns, |state| !state.is_copy());
         let (completed, topics) = promoted.into_iter().partition(is_completed);
-        let selection = Self {
-            topics,
-            joining,
-            completed,
-            ordinary: staying.into_iter().map(|topic| topic.name).collect(),
-        };
+        let ordinary = staying.into_iter().map(|topic| topic.name).collect();
+        let selection = Self { topics, joining, completed, ordinary };
 
         let mut found = selection.names();
         found.extend(selection.completed.iter().map(|topic| topic.name.clone()));
@@ -78,8 +74,9 @@ impl Selection {
             .into());
         }
         if !copies.is_empty() {
-            let copies = topics_named(copies.iter().map(|topic| &topic.name));
-            session.operator.warn(&format!("not promoted, so there is nothing to return: {copies}"));
+            session
+                .operator
+                .warn(&format!("not promoted, so there is nothing to return: {}", named(&copies)));
         }
         Ok(selection)
     }
@@ -119,12 +116,8 @@ impl Selection {
     }
 
     pub(super) fn promotion_ends(&self) -> Offsets {
-        let ends = self.topics.iter().flat_map(|topic| {
-            let promoted = topic
-                .partitions
-                .iter()
-                .filter_map(|partition| Some((partition.index, partition.mirrored.promotion?)));
-            promoted.map(|(index, promotion)| ((topic.name.clone(), index), promotion.end))
+        let ends = partitions(&self.topics).filter_map(|(topic, partition)| {
+            Some(((topic.name.clone(), partition.index), partition.mirrored.promotion?.end))
         });
         ends.collect()
     }
