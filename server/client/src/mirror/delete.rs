@@ -56,13 +56,13 @@ pub async fn try_run(
     }
     let mut source = None;
     if copies.iter().any(TopicStatus::has_fence_acls) {
-        let opened = session.try_open_source(&status).await.map_err(|problem| {
-            let command = session.command("failover", "");
-            problem.map(|problem| format!(
+        let command = session.command("failover", "");
+        let explain = |problem| {
+            format!(
                 "an unfinished promotion has fenced the source; {problem}; if it is lost, run {command} first"
-            ))
-        });
-        source = Some(opened?);
+            )
+        };
+        source = Some(session.try_open_source(&status).await.map_err(|error| error.map(explain))?);
     }
     show_changes(session, patterns.is_empty(), &copies, &kept);
     session.operator.confirm()?;
@@ -80,13 +80,11 @@ pub async fn try_run(
         [] => format!("deleted mirror '{}'", session.name),
         _ => format!("removed {} from mirror '{}'", counted(topics.len(), "topic"), session.name),
     });
-    let left = status
-        .leftovers
-        .iter()
-        .filter(|_| patterns.is_empty())
-        .map(|(name, leftover)| (name.as_str(), leftover.fence));
-    let fences = kept.iter().filter_map(|topic| Some((topic.name.as_str(), topic.fence?))).chain(left);
-    show_fence(session, &Vec::from_iter(fences), &status.bootstrap_servers);
+    let mut fences = fence::recorded(&kept);
+    if patterns.is_empty() {
+        fences.extend(status.leftovers.iter().map(|(name, leftover)| (name, leftover.fence)));
+    }
+    show_fence(session, &fences, &status.bootstrap_servers);
     Ok(())
 }
 
@@ -116,11 +114,8 @@ fn show_changes(session: &mut Session<'_>, is_whole: bool, copies: &[TopicStatus
 }
 
 /// Shows the commands that delete the ACLs of promotions.
-fn show_fence(session: &mut Session<'_>, fences: &[(&str, Fence)], servers: &[String]) {
-    let with = |has: fn(&Fence) -> bool| {
-        Vec::from_iter(fences.iter().filter(|(_, fence)| has(fence)).map(|(name, _)| *name))
-    };
-    let (denied, opened) = (with(|fence| fence.denies_write), with(|fence| fence.allows_all));
+fn show_fence(session: &mut Session<'_>, fences: &[(&String, Fence)], servers: &[String]) {
+    let (denied, opened) = fence::by_acl(fences);
     if !denied.is_empty() {
         session.operator.show("The source stays fenced. To let its producers write again, run:");
     }

@@ -93,9 +93,12 @@ pub async fn try_create(
     if !plan.records.is_empty() {
         session.try_alter(MirrorAction::SetFences(SetFences::new(plan.records.iter().copied()))).await?;
     }
-    let opening = Vec::from_iter(plan.opened.iter().map(|topic| allow_all(topic)));
-    let denying = Vec::from_iter(plan.denied.iter().map(|topic| deny_write(topic)));
-    for acls in opening.chunks(ACLS_PER_REQUEST).chain(denying.chunks(ACLS_PER_REQUEST)) {
+    add(source, plan.opened.iter().map(|topic| allow_all(topic)).collect()).await?;
+    add(source, plan.denied.iter().map(|topic| deny_write(topic)).collect()).await
+}
+
+pub(super) async fn add(source: &mut ClusterClient, acls: Vec<Acl>) -> Result<(), Error> {
+    for acls in acls.chunks(ACLS_PER_REQUEST) {
         Box::pin(acls::try_add(source, acls)).await.map_err(source::attributed)?;
     }
     Ok(())
@@ -121,7 +124,7 @@ pub async fn try_unfenced_brokers(
 
 /// Describes the ACLs that [`remove`] deletes, in a line for each kind.
 pub fn describe_removal(topics: &[TopicStatus]) -> Vec<String> {
-    let (denied, opened) = recorded(topics);
+    let (denied, opened) = by_acl(&recorded(topics));
     let line = |acl: &str, names: Vec<&str>| {
         (!names.is_empty())
             .then(|| format!("delete the ACL {acl} for {WILDCARD_PRINCIPAL} on {}", topics_named(names)))
@@ -135,8 +138,7 @@ pub async fn try_remove(
     source: &mut ClusterClient,
     topics: &[TopicStatus],
 ) -> Result<(), Error> {
-    let recorded = topics.iter().flat_map(|topic| acls(&topic.name, topic.fence.unwrap_or_default()));
-    delete(source, recorded.collect()).await.map_err(source::attributed)?;
+    delete(source, recorded_acls(topics)).await.map_err(source::attributed)?;
     forget(session, topics, |_| true).await
 }
 
@@ -158,8 +160,9 @@ pub(super) async fn forget(
 #[derive(Default)]
 pub(super) struct OldFences {
     pub(super) acls: Vec<Acl>,
-    /// The source's mirror, and the ids of its topics that record the ACLs.
-    records: Option<(String, Vec<Id>)>,
+    /// The source's mirror, whose topics with the `ids` record the ACLs.
+    mirror: String,
+    ids: Vec<Id>,
 }
 
 impl OldFences {
@@ -187,13 +190,8 @@ impl OldFences {
         let fenced = Vec::from_iter(
             denied.iter().filter_map(|name| mirror.topic(name)).filter(|topic| topic.has_fence_acls()),
         );
-        Ok(Self {
-            acls: fenced
-                .iter()
-                .flat_map(|topic| acls(&topic.name, topic.fence.unwrap_or_default()))
-                .collect(),
-            records: Some((mirror.spec.name.clone(), fenced.iter().map(|topic| topic.id).collect())),
-        })
+        let ids = fenced.iter().map(|topic| topic.id).collect();
+        Ok(Self { acls: recorded_acls(fenced), mirror: mirror.spec.name.clone(), ids })
     }
 
     pub(super) fn describe(&self) -> Option<String> {
@@ -212,12 +210,15 @@ impl OldFences {
         session: &mut Session<'_>,
         source: &mut ClusterClient,
     ) -> Result<(), Error> {
-        let Some((mirror, ids)) = self.records.as_ref().filter(|_| !self.acls.is_empty()) else {
+        if self.acls.is_empty() {
             return Ok(());
-        };
+        }
         delete(session.cluster, self.acls.clone()).await?;
-        let action = MirrorAction::SetFences(SetFences::new(ids.iter().map(|id| (*id, None))));
-        Box::pin(requests::try_alter(source, mirror, action)).await.map(drop).map_err(source::attributed)
+        let action = MirrorAction::SetFences(SetFences::new(self.ids.iter().map(|id| (*id, None))));
+        Box::pin(requests::try_alter(source, &self.mirror, action))
+            .await
+            .map(drop)
+            .map_err(source::attributed)
     }
 }
 
@@ -234,11 +235,8 @@ pub(super) async fn locally_denied(
         }
     });
     let listed = BTreeSet::from_iter(Box::pin(listed).await?);
-    Ok(topics
-        .iter()
-        .map(|topic| topic.name.clone())
-        .filter(|name| listed.contains(&deny_write(name)))
-        .collect())
+    let denied = topics.iter().filter(|topic| listed.contains(&deny_write(&topic.name)));
+    Ok(denied.map(|topic| topic.name.clone()).collect())
 }
 
 /// Deletes the ACLs of fences, each DENY before its ALLOW.
@@ -298,10 +296,19 @@ impl Plan {
     }
 }
 
-/// Returns the topics with a recorded DENY Write, and those with a recorded ALLOW All.
-fn recorded(topics: &[TopicStatus]) -> (Vec<&str>, Vec<&str>) {
+/// Returns the fences that `topics` have a record of, with the names of their topics.
+pub(super) fn recorded<'a>(topics: impl IntoIterator<Item = &'a TopicStatus>) -> Vec<(&'a String, Fence)> {
+    topics.into_iter().filter_map(|topic| Some((&topic.name, topic.fence?))).collect()
+}
+
+fn recorded_acls<'a>(topics: impl IntoIterator<Item = &'a TopicStatus>) -> Vec<Acl> {
+    recorded(topics).into_iter().flat_map(|(name, fence)| acls(name, fence)).collect()
+}
+
+/// Returns the topics whose fence has DENY Write, and those whose fence has ALLOW All.
+pub(super) fn by_acl<'a>(fences: &[(&'a String, Fence)]) -> (Vec<&'a str>, Vec<&'a str>) {
     let with = |has: fn(Fence) -> bool| {
-        topics.iter().filter(|topic| topic.fence.is_some_and(has)).map(|topic| topic.name.as_str()).collect()
+        fences.iter().filter(|(_, fence)| has(*fence)).map(|(name, _)| name.as_str()).collect()
     };
     (with(|fence| fence.denies_write), with(|fence| fence.allows_all))
 }

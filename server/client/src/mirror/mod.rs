@@ -12,7 +12,6 @@ mod difference_kind;
 pub mod failover;
 pub mod fence;
 mod group_configs;
-mod leftovers;
 pub mod migrate;
 mod offset_tables;
 mod operator;

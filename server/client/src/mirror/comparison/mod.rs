@@ -284,9 +284,8 @@ fn restore_configs(theirs: &mut Description, ours: &Description, topic: &TopicSt
 
 /// A fence with ALLOW All also shows the default that Kafka hides. `given` is the operator's value of it.
 fn remove_fences(access: &mut Access, status: &MirrorStatus, given: Option<bool>) {
-    let fences = status.topics.iter().filter_map(|topic| Some((&topic.name, topic.fence?)));
-    let fences =
-        Vec::from_iter(fences.chain(status.leftovers.iter().map(|(name, leftover)| (name, leftover.fence))));
+    let mut fences = fence::recorded(&status.topics);
+    fences.extend(status.leftovers.iter().map(|(name, leftover)| (name, leftover.fence)));
     let own = BTreeSet::from_iter(fences.iter().flat_map(|(name, fence)| fence::acls(name, *fence)));
     access.acls.retain(|acl| !own.contains(acl));
     let shown = fences.iter().any(|(_, fence)| fence.allows_all).then_some(true);

@@ -11,6 +11,7 @@ use quorate_metadata::mirror::MirrorState;
 use super::{
     Options, confirm,
     offsets::import,
+    promoted,
     proof::{Observation, check_conflicts, observe},
     summary::Summary,
 };
@@ -38,8 +39,9 @@ use crate::{
 /// A request that the source has authorized before the fence may still be appended.
 const STANDSTILL: Duration = Duration::from_secs(2);
 
-pub(super) struct CutOver<'a> {
-    options: &'a Options,
+#[derive(Default)]
+pub(super) struct CutOver {
+    options: Options,
     plan: fence::Plan,
     old_fences: OldFences,
     /// All brokers of the source have listed the fence.
@@ -61,17 +63,9 @@ struct Standstill {
 /// The result of an attempt: the missing condition, as it follows "waiting for", or none after the promotion.
 type Awaited = Option<String>;
 
-impl<'a> CutOver<'a> {
-    pub(super) fn new(options: &'a Options, plan: fence::Plan, old_fences: OldFences) -> Self {
-        Self {
-            options,
-            plan,
-            old_fences,
-            is_fenced: false,
-            standstill: Standstill::default(),
-            compared_ends: BTreeMap::new(),
-            summary: None,
-        }
+impl CutOver {
+    pub(super) fn new(options: &Options, plan: fence::Plan, old_fences: OldFences) -> Self {
+        Self { options: options.clone(), plan, old_fences, ..Self::default() }
     }
 
     pub(super) fn is_promoted(&self, status: &MirrorStatus) -> bool {
@@ -80,23 +74,24 @@ impl<'a> CutOver<'a> {
         self.summary.as_ref().is_some_and(|summary| summary.topics.iter().all(is_promoted))
     }
 
-    pub(super) fn show(&self, session: &mut Session<'_>) {
-        self.summary.iter().for_each(|summary| summary.show(session, self.plan.is_enforced()));
-    }
-
-    /// The promotion is complete without it.
-    pub(super) async fn record_groups(&self, session: &mut Session<'_>, source: &mut ClusterClient) {
-        let Some(Summary { topics, source: observed, .. }) = &self.summary else { return };
+    /// Shows the promotion, records its groups, and returns what has not moved. `before` is the status from before it.
+    pub(super) async fn conclude(
+        &self,
+        session: &mut Session<'_>,
+        source: &mut ClusterClient,
+        before: &MirrorStatus,
+    ) -> Vec<Difference> {
+        let Some(summary @ Summary { topics, source: observed, .. }) = &self.summary else {
+            return Vec::new();
+        };
+        summary.show(session, self.plan.is_enforced());
+        // The promotion is complete without it.
         if let Err(problem) = promoted_groups::record(session, source, topics, &observed.groups).await {
             session
                 .operator
                 .warn(&format!("a return will compare the groups, and not merge their changes: {problem}"));
         }
-    }
-
-    /// See [`Summary::unmoved`].
-    pub(super) fn unmoved(&self, before: &MirrorStatus) -> Vec<Difference> {
-        self.summary.as_ref().map(|summary| summary.unmoved(before)).unwrap_or_default()
+        [summary.differences.clone(), promoted::others(&observed.listing, before, topics)].concat()
     }
 
     pub(super) async fn run(

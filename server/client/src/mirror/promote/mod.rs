@@ -12,9 +12,13 @@ mod promoted;
 mod proof;
 mod summary;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use quorate_metadata::mirror::MirrorState;
+use quorate_metadata::mirror::{
+    Leftover, MirrorState,
+    action::{MirrorAction, TopicNames},
+    matches_any,
+};
 
 use self::cut_over::CutOver;
 use super::{
@@ -25,11 +29,11 @@ use super::{
     },
     create,
     fence::{self, OldFences},
-    leftovers::Leftovers,
     selection,
     session::Session,
     source,
     status::{MirrorStatus, TopicStatus},
+    topic_configs,
     wording::{extent, named, topics_named},
 };
 pub use crate::released::promote::*;
@@ -37,6 +41,8 @@ use crate::{Error, cluster::ClusterClient};
 
 /// Above the 60 s after which Kafka aborts the transaction of a fenced producer, and the 45 s of a consumer's session.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+/// The names of one request, which has at most 1 MiB.
+const NAMES_PER_REQUEST: usize = 3000;
 
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -66,12 +72,8 @@ pub async fn try_run(session: &mut Session<'_>, options: &Options) -> Result<(),
         return Box::pin(repeat(session, &status, &selected, &options.topics)).await;
     }
     if let Some(topic) = selected.iter().find(|topic| topic.state == MirrorState::FailingOver) {
-        return Err(format!(
-            "topic {} is failing over: repeat {}",
-            topic.name,
-            session.command("failover", &format!("--topics {}", topic.name))
-        )
-        .into());
+        let command = session.command("failover", &format!("--topics {}", topic.name));
+        return Err(format!("topic {} is failing over: repeat {command}", topic.name).into());
     }
     let (again, abort) =
         (selection::arguments(&options.topics, ""), selection::arguments(&options.topics, "--abort"));
@@ -90,36 +92,29 @@ pub async fn try_run(session: &mut Session<'_>, options: &Options) -> Result<(),
     comparison::require(session, &earlier)?;
     let prepared = Box::pin(prepare(session, &mut source, options)).await;
     let mut cut_over = prepared.map_err(|error| error.map(|problem| problem + &hint))?;
-    match Box::pin(cut_over.run(session, &mut source)).await {
-        Ok(()) => {}
-        Err(problem) => {
-            match Box::pin(undo(session, Some(&mut source), &options.topics)).await {
-                // The response to the promotion was lost.
-                Ok(status) if cut_over.is_promoted(&status) => {}
-                Ok(status) if !follow_again(&selected, &status) => {
-                    let command = session.command("status", "");
-                    return Err(problem.map(|problem| {
-                        format!("{problem}. Topics may have been promoted meanwhile: see {command}")
-                    }));
-                }
-                Ok(_) => {
-                    return Err(problem.map(|problem| format!(
-                    "{problem}. Nothing was promoted: the source is not fenced, and the mirror continues"
-                )));
-                }
-                Err(other) => {
-                    let command = session.command("promote", &again);
-                    return Err(problem.map(|problem| format!(
-                    "{problem}. The source may still be fenced ({other}): repeat {command}, or add --abort"
-                )));
-                }
+    if let Err(problem) = Box::pin(cut_over.run(session, &mut source)).await {
+        let outcome = match Box::pin(undo(session, Some(&mut source), &options.topics)).await {
+            // The response to the promotion was lost.
+            Ok(status) if cut_over.is_promoted(&status) => None,
+            Ok(status) if !follow_again(&selected, &status) => Some(format!(
+                "Topics may have been promoted meanwhile: see {}",
+                session.command("status", "")
+            )),
+            Ok(_) => {
+                Some("Nothing was promoted: the source is not fenced, and the mirror continues".to_owned())
             }
+            Err(other) => {
+                let command = session.command("promote", &again);
+                Some(format!("The source may still be fenced ({other}): repeat {command}, or add --abort"))
+            }
+        };
+        if let Some(outcome) = outcome {
+            return Err(problem.map(|problem| format!("{problem}. {outcome}")));
         }
     }
-    cut_over.show(session);
-    Box::pin(cut_over.record_groups(session, &mut source)).await;
+    let unmoved = Box::pin(cut_over.conclude(session, &mut source, &status)).await;
     finish(session, &options.topics).await?;
-    comparison::show_unmoved(session, &[earlier, cut_over.unmoved(&status)].concat());
+    comparison::show_unmoved(session, &[earlier, unmoved].concat());
     Ok(())
 }
 
@@ -134,14 +129,13 @@ pub async fn try_abort(session: &mut Session<'_>, patterns: &[String]) -> Result
     let status = session.try_status().await?;
     let known = status.topics.iter().map(|topic| &topic.name).chain(status.leftovers.keys());
     selection::check_patterns(&status, patterns, &Vec::from_iter(known.map(String::as_str)))?;
-    let (mut topics, leftovers) =
-        (selection::in_states(&status, patterns, |_| true), Leftovers::matching(&status, patterns));
+    let mut topics = selection::in_states(&status, patterns, |_| true);
+    // No pattern selects none: the applications of a topic that has left the mirror may still use this cluster.
+    let mut leftovers = status.leftovers.clone();
+    leftovers.retain(|name, _| matches_any(patterns, name));
     if !topics.is_empty() && !topics.iter().any(|topic| topic.state.is_copy()) && leftovers.is_empty() {
-        return Err(format!(
-            "the promotion is complete: {} moves the topics back",
-            session.command("return", "")
-        )
-        .into());
+        let command = session.command("return", "");
+        return Err(format!("the promotion is complete: {command} moves the topics back").into());
     }
     topics.retain(TopicStatus::is_being_promoted);
     if topics.is_empty() && leftovers.is_empty() {
@@ -151,12 +145,14 @@ pub async fn try_abort(session: &mut Session<'_>, patterns: &[String]) -> Result
     let mut source = None;
     if topics.iter().any(TopicStatus::has_fence_acls) || !leftovers.is_empty() {
         let source = source.insert(session.try_open_source(&status).await?);
-        show_changes(
-            session,
-            &Vec::from_iter(fence::describe_removal(&topics).into_iter().chain(leftovers.describe())),
-        );
+        let mut changes = fence::describe_removal(&topics);
+        if !leftovers.is_empty() {
+            let names = topics_named(leftovers.keys());
+            changes.push(format!("remove the fence and the temporary configs that remain on {names}"));
+        }
+        show_changes(session, &changes);
         session.operator.confirm()?;
-        Box::pin(leftovers.undo(session, source)).await?;
+        Box::pin(undo_leftovers(session, source, &leftovers)).await?;
     }
     if topics.is_empty() {
         session.operator.show("the changes in the source are undone");
@@ -216,11 +212,11 @@ async fn repeat(
 }
 
 /// Checks all that needs no fence, and lets the operator confirm the changes.
-async fn prepare<'a>(
+async fn prepare(
     session: &mut Session<'_>,
     source: &mut ClusterClient,
-    options: &'a Options,
-) -> Result<CutOver<'a>, Error> {
+    options: &Options,
+) -> Result<CutOver, Error> {
     let listed = source::list_topics(source).await?;
     create::refresh(session).await?;
     let mut status = session.try_status().await?;
@@ -302,6 +298,26 @@ async fn undo(
         None => fence::forget(session, &topics, |topic| !topic.has_fence_acls()).await?,
     }
     Ok(status)
+}
+
+/// Undoes the changes in the source that remain of topics which were deleted here, or removed from the mirror.
+async fn undo_leftovers(
+    session: &mut Session<'_>,
+    source: &mut ClusterClient,
+    leftovers: &BTreeMap<String, Leftover>,
+) -> Result<(), Error> {
+    let existing =
+        source::with_retries(source, async |source| source.existing_topics(leftovers.keys()).await).await?;
+    let saved = existing
+        .iter()
+        .filter_map(|topic| Some((topic.name.as_str(), &leftovers.get(&topic.name)?.saved_configs)));
+    topic_configs::alter(source, &Vec::from_iter(saved)).await?;
+    let acls = leftovers.iter().flat_map(|(name, leftover)| fence::acls(name, leftover.fence));
+    fence::delete(source, acls.collect()).await.map_err(source::attributed)?;
+    for names in Vec::from_iter(leftovers.keys().cloned()).chunks(NAMES_PER_REQUEST) {
+        session.try_alter(MirrorAction::ForgetLeftovers(TopicNames::new(names.to_vec()))).await?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

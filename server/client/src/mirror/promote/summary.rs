@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{promoted, proof::Observation};
+use super::proof::Observation;
 use crate::{
     Error,
     cluster::endpoint,
@@ -12,7 +12,7 @@ use crate::{
         offset_tables::{offset_of, show_ends, show_offsets},
         operator::StepResult,
         session::Session,
-        status::{MirrorStatus, TopicStatus, partitions},
+        status::{TopicStatus, partitions},
         wording::{counted, extent, skipped, some_of},
     },
 };
@@ -29,11 +29,6 @@ pub(super) struct Summary {
 }
 
 impl Summary {
-    /// Returns what has not moved. `before` is the status from before the promotion.
-    pub(super) fn unmoved(&self, before: &MirrorStatus) -> Vec<Difference> {
-        [self.differences.clone(), promoted::others(&self.source.listing, before, &self.topics)].concat()
-    }
-
     pub(super) fn show(&self, session: &mut Session<'_>, is_fenced: bool) {
         let ends = partitions(&self.topics).map(|(topic, partition)| {
             let key = (topic.name.clone(), partition.index);

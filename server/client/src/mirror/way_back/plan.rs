@@ -140,12 +140,8 @@ impl Plan {
     ) -> Result<(), Error> {
         let names = Vec::from_iter(configs.keys().cloned());
         let first = copier.names.first().cloned().unwrap_or_default();
-        let fences = selection
-            .topics
-            .iter()
-            .chain(&selection.completed)
-            .filter_map(|topic| Some((&topic.name, topic.fence?)));
-        let fences = BTreeMap::from_iter(fences.filter(|(_, fence)| fence.denies_write || fence.allows_all));
+        let fenced = selection.topics.iter().chain(&selection.completed);
+        let fences = BTreeMap::from_iter(fence::recorded(fenced.filter(|topic| topic.has_fence_acls())));
         let checked = copier.source.with_retries(async |source| {
             permissions::check_cluster(source, &first, !fences.is_empty()).await?;
             permissions::on_topics(source, &names).await

@@ -147,10 +147,7 @@ pub(super) async fn suspend(
         session.operator.show(&format!(
             "restoring the fence, DENY Write for {WILDCARD_PRINCIPAL}, of {names} in the source"
         ));
-        for fenced in fenced.chunks(ACLS_PER_REQUEST) {
-            let denials = Vec::from_iter(fenced.iter().map(|topic| deny_write(&topic.name)));
-            Box::pin(acls::try_add(source, &denials)).await.map_err(source::attributed)?;
-        }
+        fence::add(source, fenced.iter().map(|topic| deny_write(&topic.name)).collect()).await?;
     }
     restore_configs(session, source, claim).await
 }
