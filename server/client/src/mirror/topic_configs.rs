@@ -85,11 +85,13 @@ pub(super) async fn alter(cluster: &mut ClusterClient, changes: &[(&str, &Overri
     Ok(())
 }
 
-/// Waits until every broker has the values that [`alter`] has set.
-pub(super) async fn await_applied(
+/// As [`alter`], and waits until every broker has the values.
+pub(super) async fn apply(
     cluster: &mut ClusterClient,
-    changes: &[(&str, &Overrides)],
+    changes: &BTreeMap<String, Overrides>,
 ) -> Result<(), Error> {
+    let changes = Vec::from_iter(changes.iter().map(|(topic, overrides)| (topic.as_str(), overrides)));
+    alter(cluster, &changes).await?;
     for changes in changes.chunks(TOPICS_PER_REQUEST) {
         let request = configs_request(TOPIC, changes.iter().map(|(topic, _)| topic), None);
         let applied = cluster.with_retries(async |cluster| {

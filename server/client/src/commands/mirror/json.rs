@@ -1,12 +1,11 @@
 //! `quorate mirror status --json`. Scripts depend on the names of the fields, and of the states, reasons and kinds.
 
-use quorate_metadata::mirror::TopicOptions;
-use quorate_metadata::mirror::{HaltReason, NoticeKind};
+use quorate_metadata::mirror::{HaltReason, NoticeKind, TopicOptions};
 use serde_json::{Value, json};
 
 use crate::{
     mirror::status::{MirrorStatus, Overview, PartitionStatus, TopicStatus},
-    terminal::json::line,
+    terminal::json::{line, merged, non_empty},
 };
 
 /// Returns one line without control characters.
@@ -20,13 +19,10 @@ pub(super) fn mirror(mirror: &MirrorStatus) -> Value {
     let errors = mirror.errors.iter().chain(&mirror.absent_brokers);
     let errors = errors.map(|(broker, text)| json!({ "broker": broker, "text": text }));
     let notices = mirror.notices.iter().map(|notice| {
-        let topic = Some(&notice.topic).filter(|topic| !topic.is_empty());
-        json!({ "kind": notice_kind(notice.kind()), "topic": topic, "text": notice.text })
+        json!({ "kind": notice_kind(notice.kind()), "topic": non_empty(&notice.topic), "text": notice.text })
     });
-    let waves = spec
-        .waves
-        .iter()
-        .map(|wave| crate::terminal::json::merged(json!({ "topics": wave.topics }), options(&wave.options)));
+    let waves =
+        spec.waves.iter().map(|wave| merged(json!({ "topics": wave.topics }), options(&wave.options)));
     json!({
         "name": spec.name,
         "source_cluster": mirror.source_cluster,

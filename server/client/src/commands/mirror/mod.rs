@@ -15,7 +15,6 @@ use super::{
 };
 use crate::{
     Error,
-    cluster::ClusterClient,
     config::ClientConfig,
     mirror::{Session, check, create, create::Changes, delete, failover, migrate, promote, resync, verify},
     terminal::shell::quoted,
@@ -35,9 +34,7 @@ pub(super) async fn run(command: &MirrorCommand, cx: &mut Context<'_>) -> Result
         C::Return(args) => (&args.mirror, args.yes),
     };
     let (now_ms, limit) = (cx.cluster.runtime.clock.wall_ms(), cx.cluster.timeout.max(LEADER_TIMEOUT));
-    let mut terminal = Terminal::new(cx.cluster.runtime.clock.clone(), yes, cx.out);
-    let session = &mut session(mirror, Some(command), cx.cluster, &mut terminal)?;
-    match command {
+    let procedure = async |session: &mut Session<'_>| match command {
         C::Status(_) => Ok(()),
         C::Check { selection, .. } => Box::pin(check::try_run(session, &selected(selection, now_ms))).await,
         C::Create { spec, .. } => {
@@ -56,33 +53,29 @@ pub(super) async fn run(command: &MirrorCommand, cx: &mut Context<'_>) -> Result
         C::Delete { args, delete_topics } => {
             Box::pin(delete::try_run(session, &args.topics, *delete_topics)).await
         }
-    }?;
-    let fields = results::end(session).await;
-    terminal.out.set(fields);
-    Ok(())
+    };
+    perform(mirror, Some(command), yes, cx, procedure).await
 }
 
 pub(super) async fn migrate(args: &MigrateArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     let changes = changes(&args.spec, cx.cluster.runtime.clock.wall_ms());
-    let mut terminal = Terminal::new(cx.cluster.runtime.clock.clone(), args.yes, cx.out);
-    let session = &mut session(&args.mirror, None, cx.cluster, &mut terminal)?;
     let options = promote::Options { verifies_all: args.verify, ..options(&args.promotion, &[]) };
-    migrate::try_run(session, &changes, &options).await?;
-    let fields = results::end(session).await;
-    terminal.out.set(fields);
-    Ok(())
+    let procedure = async |session: &mut Session<'_>| migrate::try_run(session, &changes, &options).await;
+    perform(&args.mirror, None, args.yes, cx, procedure).await
 }
 
-/// Begins a procedure and its result. Without a `command` it is `migrate`.
-fn session<'a>(
+/// Runs a procedure at the terminal, and completes its result. Without a `command` it is `migrate`.
+async fn perform(
     args: &MirrorArgs,
     command: Option<&MirrorCommand>,
-    cluster: &'a mut ClusterClient,
-    terminal: &'a mut Terminal<'_>,
-) -> Result<Session<'a>, Error> {
+    is_confirmed: bool,
+    cx: &mut Context<'_>,
+    procedure: impl AsyncFnOnce(&mut Session<'_>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut terminal = Terminal::new(cx.cluster.runtime.clock.clone(), is_confirmed, cx.out);
     let config = args.source_config.as_deref().map(ClientConfig::read).transpose()?;
     results::begin(&args.source, command, terminal.out);
-    let mut session = Session::new(cluster, &args.source, terminal);
+    let mut session = Session::new(cx.cluster, &args.source, &mut terminal);
     session.flags = args.cluster.flags();
     session.accepted.extend(&args.accept);
     session.allows_everyone = args.allow_everyone;
@@ -90,7 +83,10 @@ fn session<'a>(
         session.source_access.config = config;
         session.flags += &format!(" --source-config {}", quoted(path.display()));
     }
-    Ok(session)
+    procedure(&mut session).await?;
+    let fields = results::end(&mut session).await;
+    terminal.out.set(fields);
+    Ok(())
 }
 
 fn selected(args: &SelectionArgs, now_ms: i64) -> Changes {

@@ -32,21 +32,23 @@ struct Change<'a> {
 impl<'a> Sides<'a> {
     /// A hidden default counts as the one that reports a gain.
     pub(super) fn new(origin: &'a Description, destination: &'a Description) -> Self {
-        Self {
-            origin: origin.access.as_ref().map(|access| Side::new(access, false)),
-            destination: destination.access.as_ref().map(|access| Side::new(access, true)),
-        }
+        let side = |cluster: &'a Description, is_open_if_hidden| {
+            let access = cluster.access.as_ref()?;
+            let is_open = access.allows_everyone.unwrap_or(is_open_if_hidden);
+            Some(Side { access, policy: AccessPolicy::new(&access.acls, is_open) })
+        };
+        Self { origin: side(origin, false), destination: side(destination, true) }
     }
 
     pub(super) fn compare_topic(&self, found: &mut Found<'_>, name: &str, is_preview: bool) {
         let Some(destination) = &self.destination else { return };
         let after = destination.policy.permissions(ResourceType::Topic, name);
         match &self.origin {
-            Some(origin) => self.report(
-                found,
-                "",
-                &Change::between(&origin.policy.permissions(ResourceType::Topic, name), &after),
-            ),
+            Some(origin) => {
+                let mut change = Change::default();
+                change.add(&origin.policy.permissions(ResourceType::Topic, name), &after);
+                self.report(found, "", &change);
+            }
             None if is_preview && after.beyond(&Permissions::default()).iter().any(exposes) => {
                 let text = "users may read it here, and the ACLs of the source are unknown: add --source-config with a login that \
                             has Describe on its cluster, or --access";
@@ -75,13 +77,8 @@ impl<'a> Sides<'a> {
         for (kind, name) in BTreeSet::from_iter(
             named.chain(always).chain(groups.iter().map(|name| (ResourceType::Group, *name))),
         ) {
-            let Change { gained, lost } = Change::between(
-                &origin.policy.permissions(kind, name),
-                &destination.policy.permissions(kind, name),
-            );
-            let change = changes.entry(kind).or_default();
-            change.gained.extend(gained);
-            change.lost.extend(lost);
+            let [before, after] = [origin, destination].map(|side| side.policy.permissions(kind, name));
+            changes.entry(kind).or_default().add(&before, &after);
         }
         changes.iter().for_each(|(kind, change)| {
             self.report(found, &format!(" on the resources of the type {kind}"), change)
@@ -121,18 +118,11 @@ impl<'a> Sides<'a> {
     }
 }
 
-impl<'a> Side<'a> {
-    fn new(access: &'a Access, is_open_if_hidden: bool) -> Self {
-        Self {
-            access,
-            policy: AccessPolicy::new(&access.acls, access.allows_everyone.unwrap_or(is_open_if_hidden)),
-        }
-    }
-}
-
 impl<'a> Change<'a> {
-    fn between(before: &Permissions<'a>, after: &Permissions<'a>) -> Self {
-        Self { gained: after.beyond(before), lost: before.beyond(after) }
+    /// Adds the change on one resource.
+    fn add(&mut self, before: &Permissions<'a>, after: &Permissions<'a>) {
+        self.gained.extend(after.beyond(before));
+        self.lost.extend(before.beyond(after));
     }
 }
 

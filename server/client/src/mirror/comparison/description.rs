@@ -59,13 +59,6 @@ pub(super) struct Access {
     pub(super) allows_everyone: Option<bool>,
 }
 
-/// The parts of a description that depend on leaders and coordinators.
-#[derive(Clone, Copy)]
-pub(super) struct Parts<'a> {
-    pub(super) has_ranges: bool,
-    pub(super) groups: Option<&'a dyn Fn(&str) -> bool>,
-}
-
 impl Access {
     pub(super) const OPEN: Self =
         Self { acls: Vec::new(), has_authorizer: false, allows_everyone: Some(true) };
@@ -111,20 +104,13 @@ impl Topic {
 }
 
 impl Description {
-    /// Reads those of the topics `names` that exist, and what else the login may read.
+    /// Reads those of the topics `names` that exist, and what else the login may read. The ranges and the selected `groups` are
+    /// optional, as they depend on leaders and coordinators.
     pub(super) async fn read(
         cluster: &mut ClusterClient,
         names: &[String],
-        parts: Parts<'_>,
-    ) -> Result<Self, Error> {
-        Box::pin(cluster.with_retries(async |cluster| Box::pin(Self::read_once(cluster, names, parts)).await))
-            .await
-    }
-
-    async fn read_once(
-        cluster: &mut ClusterClient,
-        names: &[String],
-        parts: Parts<'_>,
+        has_ranges: bool,
+        groups: Option<&dyn Fn(&str) -> bool>,
     ) -> Result<Self, AttemptError> {
         let described = cluster.existing_topics(names).await?;
         let existing = Vec::from_iter(described.iter().map(|topic| topic.name.clone()));
@@ -135,7 +121,7 @@ impl Description {
             let configs = configs.remove(&topic.name).unwrap_or_default();
             (topic.name.clone(), Topic { replicas, configs, ..Topic::default() })
         }));
-        if parts.has_ranges {
+        if has_ranges {
             let starts = reader::offsets(cluster, &described, Bound::LogStart).await?;
             for (partition, end) in reader::offsets(cluster, &described, Bound::HighWatermark).await? {
                 if let Some((topic, start)) = topics.get_mut(&partition.0).zip(starts.get(&partition)) {
@@ -143,11 +129,14 @@ impl Description {
                 }
             }
         }
-        let groups = match parts.groups {
+        let groups = match groups {
             Some(selects) => Box::pin(groups::positions(cluster, selects)).await?,
             None => BTreeMap::new(),
         };
-        let access = unless_denied(Box::pin(read_access(cluster, names)).await)?;
+        let access = match Box::pin(read_access(cluster, names)).await {
+            Err(AttemptError::Denied(_)) => None,
+            access => Some(access?),
+        };
         Ok(Self { topics, groups, access, settings: read_settings(cluster).await? })
     }
 }
@@ -157,11 +146,8 @@ async fn read_access(cluster: &mut ClusterClient, names: &[String]) -> Result<Ac
         return Ok(Access::OPEN);
     }
     let acls = acls::list(cluster, None).await?;
-    let allows_everyone = fence::allows_everyone(
-        cluster,
-        fence::uncovered(&Vec::from_iter(names.iter().map(String::as_str)), &acls),
-    )
-    .await?;
+    let names = Vec::from_iter(names.iter().map(String::as_str));
+    let allows_everyone = fence::allows_everyone(cluster, fence::uncovered(&names, &acls)).await?;
     Ok(Access { acls, has_authorizer: true, allows_everyone })
 }
 
@@ -172,11 +158,4 @@ pub(in crate::mirror) async fn read_settings(
     let client = cluster.broker(node).await?;
     let described = describe_configs(&client, node, SETTINGS).await;
     Ok(cluster.check_result(&client, described)?.unwrap_or_default())
-}
-
-fn unless_denied<T>(result: Result<T, AttemptError>) -> Result<Option<T>, AttemptError> {
-    match result {
-        Err(AttemptError::Denied(_)) => Ok(None),
-        result => result.map(Some),
-    }
 }

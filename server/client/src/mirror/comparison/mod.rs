@@ -21,7 +21,7 @@ use quorate_metadata::{
 
 pub(super) use self::{description::read_settings, rules::Difference};
 use self::{
-    description::{Access, Description, Parts, Topic},
+    description::{Access, Description, Topic},
     rules::{Move, Wanted},
 };
 use super::{
@@ -83,13 +83,8 @@ impl Comparison {
                 Some(topic) => topic.options.clone(),
                 None => Arc::new(status.spec.options(name).into_owned()),
             };
-            (
-                name.clone(),
-                Wanted {
-                    options,
-                    keeps_replicas: is_return && status.topic(name).is_some_and(TopicStatus::was_promoted),
-                },
-            )
+            let keeps_replicas = is_return && status.topic(name).is_some_and(TopicStatus::was_promoted);
+            (name.clone(), Wanted { options, keeps_replicas })
         };
         let (topics, is_complete) =
             (names.iter().map(wanted).collect(), matches!(stage, Stage::Promoting | Stage::Returned));
@@ -97,19 +92,19 @@ impl Comparison {
         let (has_ranges, has_groups) = (stage != Stage::Planned, is_complete || is_return);
         // A copy follows the source's log start offset, so the source is read last.
         let selects: &dyn Fn(&str) -> bool = &|group| is_return || is_selected(group);
-        let mut ours = Description::read(
-            session.cluster,
-            names,
-            Parts { has_ranges, groups: has_groups.then_some(selects) },
-        )
-        .await?;
+        let read = session.cluster.with_retries(async |cluster| {
+            Box::pin(Description::read(cluster, names, has_ranges, has_groups.then_some(selects))).await
+        });
+        let mut ours = Box::pin(read).await?;
         ours.groups.retain(|_, group| group.offsets.keys().any(|(topic, _)| ours.topics.contains_key(topic)));
         let selects: &dyn Fn(&str) -> bool =
             &|group| if is_return { ours.groups.contains_key(group) } else { is_selected(group) };
         let mut theirs = Description::default();
         if let Some(source) = source {
-            let parts = Parts { has_ranges, groups: has_groups.then_some(selects) };
-            theirs = Description::read(source, names, parts).await.map_err(source::attributed)?;
+            let read = source::with_retries(source, async |source| {
+                Box::pin(Description::read(source, names, has_ranges, has_groups.then_some(selects))).await
+            });
+            theirs = read.await?;
             status.topics.iter().for_each(|topic| restore_configs(&mut theirs, &ours, topic));
             match is_return {
                 true => Box::pin(read_expired(session.cluster, &mut ours, &theirs, None)).await?,

@@ -71,6 +71,13 @@ impl Difference {
     pub(in crate::mirror) fn new(kind: DifferenceKind, topic: &str, is_loss: bool, text: String) -> Self {
         Self { kind, topic: topic.to_owned(), text, is_loss }
     }
+
+    /// Returns the difference of a topic that moves with only some of its groups.
+    pub(in crate::mirror) fn of_groups(topic: &str, options: &TopicOptions) -> Option<Self> {
+        let text =
+            || format!("only the groups of --groups have their offsets: [{}]", some_of(&options.groups));
+        (!options.selects_group("*")).then(|| Self::new(DifferenceKind::Offsets, topic, false, text()))
+    }
 }
 
 impl Found<'_> {
@@ -102,12 +109,8 @@ pub(super) fn compare(origin: &Description, destination: &Description, planned: 
             }
             None => {}
         }
-        if planned.is_complete && !wanted.options.selects_group("*") {
-            let text = format!(
-                "only the groups of --groups have their offsets: [{}]",
-                some_of(&wanted.options.groups)
-            );
-            found.add(DifferenceKind::Offsets, false, text);
+        if planned.is_complete {
+            found.all.extend(Difference::of_groups(name, &wanted.options));
         }
         permissions.compare_topic(found, name, planned.is_preview);
     }

@@ -15,7 +15,6 @@ use crate::{
         source::{self, Listing},
         status::{MirrorStatus, TopicStatus},
         way_back,
-        wording::some_of,
     },
 };
 
@@ -71,19 +70,11 @@ pub(super) async fn differences(
         differences.push(Difference::new(DifferenceKind::Records, "", true, problem.message));
     }
     for topic in topics {
-        let mut note = |kind, text| differences.push(Difference::new(kind, &topic.name, false, text));
         if topic.options.from_ms > 0 {
-            note(DifferenceKind::Records, "the records before --from are only in the source".to_owned());
+            let text = "the records before --from are only in the source".to_owned();
+            differences.push(Difference::new(DifferenceKind::Records, &topic.name, false, text));
         }
-        if !topic.options.selects_group("*") {
-            note(
-                DifferenceKind::Offsets,
-                format!(
-                    "only the groups of --groups have their offsets: [{}]",
-                    some_of(&topic.options.groups)
-                ),
-            );
-        }
+        differences.extend(Difference::of_groups(&topic.name, &topic.options));
     }
     Ok(differences)
 }

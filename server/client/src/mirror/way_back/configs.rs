@@ -1,5 +1,7 @@
 //! The configs of the source's topics that would alter or reject returned records, and their change for the duration.
 
+use std::collections::BTreeMap;
+
 use quorate_metadata::configs::keys;
 
 use crate::mirror::topic_configs::{Configs, Overrides};
@@ -27,6 +29,10 @@ pub(super) fn needed(configs: &Configs) -> Overrides {
         .iter()
         .filter(|(key, value)| configs.get(*key).is_some_and(|now| is_stricter(&now.value, value)));
     needed.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+}
+
+pub(super) fn needed_by_topic(topics: &BTreeMap<String, Configs>) -> BTreeMap<String, Overrides> {
+    topics.iter().map(|(topic, configs)| (topic.clone(), needed(configs))).collect()
 }
 
 /// Adds the current overrides of the [`needed`] keys to `saved`. Those of an earlier run stay: they are the original ones.

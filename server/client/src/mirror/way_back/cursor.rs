@@ -19,7 +19,7 @@ const BATCHES_MAX: usize = 24;
 /// Kafka appends each marker on its own, on the thread of the request.
 const MARKERS_MAX: i64 = 1000;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Cursor {
     pub(super) promotion_end: i64,
     /// The source is known to have the offsets below this one.
@@ -56,17 +56,7 @@ pub(super) enum Write {
 impl Cursor {
     /// Begins one offset early, so that the proof includes the last batch of the common history.
     pub(super) fn new(promotion_end: i64) -> Self {
-        let end = (promotion_end - 1).max(0);
-        Self {
-            promotion_end,
-            end,
-            sequence: None,
-            marker_epoch: -1,
-            last_marker: None,
-            has_markers: false,
-            has_foreign_records: false,
-            has_fenced: false,
-        }
+        Self { promotion_end, end: (promotion_end - 1).max(0), marker_epoch: -1, ..Self::default() }
     }
 
     /// Begins an attempt at [`Cursor::end`]. `producers` must have been read before that end: a batch that has arrived in

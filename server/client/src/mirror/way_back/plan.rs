@@ -35,6 +35,9 @@ use crate::{
     offsets::{EARLIEST, Isolation, LATEST, TopicPartition, list_offsets},
 };
 
+/// The remark on the configs that [`configs::needed`] returns.
+pub(super) const TEMPORARY: &str = " while this command runs";
+
 #[derive(Default)]
 pub(super) struct Plan {
     /// The topics whose fence the login cannot pass.
@@ -182,14 +185,9 @@ impl Plan {
         if !growing.is_empty() {
             self.changes.push(format!("raise the partitions of {growing}"));
         }
-        let ChangedConfigs { early, late } = &self.carried;
-        for (carried, remark) in [(early, ", to keep the returned records"), (late, ", as in this cluster")] {
-            self.changes.extend(describe_overrides(
-                carried.iter().map(|(topic, changes)| (topic, changes.clone())),
-                remark,
-            ));
-        }
-        self.changes.extend(describe_configs(configs));
+        self.changes.extend(describe_overrides(&self.carried.early, ", to keep the returned records"));
+        self.changes.extend(describe_overrides(&self.carried.late, ", as in this cluster"));
+        self.changes.extend(describe_overrides(&configs::needed_by_topic(configs), TEMPORARY));
         if !self.lifted.is_empty() {
             self.changes.push(format!(
                 "lift the fence, DENY Write for {WILDCARD_PRINCIPAL}, of {} while this command runs, because this login is no \
@@ -346,29 +344,15 @@ fn check_first_run(copier: &Copier, selection: &Selection) -> Result<(), Error> 
 }
 
 /// Describes the changes of configs, in a line for the topics that need the same.
-pub(super) fn describe_configs<'a>(
-    configs: impl IntoIterator<Item = (&'a String, &'a Configs)>,
-) -> Vec<String> {
-    describe_overrides(
-        configs.into_iter().map(|(topic, configs)| (topic, configs::needed(configs))),
-        " while this command runs",
-    )
-}
-
-fn describe_overrides<'a>(
-    changes: impl Iterator<Item = (&'a String, Overrides)>,
-    remark: &str,
-) -> Vec<String> {
+pub(super) fn describe_overrides(changes: &BTreeMap<String, Overrides>, remark: &str) -> Vec<String> {
     let mut topics = BTreeMap::<_, Vec<_>>::new();
-    for (topic, overrides) in changes.filter(|(_, overrides)| !overrides.is_empty()) {
+    for (topic, overrides) in changes.iter().filter(|(_, overrides)| !overrides.is_empty()) {
         topics.entry(overrides).or_default().push(topic);
     }
-    topics
-        .into_iter()
-        .map(|(overrides, topics)| {
-            format!("set {} on {}{remark}", assignments(&overrides), topics_named(topics))
-        })
-        .collect()
+    let lines = topics.into_iter().map(|(overrides, topics)| {
+        format!("set {} on {}{remark}", assignments(overrides), topics_named(topics))
+    });
+    lines.collect()
 }
 
 async fn is_quorate(source: &mut ClusterClient) -> bool {

@@ -56,22 +56,19 @@ pub(super) async fn prepare(
     Box::pin(carry_configs(session, source, claim, &plan.carried.early)).await?;
     let described = topic_configs::describe(source, &copier.names).await.map_err(source::attributed)?;
     let save = |topic: &str, record: &mut ReturnRecord| {
-        described
-            .get(topic)
-            .into_iter()
-            .for_each(|configs| configs::save(configs, &mut record.saved_configs));
+        if let Some(configs) = described.get(topic) {
+            configs::save(configs, &mut record.saved_configs);
+        }
     };
     claim.update(session, save).await?;
-    let needed = BTreeMap::from_iter(
-        described.iter().map(|(topic, configs)| (topic.as_str(), configs::needed(configs))),
-    );
-    let changes = Vec::from_iter(needed.iter().map(|(topic, needed)| (*topic, needed)));
+    let needed = configs::needed_by_topic(&described);
     // Those of new topics, and of topics that an earlier run has restored meanwhile.
-    for line in plan::describe_configs(&described).iter().filter(|line| !plan.changes.contains(line)) {
+    for line in
+        plan::describe_overrides(&needed, plan::TEMPORARY).iter().filter(|line| !plan.changes.contains(line))
+    {
         session.operator.show(&format!("This changes the source: {line}"));
     }
-    topic_configs::alter(source, &changes).await?;
-    topic_configs::await_applied(source, &changes).await?;
+    topic_configs::apply(source, &needed).await?;
     Box::pin(lift_fence(source, &plan.lifted)).await.map_err(source::attributed)?;
     source.runtime.clock.sleep(CONFIG_DELAY).await;
     Ok(())
@@ -89,17 +86,13 @@ pub(super) async fn carry_configs(
     }
     let replace = |topic: &str, record: &mut ReturnRecord| {
         for (key, saved) in &mut record.saved_configs {
-            carried
-                .get(topic)
-                .and_then(|changes| changes.get(key))
-                .into_iter()
-                .for_each(|value| saved.clone_from(value));
+            if let Some(value) = carried.get(topic).and_then(|changes| changes.get(key)) {
+                saved.clone_from(value);
+            }
         }
     };
     claim.update(session, replace).await?;
-    let changes = Vec::from_iter(carried.iter().map(|(topic, changes)| (topic.as_str(), changes)));
-    topic_configs::alter(source, &changes).await?;
-    topic_configs::await_applied(source, &changes).await?;
+    topic_configs::apply(source, carried).await?;
     // Both clusters have these values now, so later changes are merged against them.
     let updates = claim.topics.iter_mut().filter_map(|topic| {
         let (copied, changes) = (topic.copied_configs.as_mut()?, carried.get(&topic.name)?);
@@ -220,8 +213,7 @@ async fn create_topics(
             session
                 .operator
                 .show(&format!("setting {} on topic {topic} in the source", assignments(&copied)));
-            topic_configs::alter(source, &[(&topic, &copied)]).await?;
-            topic_configs::await_applied(source, &[(&topic, &copied)]).await?;
+            topic_configs::apply(source, &[(topic, copied)].into()).await?;
         }
     }
     Ok(())
