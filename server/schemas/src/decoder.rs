@@ -163,10 +163,7 @@ impl PartDecoder {
         if let Some(source @ (SchemaSource::Subject { .. } | SchemaSource::Id(_))) = format.source()
             && !matches!(selected, Some(Ok(_)))
         {
-            let found = lookups
-                .find(&Query::of(source, &self.subject), true)
-                .await
-                .map_err(|failure| failure.to_string());
+            let found = lookups.find(&Query::of(source, &self.subject), true).await.map_err(String::from);
             *selected = Some(found.and_then(|found| Selection::new(&found.source, format).map(Arc::new)));
         }
         Some(self.schema(self.planner.id(record)?, lookups).await)
@@ -196,7 +193,7 @@ impl PartDecoder {
             }
             Err(_) => {}
         }
-        found.map(|found| found.source).map_err(|failure| failure.to_string())
+        Ok(found?.source)
     }
 }
 
@@ -209,10 +206,8 @@ impl Lookups {
             return cached;
         }
         if !may_request {
-            return Err(Failure::new(
-                FailureKind::Skipped,
-                format!("{query} was not requested: too many ids are unknown"),
-            ));
+            let reason = format!("{query} was not requested: too many ids are unknown");
+            return Err(Failure::new(FailureKind::Skipped, reason));
         }
         let now = Clock::system().now();
         let has_waited = self.last_outage_wait.is_some_and(|last| now.since(last) < OUTAGE_WAIT_INTERVAL);

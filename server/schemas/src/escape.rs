@@ -1,4 +1,4 @@
-//! Keeps the text of records from controlling a terminal.
+//! Escapes text for terminals and for URLs.
 
 use std::fmt::Write as _;
 
@@ -17,4 +17,29 @@ pub(crate) fn escape_controls(json: String) -> String {
 
 fn is_control(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Escapes a segment of a path, or a value of a query. Forms differ from URLs in three characters.
+pub(crate) fn percent_encoded(text: &str) -> String {
+    let form: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
+    form.replace('+', "%20").replace('*', "%2A").replace("%7E", "~")
+}
+
+pub(crate) fn percent_decoded(text: &str) -> String {
+    // These characters have a meaning only in forms.
+    let form = format!("={}", text.replace('+', "%2B").replace('&', "%26"));
+    form_urlencoded::parse(form.as_bytes()).map(|(_, decoded)| decoded).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_unreserved_characters_of_urls_stay() {
+        let (text, encoded) = ("a-._~ *+&=/%7Eé", "a-._~%20%2A%2B%26%3D%2F%257E%C3%A9");
+        assert_eq!(percent_encoded(text), encoded);
+        assert_eq!(percent_decoded(encoded), text);
+        assert_eq!(percent_decoded("a+b&c=d%"), "a+b&c=d%");
+    }
 }

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use self::prepare::Preparer;
 use crate::{
     datum::{Datum, Mismatch, excerpt},
+    escape::percent_decoded,
     outline::Outline,
 };
 
@@ -157,11 +158,6 @@ impl UrlLoader for References {
             .max_by_key(|(fit, _)| *fit);
         best.map(|(_, (_, document))| document.clone()).ok_or_else(|| "not a reference".into())
     }
-}
-
-fn percent_decoded(url: &str) -> String {
-    let query = format!("={}", url.replace('+', "%2B").replace('&', "%26"));
-    form_urlencoded::parse(query.as_bytes()).map(|(_, decoded)| decoded).collect()
 }
 
 fn describe(error: &CompileError) -> String {

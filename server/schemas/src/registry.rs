@@ -63,13 +63,6 @@ struct Outage {
 
 type Pending = watch::Receiver<Option<Outcome>>;
 
-enum Lookup {
-    Done(Outcome),
-    Pending(Pending),
-    /// The failure applies unless the query ends within [`SHORT_WAIT`].
-    Probe(Pending, Failure),
-}
-
 impl Registry {
     pub(crate) fn new(config: RegistryConfig) -> Self {
         Self { client: RestClient::new(config), state: Mutex::default() }
@@ -85,38 +78,28 @@ impl Registry {
 
     /// Returns the cached result, or else loads the schema.
     pub(crate) async fn find(self: &Arc<Self>, query: &Query, wait: Wait) -> Outcome {
-        match self.look_up(query, wait) {
-            Lookup::Done(outcome) => outcome,
-            Lookup::Pending(pending) => outcome_of(pending).await,
-            Lookup::Probe(pending, failure) => {
-                Clock::system().timeout(SHORT_WAIT, outcome_of(pending)).await.unwrap_or(Err(failure))
+        let (pending, outage) = {
+            let (state, now) = (&mut *self.state.lock(), Clock::system().now());
+            if let Some(outcome) = state.cache.get(query, now) {
+                return outcome;
             }
-        }
+            let is_probing = state.in_flight.values().any(is_running);
+            if let Some(outage) = &state.outage
+                && (now < outage.next_probe || (wait == Wait::Short && is_probing))
+            {
+                return Err(outage.failure.clone());
+            }
+            (self.start(state, query)?, state.outage.as_ref().map(|outage| outage.failure.clone()))
+        };
+        let Some(failure) = outage.filter(|_| wait == Wait::Short) else { return outcome_of(pending).await };
+        // The failure of the outage applies unless the probe ends in time.
+        Clock::system().timeout(SHORT_WAIT, outcome_of(pending)).await.unwrap_or(Err(failure))
     }
 
     /// Loads the schema in spite of a cached result or an outage.
     pub(crate) async fn load(self: &Arc<Self>, query: &Query) -> Outcome {
         let pending = self.start(&mut self.state.lock(), query);
         outcome_of(pending?).await
-    }
-
-    fn look_up(self: &Arc<Self>, query: &Query, wait: Wait) -> Lookup {
-        let (state, now) = (&mut *self.state.lock(), Clock::system().now());
-        if let Some(outcome) = state.cache.get(query, now) {
-            return Lookup::Done(outcome);
-        }
-        let is_probing = state.in_flight.values().any(is_running);
-        let outage = match &state.outage {
-            Some(outage) if now < outage.next_probe || (wait == Wait::Short && is_probing) => {
-                return Lookup::Done(Err(outage.failure.clone()));
-            }
-            outage => outage.as_ref().filter(|_| wait == Wait::Short).map(|outage| outage.failure.clone()),
-        };
-        match (self.start(state, query), outage) {
-            (Err(failure), _) => Lookup::Done(Err(failure)),
-            (Ok(pending), Some(failure)) => Lookup::Probe(pending, failure),
-            (Ok(pending), None) => Lookup::Pending(pending),
-        }
     }
 
     fn start(self: &Arc<Self>, state: &mut State, query: &Query) -> Result<Pending, Failure> {
@@ -141,10 +124,8 @@ impl Registry {
         let config = &self.client.config;
         let timeout = config.timeout * (TIMEOUTS_PER_QUERY + config.servers.len() as u32);
         Clock::system().timeout(timeout, query.fetch(&self.client)).await.map_err(|_| {
-            Failure::new(
-                FailureKind::Outage,
-                format!("the schema registry {} is too slow for {query}", self.urls()),
-            )
+            let reason = format!("the schema registry {} is too slow for {query}", self.urls());
+            Failure::new(FailureKind::Outage, reason)
         })?
     }
 }
@@ -172,9 +153,6 @@ fn is_running(pending: &Pending) -> bool {
 
 async fn outcome_of(mut pending: Pending) -> Outcome {
     let outcome = pending.wait_for(Option::is_some).await.ok().and_then(|outcome| outcome.clone());
-    outcome.unwrap_or_else(|| Err(interrupted()))
-}
-
-fn interrupted() -> Failure {
-    Failure::new(FailureKind::Skipped, "the request to the schema registry was interrupted")
+    let interrupted = "the request to the schema registry was interrupted";
+    outcome.unwrap_or_else(|| Err(Failure::new(FailureKind::Skipped, interrupted)))
 }

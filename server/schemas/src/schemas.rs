@@ -108,7 +108,7 @@ impl Schemas {
         match registry.find(&Query::Version(part.subject(topic).into(), None), Wait::Full).await {
             Ok(_) => Ok(true),
             Err(failure) if failure.kind == FailureKind::Unknown => Ok(false),
-            Err(failure) => Err(failure.to_string()),
+            Err(failure) => Err(failure.into()),
         }
     }
 
@@ -145,8 +145,7 @@ impl Schemas {
         }
         // The cache could have the version before the one that the user has just registered.
         let query = Query::of(source, &part.subject(topic).into());
-        let found =
-            Box::pin(self.registry_for(format)?.load(&query)).await.map_err(|failure| failure.to_string())?;
+        let found = Box::pin(self.registry_for(format)?.load(&query)).await?;
         found.id.ok_or_else(|| format!("the schema registry has returned no id for {query}"))?;
         Ok(Some(found))
     }

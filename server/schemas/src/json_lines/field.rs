@@ -317,12 +317,8 @@ impl FieldEncoder {
             (format, None) => self.schemas.encoder(&self.topic, self.part, format).await?,
             (format, Some(id)) => {
                 let query = Query::Id(*id, self.part.subject(&self.topic).into());
-                let found = Box::pin(self.schemas.registry_for(format)?.find(&query, Wait::Full)).await;
-                Encoder::new(
-                    format,
-                    Some(found.map_err(|failure| failure.to_string())?),
-                    self.schemas.notation,
-                )?
+                let found = Box::pin(self.schemas.registry_for(format)?.find(&query, Wait::Full)).await?;
+                Encoder::new(format, Some(found), self.schemas.notation)?
             }
         };
         if self.encoders.len() == ENCODERS_MAX {

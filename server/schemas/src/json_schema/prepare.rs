@@ -4,8 +4,11 @@ use boon::Draft;
 use regex::RegexBuilder;
 use serde_json::{Map, Value, json};
 
-use super::{meter, percent_decoded};
-use crate::datum::{Datum, excerpt};
+use super::meter;
+use crate::{
+    datum::{Datum, excerpt},
+    escape::percent_decoded,
+};
 
 /// The keywords whose members are names, and not keywords.
 const BY_NAME: [&str; 7] = [

@@ -1,11 +1,11 @@
 //! The reasons why a registry has not supplied a schema.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
     pub(crate) kind: FailureKind,
-    reason: Arc<str>,
+    pub(super) reason: Arc<str>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,9 +26,9 @@ impl Failure {
     }
 }
 
-impl fmt::Display for Failure {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.reason)
+impl From<Failure> for String {
+    fn from(failure: Failure) -> Self {
+        failure.reason.to_string()
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use quorate_consensus::runtime::{Clock, Network as _, RealNetwork};
-use quorate_http::{Request, StatusCode, header};
+use quorate_http::{Request, Response, StatusCode, header};
 use quorate_security::{Secret, client_keys::SECURITY_PROTOCOL};
 
 use super::{
@@ -32,11 +32,8 @@ pub(super) struct RestClient {
     preferred: AtomicUsize,
 }
 
-/// A failed request to one server.
-struct Attempt {
-    failure: Failure,
-    next: Next,
-}
+/// The result of a request to one server.
+type Attempt = Result<Bytes, (Failure, Next)>;
 
 enum Next {
     /// All servers would give this response.
@@ -64,22 +61,19 @@ impl RestClient {
             for (index, server) in std::mem::take(&mut servers) {
                 let request = self.request(server, path, authorization.as_ref());
                 let timeout = self.config.timeout;
-                let outcome = clock.timeout(timeout, request).await.unwrap_or_else(|_| {
-                    Err(unavailable(
-                        server,
-                        &format!("no response within {} ms", timeout.as_millis()),
-                        Next::OtherServer,
-                    ))
+                let attempt = clock.timeout(timeout, request).await.unwrap_or_else(|_| {
+                    let reason = format!("no response within {} ms", timeout.as_millis());
+                    Err((unavailable(server, reason), Next::OtherServer))
                 });
-                match outcome {
-                    Err(Attempt { failure: last, next: Next::OtherServer }) => failure = last,
-                    Err(Attempt { failure: last, next: Next::Retry(least) }) => {
+                match attempt {
+                    Err((last, Next::OtherServer)) => failure = last,
+                    Err((last, Next::Retry(least))) => {
                         (failure, pause) = (last, pause.max(least));
                         servers.push((index, server));
                     }
-                    outcome => {
+                    attempt => {
                         self.preferred.store(index, Ordering::Relaxed);
-                        return outcome.map_err(|attempt| attempt.failure);
+                        return attempt.map_err(|(failure, _)| failure);
                     }
                 }
             }
@@ -91,20 +85,13 @@ impl RestClient {
     async fn authorization(&self) -> Result<Option<Secret>, Failure> {
         let token = Clock::system().timeout(self.config.timeout, self.config.login.authorization()).await;
         token.unwrap_or_else(|elapsed| Err(elapsed.to_string())).map_err(|reason| {
-            Failure::new(
-                FailureKind::Outage,
-                format!("no token for the schema registry: {}", printable(&reason)),
-            )
+            let reason = format!("no token for the schema registry: {}", printable(&reason));
+            Failure::new(FailureKind::Outage, reason)
         })
     }
 
-    async fn request(
-        &self,
-        server: &ServerUrl,
-        path: &str,
-        authorization: Option<&Secret>,
-    ) -> Result<Bytes, Attempt> {
-        let failed = |reason: &str| unavailable(server, reason, Next::OtherServer);
+    async fn request(&self, server: &ServerUrl, path: &str, authorization: Option<&Secret>) -> Attempt {
+        let failed = |reason: String| (unavailable(server, reason), Next::OtherServer);
         let mut request = Request::get(format!("{}{path}", server.prefix))
             .header(header::HOST, &server.authority)
             .header(header::USER_AGENT, "quorate")
@@ -117,31 +104,30 @@ impl RestClient {
         }
         let request = request
             .body(Bytes::new())
-            .map_err(|error| rejected(format!("invalid request: {error}"), Next::Stop))?;
+            .map_err(|error| (rejected(format!("invalid request: {error}")), Next::Stop))?;
         let mut connection =
-            RealNetwork.connect(&server.address).await.map_err(|error| failed(&error.to_string()))?;
+            RealNetwork.connect(&server.address).await.map_err(|error| failed(error.to_string()))?;
         if let Some(tls) = self.config.tls.as_ref().filter(|_| server.has_tls) {
             // The advice in the error is for brokers.
-            let failed = |reason: String| failed(&reason.replace(SECURITY_PROTOCOL, "the scheme of the URL"));
+            let failed = |reason: String| failed(reason.replace(SECURITY_PROTOCOL, "the scheme of the URL"));
             connection =
                 tls.connect(connection, &server.address).await.map_err(|error| failed(error.to_string()))?;
         }
         let response = quorate_http::send(connection, request).await;
         let response = response
-            .map_err(|error| unavailable(server, &with_cause(&error), Next::Retry(Duration::ZERO)))?;
+            .map_err(|error| (unavailable(server, with_cause(&error)), Next::Retry(Duration::ZERO)))?;
         if !response.status().is_success() {
             return Err(self.read_error(server, response).await);
         }
         response.body(BODY_BYTES_MAX).await.map_err(|error| {
             let limit = BODY_BYTES_MAX >> 20;
-            rejected(
-                format!("the response of the schema registry is incomplete or exceeds {limit} MiB: {error}"),
-                Next::OtherServer,
-            )
+            let reason =
+                format!("the response of the schema registry is incomplete or exceeds {limit} MiB: {error}");
+            (rejected(reason), Next::OtherServer)
         })
     }
 
-    async fn read_error(&self, server: &ServerUrl, response: quorate_http::Response) -> Attempt {
+    async fn read_error(&self, server: &ServerUrl, response: Response) -> (Failure, Next) {
         let status = response.status();
         let seconds =
             response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
@@ -152,7 +138,7 @@ impl RestClient {
         let message = message.filter(|message| !message.starts_with("HTTP "));
         let reason = message
             .map_or_else(|| format!("HTTP {status}"), |text| format!("HTTP {status}: {}", printable(text)));
-        let stop = |kind, reason: String| Attempt { failure: Failure::new(kind, reason), next: Next::Stop };
+        let stop = |kind, reason: String| (Failure::new(kind, reason), Next::Stop);
         match status {
             // The codes of Confluent's API have five digits, and a web server without that API has none.
             StatusCode::NOT_FOUND if body.get("error_code").and_then(|code| code.as_u64()) > Some(40_000) => {
@@ -168,31 +154,31 @@ impl RestClient {
                 stop(FailureKind::Outage, format!("the schema registry {server} {cause} (HTTP {status})"))
             }
             StatusCode::FORBIDDEN => {
-                rejected(format!("the schema registry has denied the request ({reason})"), Next::Stop)
+                (rejected(format!("the schema registry has denied the request ({reason})")), Next::Stop)
             }
             StatusCode::INTERNAL_SERVER_ERROR => {
-                rejected(format!("the schema registry has failed ({reason})"), retry)
+                (rejected(format!("the schema registry has failed ({reason})")), retry)
             }
             StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => {
-                unavailable(server, &reason, retry)
+                (unavailable(server, reason), retry)
             }
-            _ if status.is_server_error() => unavailable(server, &reason, retry),
+            _ if status.is_server_error() => (unavailable(server, reason), retry),
             // Another server must not get the login.
-            _ if status.is_redirection() => {
-                unavailable(server, &format!("redirects are not followed (HTTP {status})"), Next::OtherServer)
-            }
-            _ => rejected(format!("the schema registry has rejected the request ({reason})"), Next::Stop),
+            _ if status.is_redirection() => (
+                unavailable(server, format!("redirects are not followed (HTTP {status})")),
+                Next::OtherServer,
+            ),
+            _ => (rejected(format!("the schema registry has rejected the request ({reason})")), Next::Stop),
         }
     }
 }
 
-fn unavailable(server: &ServerUrl, reason: &str, next: Next) -> Attempt {
-    let reason = format!("the schema registry {server} is unavailable: {reason}");
-    Attempt { failure: Failure::new(FailureKind::Outage, reason), next }
+fn unavailable(server: &ServerUrl, reason: String) -> Failure {
+    Failure::new(FailureKind::Outage, format!("the schema registry {server} is unavailable: {reason}"))
 }
 
-fn rejected(reason: String, next: Next) -> Attempt {
-    Attempt { failure: Failure::new(FailureKind::Rejected, reason), next }
+fn rejected(reason: String) -> Failure {
+    Failure::new(FailureKind::Rejected, reason)
 }
 
 /// In TLS 1.3 the rejection of a client's certificate is the cause of a failed read.

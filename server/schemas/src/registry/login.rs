@@ -77,10 +77,7 @@ fn read_basic(properties: &Properties, in_url: Option<&Secret>) -> Result<Option
         // A URL with a login is more specific than a file.
         None | Some("URL") => in_url.cloned().or(configured),
         Some("USER_INFO") => Some(in_url.cloned().or(configured).ok_or_else(|| missing(USER_INFO))?),
-        Some("SASL_INHERIT") => Some(
-            sasl_account(properties)
-                .ok_or(format!("{BASIC_SOURCE}: the file has no SASL user and password"))?,
-        ),
+        Some("SASL_INHERIT") => Some(sasl_account(properties)?),
         Some(_) => return Err(format!("{BASIC_SOURCE}: use USER_INFO, URL or SASL_INHERIT")),
     };
     let Some(user_info) = user_info else { return Ok(None) };
@@ -92,12 +89,13 @@ fn read_basic(properties: &Properties, in_url: Option<&Secret>) -> Result<Option
     Ok(Some(Credentials::Fixed(Secret::new(format!("Basic {}", STANDARD.encode(user_info.expose()))))))
 }
 
-fn sasl_account(properties: &Properties) -> Option<Secret> {
+fn sasl_account(properties: &Properties) -> Result<Secret, String> {
     let module =
         properties.get(SASL_JAAS_CONFIG.name).and_then(|jaas| Module::parse(jaas).ok()).unwrap_or_default();
-    let user = module.option("username").or_else(|| properties.get(client_keys::SASL_USERNAME))?;
-    let password = module.option("password").or_else(|| properties.get(client_keys::SASL_PASSWORD))?;
-    Some(Secret::new(format!("{user}:{password}")))
+    let user = module.option("username").or_else(|| properties.get(client_keys::SASL_USERNAME));
+    let password = module.option("password").or_else(|| properties.get(client_keys::SASL_PASSWORD));
+    let account = user.zip(password).map(|(user, password)| Secret::new(format!("{user}:{password}")));
+    account.ok_or_else(|| format!("{BASIC_SOURCE}: the file has no SASL user and password"))
 }
 
 fn read_bearer(properties: &Properties) -> Result<Option<Credentials>, String> {

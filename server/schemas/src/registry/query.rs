@@ -8,9 +8,8 @@ use super::{
     Registered,
     failure::{Failure, FailureKind, printable},
     http::RestClient,
-    url::escape,
 };
-use crate::{SchemaId, SchemaKind, SchemaSource, source::Source};
+use crate::{SchemaId, SchemaKind, SchemaSource, escape::percent_encoded, source::Source};
 
 /// Each takes a request. The compiler has the same limit.
 const REFERENCES_MAX: usize = 500;
@@ -54,24 +53,22 @@ impl Query {
     }
 
     pub(super) async fn fetch(&self, client: &RestClient) -> Result<Registered, Failure> {
-        let mut root = self.get(client).await?;
+        let root = self.get(client).await?;
         let kind = match root.schema_type.as_deref() {
             None | Some("" | "AVRO") => SchemaKind::Avro,
             Some("PROTOBUF") => SchemaKind::Protobuf,
             Some("JSON") => SchemaKind::Json,
             Some(other) => {
-                return Err(self.invalid(&format!("its type {} is not supported", printable(other))));
+                return Err(self.invalid(format!("its type {} is not supported", printable(other))));
             }
         };
-        let references = self.fetch_references(client, root.take_references()).await?;
+        let references = self.fetch_references(client, root.references.unwrap_or_default()).await?;
         let id = if let Self::Id(SchemaId::Number(id), _) = self { Some(*id) } else { root.id };
-        Ok(Registered {
-            id,
-            source: Source::new(format!("{self} is unusable"), kind, root.schema, references).into(),
-        })
+        let source = Source::new(format!("{self} is unusable"), kind, root.schema, references);
+        Ok(Registered { id, source: source.into() })
     }
 
-    fn invalid(&self, reason: &str) -> Failure {
+    fn invalid(&self, reason: impl fmt::Display) -> Failure {
         Failure::new(FailureKind::Rejected, format!("{self} is unusable: {reason}"))
     }
 
@@ -95,68 +92,60 @@ impl Query {
             if names.len() > REFERENCES_MAX || bytes > TEXT_BYTES_MAX {
                 let limit = TEXT_BYTES_MAX >> 20;
                 return Err(
-                    self.invalid(&format!("it has more than {REFERENCES_MAX} references or {limit} MiB"))
+                    self.invalid(format!("it has more than {REFERENCES_MAX} references or {limit} MiB"))
                 );
             }
             let query = Self::Version(subject.into(), Some(version).filter(|version| *version > 0));
-            let mut response = query.get(client).await.map_err(|failure| match failure.kind {
+            let response = query.get(client).await.map_err(|failure| match failure.kind {
                 FailureKind::Outage => failure,
-                _ => self.invalid(&format!("reference {}: {failure}", printable(&name))),
+                _ => self.invalid(format!("reference {}: {}", printable(&name), failure.reason)),
             })?;
             bytes += response.schema.len();
-            let references = response.take_references().into_iter();
-            stack.push((Some((name, response.schema)), references));
+            stack.push((Some((name, response.schema)), response.references.unwrap_or_default().into_iter()));
         }
         Ok(loaded)
     }
 
     async fn get(&self, client: &RestClient) -> Result<Response, Failure> {
-        let is_unknown = |failure: &Failure| failure.kind == FailureKind::Unknown;
-        let body = match self {
-            Self::Id(SchemaId::Number(id), subject) => {
-                match client.get(&format!("/schemas/ids/{id}?subject={}", escape(subject))).await {
-                    // Some registries then search only that subject, but a record may have the schema of any.
-                    Err(failure) if is_unknown(&failure) => client.get(&format!("/schemas/ids/{id}")).await,
-                    outcome => outcome,
-                }
-            }
-            Self::Id(SchemaId::Guid(guid), _) => client.get(&format!("/schemas/guids/{guid}")).await,
-            // Records and references still use a version after its soft deletion.
-            Self::Version(subject, Some(version)) => {
-                client.get(&format!("/subjects/{}/versions/{version}?deleted=true", escape(subject))).await
-            }
-            Self::Version(subject, None) => {
-                client.get(&format!("/subjects/{}/versions/latest", escape(subject))).await
-            }
-        };
-        let body = body.map_err(|failure| match failure.kind {
+        let mut body = client.get(&self.path()).await;
+        // Some registries search only the subject of the path, but a record may have the schema of any.
+        if let (Self::Id(SchemaId::Number(id), _), Err(Failure { kind: FailureKind::Unknown, .. })) =
+            (self, &body)
+        {
+            body = client.get(&format!("/schemas/ids/{id}")).await;
+        }
+        let body = body.map_err(|Failure { kind, reason }| match kind {
             FailureKind::Unknown => {
-                Failure::new(failure.kind, format!("{self} is unknown to the schema registry ({failure})"))
+                Failure::new(kind, format!("{self} is unknown to the schema registry ({reason})"))
             }
-            _ => failure,
+            _ => Failure { kind, reason },
         })?;
         let mut response: Response = serde_json::from_slice(&body).map_err(|_| {
             self.invalid("the response is not a schema: check the URL of the schema registry")
         })?;
-        if let Self::Version(subject, _) = self
-            && context(subject).is_some()
-        {
-            response.subject = Some(subject.to_string());
-        }
-        Ok(response)
-    }
-}
-
-impl Response {
-    /// A reference without a context has that of its schema.
-    fn take_references(&mut self) -> Vec<Reference> {
-        let mut references = self.references.take().unwrap_or_default();
-        if let Some(own) = self.subject.as_deref().and_then(context) {
-            for reference in references.iter_mut().filter(|reference| context(&reference.subject).is_none()) {
+        // A reference without a context has that of its schema.
+        let requested = if let Self::Version(subject, _) = self { context(subject) } else { None };
+        if let Some(own) = requested.or(response.subject.as_deref().and_then(context)) {
+            let references = response.references.iter_mut().flatten();
+            for reference in references.filter(|reference| context(&reference.subject).is_none()) {
                 reference.subject = format!(":.{own}:{}", reference.subject);
             }
         }
-        references
+        Ok(response)
+    }
+
+    fn path(&self) -> String {
+        match self {
+            Self::Id(SchemaId::Number(id), subject) => {
+                format!("/schemas/ids/{id}?subject={}", percent_encoded(subject))
+            }
+            Self::Id(SchemaId::Guid(guid), _) => format!("/schemas/guids/{guid}"),
+            // Records and references still use a version after its soft deletion.
+            Self::Version(subject, Some(version)) => {
+                format!("/subjects/{}/versions/{version}?deleted=true", percent_encoded(subject))
+            }
+            Self::Version(subject, None) => format!("/subjects/{}/versions/latest", percent_encoded(subject)),
+        }
     }
 }
 

@@ -1,9 +1,11 @@
 //! The URL of one server of a registry.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use quorate_http::Uri;
 use quorate_security::Secret;
+
+use crate::escape::percent_decoded;
 
 /// It is displayed without its login.
 #[derive(Clone, Debug)]
@@ -40,37 +42,14 @@ impl ServerUrl {
             authority: authority.to_string(),
             address: format!("{}:{port}", authority.host()),
             prefix: uri.path().trim_end_matches('/').to_owned(),
-            user_info: user_info.map(|user_info| Secret::new(unescape(user_info))),
+            user_info: user_info.map(|user_info| Secret::new(percent_decoded(user_info))),
         })
     }
 }
 
 impl fmt::Display for ServerUrl {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            formatter,
-            "{}://{}{}",
-            if self.has_tls { "https" } else { "http" },
-            self.authority,
-            self.prefix
-        )
+        let scheme = if self.has_tls { "https" } else { "http" };
+        write!(formatter, "{scheme}://{}{}", self.authority, self.prefix)
     }
-}
-
-/// Escapes a segment of a path, or a value of a query.
-pub(super) fn escape(text: &str) -> String {
-    text.bytes().fold(String::new(), |mut escaped, byte| {
-        // Writing to a String does not fail.
-        let _ = match byte {
-            _ if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) => escaped.write_char(byte.into()),
-            _ => write!(escaped, "%{byte:02X}"),
-        };
-        escaped
-    })
-}
-
-fn unescape(text: &str) -> String {
-    // These characters have a meaning only in forms.
-    let form = text.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
-    form_urlencoded::parse(form.as_bytes()).map(|(name, _)| name).collect()
 }
