@@ -9,7 +9,7 @@ mod number;
 mod parse;
 mod time;
 
-use std::{fmt, sync::Arc};
+use std::{borrow::Cow, fmt, sync::Arc};
 
 use base64::{
     Engine,
@@ -20,7 +20,7 @@ use serde_json::value::RawValue;
 
 pub(crate) use self::{
     limits::{Budget, check_payload_size},
-    mismatch::{Mismatch, excerpt},
+    mismatch::{Mismatch, excerpt, truncate},
     number::Exact,
     time::{Temporal, TimeUnit},
 };
@@ -80,6 +80,11 @@ impl Datum {
         let text = self.as_str()?.replace(['\r', '\n'], "");
         let text = text.trim_end_matches('=');
         STANDARD_NO_PAD.decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text)).ok()
+    }
+
+    /// Returns a string without quotes, and any other value as JSON.
+    pub(crate) fn to_text(&self) -> Cow<'_, str> {
+        self.as_str().map_or_else(|| self.to_string().into(), Cow::from)
     }
 
     /// Returns the length of a string or a decimal, and otherwise 0.

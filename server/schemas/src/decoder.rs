@@ -143,13 +143,9 @@ impl PartDecoder {
         if format.needs_registry() {
             schemas.registry_for(format)?;
         }
+        let file = format.file().map(|name| schemas.file(name)).transpose()?;
         Ok(Self {
-            planner: Planner::new(
-                topic,
-                part,
-                format,
-                format.file().map(|name| schemas.file(name)).transpose()?,
-            )?,
+            planner: Planner::new(topic, part, format, file.map(Arc::as_ref))?,
             subject: subject.into(),
             recent: Vec::new(),
             failed_lookups: 0,
@@ -164,7 +160,7 @@ impl PartDecoder {
             && !matches!(selected, Some(Ok(_)))
         {
             let found = lookups.find(&Query::of(source, &self.subject), true).await.map_err(String::from);
-            *selected = Some(found.and_then(|found| Selection::new(&found.source, format).map(Arc::new)));
+            *selected = Some(found.and_then(|found| Selection::new(&found.source, format)));
         }
         Some(self.schema(self.planner.id(record)?, lookups).await)
     }

@@ -6,7 +6,6 @@ use crate::{
     Datum, Format, Message, SchemaId, SchemaKind, SchemaSource,
     avro::{Notation, Precedents},
     plain::{self, BYTE_ORDER_MARK},
-    plan::Selection,
     registry::Registered,
     wire_format,
 };
@@ -36,9 +35,8 @@ impl Encoder {
         schema: Option<Registered>,
         notation: Option<Notation>,
     ) -> Result<Self, String> {
-        let selection = schema.as_ref().map(|schema| Selection::new(&schema.source, format)).transpose()?;
-        let (message, id) =
-            (selection.map(|selection| selection.message), schema.and_then(|schema| schema.id));
+        let message = schema.as_ref().map(|schema| schema.source.message(format)).transpose()?;
+        let id = schema.and_then(|schema| schema.id);
         Ok(Self { format: format.clone(), message, id, notation, precedents: Arc::default() })
     }
 
@@ -84,11 +82,8 @@ impl Encoder {
         if let Some(SchemaSource::FramedFile(_)) = self.format.source() {
             return Err("a file has no schema id for a new record: use the format id:N".to_owned());
         }
-        Ok(self
-            .id
-            .zip(self.message.as_ref())
-            .map(|(id, message)| wire_format::prefix(id, message))
-            .unwrap_or_default())
+        let (Some(id), Some(message)) = (self.id, &self.message) else { return Ok(Vec::new()) };
+        Ok(wire_format::prefix(id, message))
     }
 
     /// Decodes a payload of this format. See [`Message::read`].
@@ -147,11 +142,10 @@ impl Encoder {
     }
 
     pub(crate) fn payload(&self, datum: &Datum, notation: Option<Notation>) -> Result<Vec<u8>, String> {
-        match (&self.message, &self.format, datum) {
-            (Some(message), ..) => message.encode_from(datum, notation, &self.precedents),
-            (None, Format::Json, _) => Ok(datum.to_string().into()),
-            (None, format, Datum::Text(text)) => plain::encode(format, text.as_bytes()),
-            (None, format, _) => plain::encode(format, datum.to_string().as_bytes()),
+        match &self.message {
+            Some(message) => message.encode_from(datum, notation, &self.precedents),
+            None if self.format == Format::Json => Ok(datum.to_string().into()),
+            None => plain::encode(&self.format, datum.to_text().as_bytes()),
         }
     }
 }

@@ -16,19 +16,12 @@ const REFERENCES_MAX: usize = 500;
 type References = Vec<(String, String)>;
 
 /// The texts of one schema, within their limits.
-pub(crate) struct Sources {
+struct Sources {
     references: References,
     bytes: usize,
 }
 
 impl Sources {
-    /// Returns the size of all texts.
-    pub(crate) fn check_sizes(text: &str, references: &[(String, String)]) -> Result<usize, String> {
-        let mut sizes = references.iter().map(|(_, text)| text.len()).chain([text.len()]);
-        let bytes = sizes.try_fold(0, |sum, bytes| check_schema_size(bytes).map(|()| sum + bytes))?;
-        check_total(bytes, references.len()).map(|()| bytes)
-    }
-
     fn new(text: &str) -> Self {
         Self { references: Vec::new(), bytes: text.len() }
     }
@@ -44,6 +37,12 @@ impl Sources {
         self.references.push((name, text.clone()));
         Ok(text)
     }
+}
+
+pub(crate) fn check_sizes(text: &str, references: &[(String, String)]) -> Result<(), String> {
+    let sizes = references.iter().map(|(_, text)| text.len()).chain([text.len()]);
+    sizes.clone().try_for_each(check_schema_size)?;
+    check_total(sizes.sum(), references.len())
 }
 
 fn check_schema_size(bytes: usize) -> Result<(), String> {

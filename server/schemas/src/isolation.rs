@@ -161,12 +161,11 @@ impl IsolatedDecoder {
 /// Finds a schema, or adds it.
 fn position(schemas: &mut Vec<Loaded>, schema: Loaded) -> usize {
     let number = schema.as_ref().map(|source| source.number);
-    schemas.iter().position(|known| known.as_ref().map(|source| source.number) == number).unwrap_or_else(
-        || {
-            schemas.push(schema);
-            schemas.len() - 1
-        },
-    )
+    let known = schemas.iter().position(|known| known.as_ref().map(|source| source.number) == number);
+    known.unwrap_or_else(|| {
+        schemas.push(schema);
+        schemas.len() - 1
+    })
 }
 
 impl IsolatedEncoder {
@@ -195,8 +194,7 @@ impl IsolatedEncoder {
 
     /// Returns the text of the schema, and indented JSON for the user to fill in.
     pub async fn describe(&self) -> Result<(String, String), String> {
-        self.workers
-            .call(Job::Describe { format: self.format.clone() }, self.schema.as_slice(), &[], true)
-            .await?
+        let job = Job::Describe { format: self.format.clone() };
+        self.workers.call(job, self.schema.as_slice(), &[], true).await?
     }
 }

@@ -29,7 +29,7 @@ pub(crate) struct JsonSchema {
     main: SchemaIndex,
     /// Has `main` as a condition, for which the crate keeps no details of errors.
     condition: SchemaIndex,
-    title: String,
+    pub(crate) title: String,
     pub(crate) patterns: usize,
 }
 
@@ -57,10 +57,6 @@ impl JsonSchema {
             .map_err(explain)?;
         let condition = compiler.compile(CONDITION_URL, &mut schemas).map_err(explain)?;
         Ok(Self { schemas, main, condition, title, patterns: preparer.patterns() })
-    }
-
-    pub(crate) fn title(&self) -> &str {
-        &self.title
     }
 
     pub(crate) fn encode(&self, datum: &Datum) -> Result<Vec<u8>, String> {

@@ -32,9 +32,8 @@ pub enum Verdict<T = ()> {
 pub struct FieldPresence(BTreeMap<String, bool>);
 
 pub struct Matcher {
-    key: Option<String>,
+    pub(crate) conditions: Conditions,
     text: Option<TextSearch>,
-    is_text_ascii: bool,
     filter: Option<Filter>,
     presence: Vec<Option<bool>>,
 }
@@ -43,9 +42,8 @@ impl Matcher {
     /// Fails for an invalid expression.
     pub fn new(conditions: &Conditions) -> Result<Self, String> {
         Ok(Self {
-            key: conditions.key.clone(),
+            conditions: conditions.clone(),
             text: conditions.text.as_deref().map(TextSearch::new),
-            is_text_ascii: conditions.text.as_deref().is_none_or(str::is_ascii),
             filter: conditions.expression.as_deref().map(Filter::parse).transpose()?,
             presence: Vec::new(),
         })
@@ -54,7 +52,7 @@ impl Matcher {
     pub fn check(&mut self, record: &DecodedRecord<'_>) -> Verdict {
         let DecodedRecord { key, value, .. } = record;
         let mut unreadable = None;
-        if let Some(wanted) = &self.key
+        if let Some(wanted) = &self.conditions.key
             && key.bytes() != Some(wanted.as_bytes())
             && key.text().is_none_or(|text| text != wanted.as_str())
         {
@@ -85,7 +83,7 @@ impl Matcher {
             || matches!(bytes, [0, 0, 0, 0, 0, 0, _, _, _, _, ..]);
         let is_foreign = is_of_apicurio
             || matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
-            || (!self.is_text_ascii && str::from_utf8(bytes).is_err());
+            || (!self.conditions.text.as_deref().is_none_or(str::is_ascii) && str::from_utf8(bytes).is_err());
         (is_foreign && record.value.datum().is_none())
             .then_some("the value is neither UTF-8 text nor in Confluent's wire format")
     }

@@ -23,8 +23,7 @@ pub(crate) struct Planner {
 
 /// A schema of the user's choice.
 pub(crate) struct Selection {
-    pub(crate) source: Arc<Source>,
-    pub(crate) message: Message,
+    message: Message,
     format: Format,
 }
 
@@ -35,15 +34,17 @@ pub(crate) enum Plan<'a> {
     FramedJson(Framed<'a>),
     /// The key has the type of the value.
     Internal(InternalTopic, Part, Option<&'a [u8]>),
-    /// The schema that the record names takes precedence over the selected one.
-    Schemas {
-        framed: Option<Framed<'a>>,
-        named: Option<Loaded>,
-        selected: Option<Arc<Selection>>,
-    },
+    Schemas(Candidates<'a>),
     Failed(String),
     /// As `Failed`, without parsing anything.
     Abandoned(String),
+}
+
+/// The schema that the record names takes precedence over the selected one.
+pub(crate) struct Candidates<'a> {
+    framed: Option<Framed<'a>>,
+    named: Option<Loaded>,
+    selected: Option<Arc<Selection>>,
 }
 
 impl Planner {
@@ -51,10 +52,9 @@ impl Planner {
         topic: &str,
         part: Part,
         format: &Format,
-        file: Option<&Arc<Source>>,
+        file: Option<&Source>,
     ) -> Result<Self, String> {
-        let selected =
-            file.map(|file| Selection::new(file, format)).transpose()?.map(|selected| Ok(selected.into()));
+        let selected = file.map(|file| Selection::new(file, format)).transpose()?.map(Ok);
         Ok(Self { part, format: format.clone(), internal: InternalTopic::of(topic), selected })
     }
 
@@ -86,11 +86,12 @@ impl Planner {
             (.., None) if needs_id => {
                 Plan::Failed("no schema id: the bytes are not in Confluent's wire format".to_owned())
             }
-            (Format::Auto, _, Some(_)) | (Format::Schema { .. }, ..) => self
-                .selected
-                .clone()
-                .transpose()
-                .map_or_else(Plan::Failed, |selected| Plan::Schemas { framed, named, selected }),
+            (Format::Auto, _, Some(_)) | (Format::Schema { .. }, ..) => {
+                match self.selected.clone().transpose() {
+                    Ok(selected) => Plan::Schemas(Candidates { framed, named, selected }),
+                    Err(problem) => Plan::Failed(problem),
+                }
+            }
             (format, ..) => Plan::Plain(format.clone()),
         };
         Field::new(Some(bytes), plan)
@@ -112,9 +113,7 @@ impl Plan<'_> {
             },
             Self::Internal(topic, Part::Key, _) => content(INTERNAL, topic.decode_key(bytes)),
             Self::Internal(topic, Part::Value, key) => content(INTERNAL, topic.decode_value(*key, bytes)),
-            Self::Schemas { framed, named, selected } => {
-                decode(bytes, framed.as_ref(), named.as_ref(), selected.as_deref())
-            }
+            Self::Schemas(candidates) => candidates.decode(bytes),
             Self::Failed(problem) => Content::failed(bytes, problem.clone()),
             Self::Abandoned(problem) => {
                 Content { problem: Some(problem.clone()), ..Content::new(BYTES, None) }
@@ -123,48 +122,37 @@ impl Plan<'_> {
     }
 }
 
-fn decode(
-    bytes: &[u8],
-    framed: Option<&Framed<'_>>,
-    named: Option<&Loaded>,
-    selected: Option<&Selection>,
-) -> Content {
-    let schema_id = framed.filter(|framed| !framed.is_doubtful).map(|framed| framed.id);
-    let by_id = framed
-        .zip(named)
-        .map(|(framed, named)| decode_framed(bytes, framed, named.as_ref()?.schema()?, None));
-    let problem = match by_id {
-        Some(Ok(content)) => return content,
-        failed => failed.and_then(Result::err).filter(|_| schema_id.is_some()),
-    };
-    match (selected.map(|selected| selected.decode(bytes, framed)), problem) {
-        (Some(Ok(content)), _) => content,
-        (_, Some(problem)) | (Some(Err(problem)), None) => {
-            Content { schema_id, ..Content::failed(bytes, problem) }
+impl Candidates<'_> {
+    fn decode(&self, bytes: &[u8]) -> Content {
+        let (framed, named) = (self.framed.as_ref(), self.named.as_ref());
+        let schema_id = framed.filter(|framed| !framed.is_doubtful).map(|framed| framed.id);
+        let by_id =
+            framed.zip(named).map(|(framed, named)| decode_framed(framed, named.as_ref()?.schema()?, None));
+        let problem = match by_id {
+            Some(Ok(content)) => return content,
+            failed => failed.and_then(Result::err).filter(|_| schema_id.is_some()),
+        };
+        match (self.selected.as_ref().map(|selected| selected.decode(bytes, framed)), problem) {
+            (Some(Ok(content)), _) => content,
+            (_, Some(problem)) | (Some(Err(problem)), None) => {
+                Content { schema_id, ..Content::failed(bytes, problem) }
+            }
+            (None, None) => Content::detected(bytes),
         }
-        (None, None) => Content::detected(bytes),
     }
 }
 
-fn decode_framed(
-    bytes: &[u8],
-    framed: &Framed<'_>,
-    schema: &Schema,
-    message: Option<&Message>,
-) -> Result<Content, String> {
-    let (message, payload) = framed.split(schema, message).map_err(|reason| mismatch(&reason))?;
-    let prefix_bytes = bytes.len() - payload.len();
-    Ok(Content { schema_id: Some(framed.id), prefix_bytes, ..Content::decoded(message, payload)? })
+fn decode_framed(framed: &Framed<'_>, schema: &Schema, message: Option<&Message>) -> Result<Content, String> {
+    let invalid = || mismatch("invalid message indexes after the id");
+    let (indexes, payload) = framed.split(schema.kind()).ok_or_else(invalid)?;
+    let message = message.cloned().map_or_else(|| schema.message_by_indexes(&indexes), Ok);
+    let content = Content::decoded(message.map_err(|reason| mismatch(&reason))?, payload)?;
+    Ok(Content { schema_id: Some(framed.id), prefix_bytes: framed.bytes.len() - payload.len(), ..content })
 }
 
 impl Selection {
-    pub(crate) fn new(source: &Arc<Source>, format: &Format) -> Result<Self, String> {
-        let name = if let Format::Schema { message, .. } = format { message.as_deref() } else { None };
-        Ok(Self {
-            message: source.schema()?.message_by_name(name)?,
-            source: source.clone(),
-            format: format.clone(),
-        })
+    pub(crate) fn new(source: &Source, format: &Format) -> Result<Arc<Self>, String> {
+        Ok(Arc::new(Self { message: source.message(format)?, format: format.clone() }))
     }
 
     /// Avro without an id may begin with the same bytes as one, so both readings are tried.
@@ -173,13 +161,13 @@ impl Selection {
         let Some(framed) = framed else { return plain() };
         // A message that the user has named replaces that of the record's indexes.
         let message = matches!(self.format, Format::Schema { message: Some(_), .. }).then_some(&self.message);
-        let with_id = decode_framed(bytes, framed, self.source.schema()?, message);
+        let with_id = decode_framed(framed, &self.message.schema, message);
         let format = &self.format;
         match (with_id, format.source()) {
             (with_id, Some(SchemaSource::FramedFile(_))) => with_id,
             (with_id, _) if !framed.is_usual() => plain().or_else(|problem| with_id.map_err(|_| problem)),
             (Ok(content), Some(SchemaSource::Id(id))) if framed.id == SchemaId::Number(*id) => Ok(content),
-            (Ok(_), _) if !framed.is_in_header() && plain().is_ok() => {
+            (Ok(_), _) if !framed.is_in_header && plain().is_ok() => {
                 let file = format.file().unwrap_or("FILE.avsc");
                 Err(format!(
                     "the bytes fit with and without a schema id: use the format plain:{file} or framed:{file}"

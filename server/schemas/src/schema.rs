@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Format,
     avro::{AvroSchema, Notation, Precedents},
-    datum::{Datum, Mismatch, check_payload_size, excerpt},
-    files::Sources,
+    datum::{Datum, Mismatch, check_payload_size, excerpt, truncate},
+    files,
     json_schema::{self, JsonSchema},
     outline::Outline,
     plain,
@@ -29,8 +29,6 @@ use crate::{
 
 /// The parsers of schemas and filters recurse with large frames. Only the touched pages take memory.
 const COMPILER_STACK_BYTES: usize = 64 << 20;
-/// A compiled pattern can take as much memory as a compiled schema of this size.
-const PATTERN_WEIGHT: usize = 8 << 10;
 /// The crates quote schemas and values in their errors.
 const ERROR_CHARS_MAX: usize = 1000;
 
@@ -62,7 +60,6 @@ enum Compiled {
 #[derive(Clone)]
 pub struct Schema {
     compiled: Arc<Compiled>,
-    weight: usize,
 }
 
 impl Schema {
@@ -83,7 +80,7 @@ impl Schema {
         text: &str,
         references: &[(String, String)],
     ) -> Result<Self, String> {
-        let text_bytes = Sources::check_sizes(text, references)?;
+        files::check_sizes(text, references)?;
         let compiled = match kind {
             SchemaKind::Avro => AvroSchema::parse(text, references).map(Compiled::Avro),
             SchemaKind::Protobuf => ProtobufSchema::parse(name, text, references).map(Compiled::Protobuf),
@@ -91,8 +88,7 @@ impl Schema {
         };
         let noun = if kind == SchemaKind::Json { "" } else { " schema" };
         let compiled = compiled.map_err(|error| format!("invalid {kind}{noun}: {error}"))?;
-        let patterns = if let Compiled::Json(schema) = &compiled { schema.patterns } else { 0 };
-        Ok(Self { compiled: Arc::new(compiled), weight: text_bytes + patterns * PATTERN_WEIGHT })
+        Ok(Self { compiled: Arc::new(compiled) })
     }
 
     pub fn kind(&self) -> SchemaKind {
@@ -103,9 +99,8 @@ impl Schema {
         }
     }
 
-    /// Returns the size of the text with that of the references, and with an allowance for patterns.
-    pub(crate) fn weight(&self) -> usize {
-        self.weight
+    pub(crate) fn patterns(&self) -> usize {
+        if let Compiled::Json(schema) = &*self.compiled { schema.patterns } else { 0 }
     }
 
     /// Returns the full names of the messages, nested ones after their parents. Avro and JSON Schema have one message.
@@ -154,7 +149,7 @@ impl Schema {
         match &*self.compiled {
             Compiled::Avro(schema) => (position == 0).then(|| schema.name()),
             Compiled::Protobuf(schema) => schema.name(position),
-            Compiled::Json(schema) => (position == 0).then(|| schema.title()),
+            Compiled::Json(schema) => (position == 0).then_some(&schema.title),
         }
     }
 }
@@ -168,7 +163,7 @@ impl fmt::Debug for Schema {
 /// One type of a schema, which converts payloads without any framing.
 #[derive(Clone, Debug)]
 pub struct Message {
-    schema: Schema,
+    pub(crate) schema: Schema,
     position: usize,
 }
 
@@ -266,10 +261,5 @@ fn guarded<T>(work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
             panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
         Err(format!("internal error: {}", reason.unwrap_or("a panic")))
     });
-    result.map_err(|mut error| {
-        if let Some((end, _)) = error.char_indices().nth(ERROR_CHARS_MAX) {
-            error.replace_range(end.., "…");
-        }
-        error
-    })
+    result.map_err(|error| truncate(&error, ERROR_CHARS_MAX))
 }

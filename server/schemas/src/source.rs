@@ -10,7 +10,10 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Schema, SchemaKind, avro::AvroSchema, files, schema::on_compiler_thread};
+use crate::{Format, Message, Schema, SchemaKind, avro::AvroSchema, files, schema::on_compiler_thread};
+
+/// A compiled pattern can take as much memory as a compiled schema of this size.
+const PATTERN_WEIGHT: usize = 8 << 10;
 
 /// A schema, or the reason why the registry has not supplied it.
 pub(crate) type Loaded = Result<Arc<Source>, String>;
@@ -73,11 +76,16 @@ impl Source {
         compiled.as_ref().map_err(|error| format!("{}: {error}", self.label))
     }
 
-    /// See [`Schema::weight`].
+    /// Returns the message that a format names, or else the first one.
+    pub(crate) fn message(&self, format: &Format) -> Result<Message, String> {
+        let name = if let Format::Schema { message, .. } = format { message.as_deref() } else { None };
+        self.schema()?.message_by_name(name)
+    }
+
+    /// Returns the size of all texts, with an allowance for the patterns that are compiled.
     pub(crate) fn weight(&self) -> usize {
-        match self.compiled.get() {
-            Some(Ok(schema)) => schema.weight(),
-            _ => self.text.len() + self.references.iter().map(|(_, text)| text.len()).sum::<usize>(),
-        }
+        let patterns = if let Some(Ok(schema)) = self.compiled.get() { schema.patterns() } else { 0 };
+        let references: usize = self.references.iter().map(|(_, text)| text.len()).sum();
+        self.text.len() + references + patterns * PATTERN_WEIGHT
     }
 }

@@ -103,5 +103,5 @@ fn column(record: &DecodedRecord<'_>, path: &str) -> Option<String> {
         Datum::List(items) => items.get(step.parse::<usize>().ok()?),
         _ => datum.get(step),
     })?;
-    Some(datum.as_str().map_or_else(|| datum.to_string(), str::to_owned))
+    Some(datum.to_text().into_owned())
 }

@@ -12,7 +12,7 @@ use std::fmt;
 use quorate_protocol::{primitives::Reader, records::Headers};
 use uuid::Uuid;
 
-use crate::{Message, Part, Schema, SchemaKind};
+use crate::{Message, Part, SchemaKind};
 
 /// Registries count their ids up, Confluent Cloud from 100,001.
 const USUAL_ID_MAX: i32 = 1 << 24;
@@ -44,10 +44,11 @@ pub(crate) struct Framed<'a> {
     pub(crate) id: SchemaId,
     /// Other binary data often begins in this way, so only a successful decoding proves that it is an id.
     pub(crate) is_doubtful: bool,
+    pub(crate) is_in_header: bool,
+    /// The whole key or value.
+    pub(crate) bytes: &'a [u8],
     /// The bytes after the id.
     rest: &'a [u8],
-    /// The key or value, if the id is in a header.
-    separate_payload: Option<&'a [u8]>,
 }
 
 impl<'a> Framed<'a> {
@@ -55,44 +56,28 @@ impl<'a> Framed<'a> {
     pub(crate) fn find(part: Part, bytes: &'a [u8], headers: Headers<'a>) -> Option<Self> {
         let header = headers.filter(|header| header.name == part.schema_id_header()).last();
         if let Some((id, rest)) = header.and_then(|header| split_id(header.value?)) {
-            return Some(Self { id, is_doubtful: false, rest, separate_payload: Some(bytes) });
+            return Some(Self { id, is_doubtful: false, is_in_header: true, bytes, rest });
         }
         let (id, rest) = split_id(bytes)?;
         let may_be_int64 = part == Part::Key && bytes.len() == size_of::<i64>();
         let is_doubtful = may_be_int64 || !matches!(id, SchemaId::Number(..USUAL_ID_MAX));
-        Some(Self { id, is_doubtful, rest, separate_payload: None })
+        Some(Self { id, is_doubtful, is_in_header: false, bytes, rest })
     }
 
-    /// Returns the message that the indexes select, unless `selected` replaces it, and the payload.
-    pub(crate) fn split(
-        &self,
-        schema: &Schema,
-        selected: Option<&Message>,
-    ) -> Result<(Message, &'a [u8]), String> {
-        let mut reader = Reader::new(self.rest);
-        let indexes = match schema.kind() {
-            SchemaKind::Protobuf => {
-                read_indexes(&mut reader).ok_or("invalid message indexes after the id")?
-            }
-            _ => Vec::new(),
-        };
-        let message =
-            selected.map_or_else(|| schema.message_by_indexes(&indexes), |message| Ok(message.clone()))?;
-        Ok((message, self.separate_payload.unwrap_or(reader.rest())))
+    /// Returns the message indexes and the payload.
+    pub(crate) fn split(&self, kind: SchemaKind) -> Option<(Vec<i32>, &'a [u8])> {
+        let (indexes, rest) = split_indexes(self.rest, kind)?;
+        Some((indexes, if self.is_in_header { self.bytes } else { rest }))
     }
 
     /// Returns false for a prefix that serializers do not write by default.
     pub(crate) fn is_usual(&self) -> bool {
-        self.is_in_header() || matches!(self.id, SchemaId::Number(..USUAL_ID_MAX))
-    }
-
-    pub(crate) fn is_in_header(&self) -> bool {
-        self.separate_payload.is_some()
+        self.is_in_header || matches!(self.id, SchemaId::Number(..USUAL_ID_MAX))
     }
 
     /// The payload of a schema that has no message indexes.
     pub(crate) fn payload(&self) -> &'a [u8] {
-        self.separate_payload.unwrap_or(self.rest)
+        if self.is_in_header { self.bytes } else { self.rest }
     }
 }
 
@@ -155,8 +140,7 @@ pub(crate) fn prefix(id: i32, message: &Message) -> Vec<u8> {
 
 /// Returns the bytes after the id and the message indexes.
 pub(crate) fn without_prefix(bytes: &[u8], kind: SchemaKind) -> Option<&[u8]> {
-    let mut reader = Reader::new(split_id(bytes)?.1);
-    (kind != SchemaKind::Protobuf || read_indexes(&mut reader).is_some()).then(|| reader.rest())
+    Some(split_indexes(split_id(bytes)?.1, kind)?.1)
 }
 
 pub(crate) fn split_id(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
@@ -173,11 +157,17 @@ pub(crate) fn split_id(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
     }
 }
 
-fn read_indexes(reader: &mut Reader<'_>) -> Option<Vec<i32>> {
+fn split_indexes(bytes: &[u8], kind: SchemaKind) -> Option<(Vec<i32>, &[u8])> {
+    let mut reader = Reader::new(bytes);
     let mut next =
         || reader.unsigned_varint().ok().filter(|zigzag| zigzag % 2 == 0).map(|zigzag| zigzag >> 1);
-    let count = next().filter(|count| *count as usize <= INDEXES_MAX)?;
-    (0..count).map(|_| next().map(u32::cast_signed)).collect()
+    let count = if kind == SchemaKind::Protobuf {
+        next().filter(|count| *count as usize <= INDEXES_MAX)?
+    } else {
+        0
+    };
+    let indexes = (0..count).map(|_| next().map(u32::cast_signed)).collect::<Option<_>>()?;
+    Some((indexes, reader.rest()))
 }
 
 #[cfg(test)]

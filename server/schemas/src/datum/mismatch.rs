@@ -88,8 +88,11 @@ impl From<Mismatch> for String {
 
 /// Shortens the text of a record or a schema for a message.
 pub(crate) fn excerpt(text: &str) -> String {
+    truncate(text, EXCERPT_CHARS_MAX)
+}
+
+pub(crate) fn truncate(text: &str, chars_max: usize) -> String {
     let mut chars = text.chars();
-    let mut shown: String = chars.by_ref().take(EXCERPT_CHARS_MAX).collect();
-    shown.extend(chars.next().map(|_| '…'));
-    shown
+    let shown: String = chars.by_ref().take(chars_max).collect();
+    if chars.next().is_some() { shown + "…" } else { shown }
 }

@@ -36,9 +36,10 @@ pub fn serve_decoder(mut socket: UnixStream) -> io::Result<()> {
         let find =
             |number| known.get(&number).cloned().ok_or_else(|| "the decoder lacks a schema".to_owned());
         let schemas = Vec::from_iter(schemas.into_iter().map(|number| number.and_then(find)));
-        let first = schemas.first().cloned().and_then(Result::ok);
-        let encoder = |format: String, id| {
-            Encoder::new(&format.parse()?, first.clone().map(|source| Registered { id, source }), None)
+        let source = |position: usize| schemas.get(position)?.as_ref().ok();
+        let encoder = |format: String, id, position| {
+            let schema = source(position).map(|source| Registered { id, source: source.clone() });
+            Encoder::new(&format.parse()?, schema, None)
         };
         let response = match job {
             Job::Decode { search, view, matches_max } => serde_json::to_vec(
@@ -46,20 +47,14 @@ pub fn serve_decoder(mut socket: UnixStream) -> io::Result<()> {
                     .and_then(|matcher| decode(&search, matcher, &schemas, &body, &view, matches_max)),
             ),
             Job::Encode { format, id, text, prefix_bytes, own_format } => {
-                let own = schemas
-                    .get(1)
-                    .cloned()
-                    .and_then(Result::ok)
-                    .map(|source| Registered { id: None, source });
-                let reader =
-                    own_format.and_then(|format| Encoder::new(&format.parse().ok()?, own, None).ok());
-                serde_json::to_vec(&encoder(format, id).and_then(|encoder| match prefix_bytes {
+                let reader = own_format.and_then(|format| encoder(format, None, 1).ok());
+                serde_json::to_vec(&encoder(format, id, 0).and_then(|encoder| match prefix_bytes {
                     Some(prefix_bytes) => encoder.encode_edit(text.as_bytes(), &body, prefix_bytes, reader),
                     None => encoder.encode(text.as_bytes()),
                 }))
             }
-            Job::Describe { format } => serde_json::to_vec(&encoder(format, None).map(|encoder| {
-                let text = first.as_ref().map_or("", |source| &source.text);
+            Job::Describe { format } => serde_json::to_vec(&encoder(format, None, 0).map(|encoder| {
+                let text = source(0).map_or("", |source| &source.text);
                 let template = encoder.message.and_then(|message| message.template(text));
                 (text, template.map(|template| format!("{template:#}")).unwrap_or_default())
             })),
@@ -77,16 +72,13 @@ fn read_frame(socket: &mut UnixStream) -> io::Result<Vec<u8>> {
 }
 
 /// The last of `recent` is the newest.
-fn matcher<'a>(
-    recent: &'a mut Vec<(Conditions, Matcher)>,
-    conditions: &Conditions,
-) -> Result<&'a mut Matcher, String> {
-    let entry = match recent.iter().position(|(known, _)| known == conditions) {
+fn matcher<'a>(recent: &'a mut Vec<Matcher>, conditions: &Conditions) -> Result<&'a mut Matcher, String> {
+    let matcher = match recent.iter().position(|known| known.conditions == *conditions) {
         Some(position) => recent.remove(position),
-        None => (conditions.clone(), Matcher::new(conditions)?),
+        None => Matcher::new(conditions)?,
     };
     recent.drain(..recent.len().saturating_sub(MATCHERS_MAX - 1));
-    Ok(&mut recent.push_mut(entry).1)
+    Ok(recent.push_mut(matcher))
 }
 
 fn decode(
@@ -97,7 +89,7 @@ fn decode(
     view: &View,
     mut matches_max: usize,
 ) -> Result<Decoded, String> {
-    let file = |position: usize| schemas.get(position)?.as_ref().ok();
+    let file = |position: usize| schemas.get(position)?.as_deref().ok();
     let key = Planner::new(topic, Part::Key, &key.parse()?, file(0))?;
     let value = Planner::new(topic, Part::Value, &value.parse()?, file(1))?;
     // The time of a compilation would use up the budget of a live tail.
@@ -108,12 +100,8 @@ fn decode(
         let (input, is_match, named) =
             take_record(&mut body).ok_or("the decoder has received a malformed record")?;
         let [of_key, of_value] = named.map(|position| schemas.get(position).cloned());
-        let record = DecodedRecord::new(
-            topic.clone(),
-            &input,
-            key.field(&input.record, of_key),
-            value.field(&input.record, of_value),
-        );
+        let (key, value) = (key.field(&input.record, of_key), value.field(&input.record, of_value));
+        let record = DecodedRecord::new(topic.clone(), &input, key, value);
         match if is_match { Verdict::Match(()) } else { matcher.check(&record) } {
             Verdict::Match(()) => {
                 matches_max = matches_max.saturating_sub(1);

@@ -82,11 +82,8 @@ pub(super) fn take_record<'a>(body: &mut &'a [u8]) -> Option<(RecordInput<'a>, b
     let length = decode_varint(&mut &**body).ok()?;
     let encoded = body.split_off(..encoded_len_varint(length) + (length >> 1) as usize)?;
     let record = Records::of(encoded, 1).next()?.ok()?;
-    Some((
-        RecordInput::new(partition, offset, timestamp, record),
-        is_match == 1,
-        [key, value].map(usize::from),
-    ))
+    let input = RecordInput::new(partition, offset, timestamp, record);
+    Some((input, is_match == 1, [key, value].map(usize::from)))
 }
 
 /// Appends a record as the first of a batch, with at most so many bytes of each field and so many headers.
@@ -95,20 +92,16 @@ pub fn encode_record(into: &mut Vec<u8>, record: &Record<'_>, field_bytes_max: u
     let length = |field: Option<&[u8]>| field.map_or(1, |bytes| 2 * bytes.len().min(field_bytes_max) as u64);
     let (fields, count) = ([record.key, record.value], 2 * record.headers.len().min(headers_max) as u64);
     let headers = record.headers.take(headers_max).flat_map(|header| [Some(header.name), header.value]);
-    let sizes = fields
-        .into_iter()
-        .chain(headers.clone())
-        .map(length)
-        .map(|length| encoded_len_varint(length) as u64 + length / 2);
+    let lengths = fields.into_iter().chain(headers.clone()).map(length);
+    let sizes = lengths.map(|length| encoded_len_varint(length) as u64 + length / 2);
     // The attributes, and the deltas of timestamp and offset.
     let zeros = [0; 3];
     encode_varint(2 * (sizes.sum::<u64>() + (zeros.len() + encoded_len_varint(count)) as u64), into);
     into.extend(zeros);
     let write = |into: &mut Vec<u8>, field: Option<&[u8]>| {
         encode_varint(length(field), into);
-        into.extend_from_slice(
-            field.map(|bytes| bytes.get(..field_bytes_max).unwrap_or(bytes)).unwrap_or_default(),
-        );
+        let bytes = field.unwrap_or_default();
+        into.extend_from_slice(bytes.get(..field_bytes_max).unwrap_or(bytes));
     };
     fields.into_iter().for_each(|field| write(into, field));
     encode_varint(count, into);

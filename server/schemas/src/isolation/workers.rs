@@ -77,28 +77,23 @@ impl Workers {
             let may_repeat = repeats && idle.is_some();
             let worker = idle.take().map_or_else(|| self.start(), Ok);
             let mut worker = worker.map_err(|error| format!("cannot start the decoder: {error}"))?;
-            let new = schemas
-                .iter()
-                .flatten()
-                .filter(|source| worker.schemas.insert(source.number, source.weight()).is_none());
+            let sources = schemas.iter().flatten();
+            let new =
+                sources.filter(|source| worker.schemas.insert(source.number, source.weight()).is_none());
             request.sources = new.map(|source| (**source).clone()).collect();
-            let (problem, repeats) =
-                match Clock::system().timeout(REQUEST_TIMEOUT, worker.exchange(&request, body)).await {
-                    Ok(Ok(response)) => {
-                        let has_room = worker.schemas.values().sum::<usize>() <= SCHEMA_BYTES_MAX;
-                        self.idle.lock().extend(has_room.then_some(worker));
-                        return Ok(response);
-                    }
-                    Ok(Err(_)) => {
-                        ("the decoder has exceeded its limit of memory, or was killed".to_owned(), may_repeat)
-                    }
-                    Err(_) => (
-                        format!("the decoder has exceeded its limit of {} s", REQUEST_TIMEOUT.as_secs()),
-                        false,
-                    ),
-                };
+            let exchanged = Clock::system().timeout(REQUEST_TIMEOUT, worker.exchange(&request, body)).await;
+            let has_timed_out = exchanged.is_err();
+            let problem = match exchanged {
+                Ok(Ok(response)) => {
+                    let has_room = worker.schemas.values().sum::<usize>() <= SCHEMA_BYTES_MAX;
+                    self.idle.lock().extend(has_room.then_some(worker));
+                    return Ok(response);
+                }
+                Ok(Err(_)) => "the decoder has exceeded its limit of memory, or was killed".to_owned(),
+                Err(_) => format!("the decoder has exceeded its limit of {} s", REQUEST_TIMEOUT.as_secs()),
+            };
             tracing::warn!("a child process of the console has ended: {problem}");
-            if !repeats {
+            if has_timed_out || !may_repeat {
                 return Err(problem);
             }
         }

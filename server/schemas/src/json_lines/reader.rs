@@ -87,15 +87,12 @@ impl LineReader {
         // Later records of a key that is encoded again go by the hash of its new bytes.
         let partition = partition.filter(|_| exported.is_none() || exported == key);
         let value = self.value.encode(members.field("value")?, &mut headers).await?;
+        let is_uncommitted = members.get("committed")? == Some(Datum::Bool(false));
         Ok(Some(LineRecord {
             partition: partition.filter(|partition| *partition >= 0),
             has_timestamp: timestamp.is_some(),
             has_key: has("key"),
-            transaction: if members.get("committed")? == Some(Datum::Bool(false)) {
-                members.text("transaction")?
-            } else {
-                None
-            },
+            transaction: if is_uncommitted { members.text("transaction")? } else { None },
             record: NewRecord { timestamp: timestamp.unwrap_or_default(), key, value, headers },
         }))
     }
@@ -127,10 +124,8 @@ impl<'a> Members<'a> {
     }
 
     fn get(&self, name: &str) -> Result<Option<Datum>, String> {
-        self.0
-            .get(name)
-            .map(|raw| Datum::parse(raw.get()).map_err(|problem| format!("{name}: {problem}")))
-            .transpose()
+        let Some(raw) = self.0.get(name) else { return Ok(None) };
+        Datum::parse(raw.get()).map(Some).map_err(|problem| format!("{name}: {problem}"))
     }
 
     /// Reads a member for which null is the same as its absence.
@@ -184,9 +179,5 @@ fn read_header(header: &Datum) -> Result<Header, String> {
 }
 
 fn as_bytes(datum: &Datum) -> Option<Vec<u8>> {
-    match datum {
-        Datum::Null => None,
-        Datum::Text(text) => Some(text.as_bytes().into()),
-        other => Some(other.to_string().into()),
-    }
+    (*datum != Datum::Null).then(|| datum.to_text().into_owned().into())
 }

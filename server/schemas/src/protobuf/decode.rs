@@ -198,10 +198,7 @@ impl Decoder<'_> {
             *target = raw;
         }
         self.budget.enter()?;
-        let key: Arc<str> = match self.value(key_field, key)? {
-            Datum::Text(text) => text.into(),
-            other => other.to_string().into(),
-        };
+        let key: Arc<str> = self.value(key_field, key)?.to_text().into();
         let value = self.value(value_field, value).map_err(|error| error.in_field(&key))?;
         self.budget.leave();
         Ok((key, value))
