@@ -63,6 +63,11 @@ impl DecodedRecord<'_> {
         json_lines::write(self)
     }
 
+    /// Returns the value of the last header with this name.
+    pub(crate) fn header(&self, name: &str) -> Option<Option<&[u8]>> {
+        Some(self.headers.filter(|header| header.name == name.as_bytes()).last()?.value)
+    }
+
     pub(crate) fn field(&self, part: Part) -> &Field<'_> {
         match part {
             Part::Key => &self.key,

@@ -66,10 +66,10 @@ impl Filter {
         record: &DecodedRecord<'_>,
         presence: &mut Vec<Option<bool>>,
     ) -> Result<bool, String> {
-        let variables = Variables::new(record, &self.0.paths, self.0.text.is_ascii());
+        let mut variables = Variables::new(record, &self.0.paths, self.0.text.is_ascii());
         // The time includes decoding and other processes, so one timeout proves little.
-        let result = match self.evaluate(&variables) {
-            Err(ExecutionError::Interrupted) => self.evaluate(&variables),
+        let result = match self.evaluate(&mut variables) {
+            Err(ExecutionError::Interrupted) => self.evaluate(&mut variables),
             result => result,
         };
         if functions::has_copied_too_much() {
@@ -109,15 +109,15 @@ impl Filter {
         Ok(Self(Arc::new(Compiled { text: text.to_owned(), env: Arc::new(env), expression, paths })))
     }
 
-    fn evaluate(&self, variables: &Variables<'_>) -> Result<Value, ExecutionError> {
+    fn evaluate(&self, variables: &mut Variables<'_>) -> Result<Value, ExecutionError> {
         functions::reset_copied_bytes();
         let deadline = Deadline::after(EVALUATION_TIMEOUT);
-        let resolver = variables.until(deadline);
+        variables.set_deadline(deadline);
         let mut context = Context::with_env(self.0.env.clone());
         context.set_interrupt(&deadline);
-        context.set_variable_resolver(&resolver);
+        context.set_variable_resolver(variables);
         let result = context.resolve(&self.0.expression);
-        if resolver.has_timed_out() { Err(ExecutionError::Interrupted) } else { result }
+        if variables.has_timed_out() { Err(ExecutionError::Interrupted) } else { result }
     }
 }
 

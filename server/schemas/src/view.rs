@@ -92,9 +92,8 @@ fn column(record: &DecodedRecord<'_>, path: &str) -> Option<String> {
     let mut steps = steps.filter(|step| !step.is_empty()).peekable();
     let field = match steps.next_if(|root| ["headers", "key", "value"].contains(root)) {
         Some("headers") => {
-            let name = Vec::from_iter(steps).join(".");
-            let header = record.headers.filter(|header| header.name == name.as_bytes()).last()?;
-            return Some(String::from_utf8_lossy(header.value?).into_owned());
+            let value = record.header(&Vec::from_iter(steps).join("."))??;
+            return Some(String::from_utf8_lossy(value).into_owned());
         }
         Some("key") => &record.key,
         _ => &record.value,

@@ -167,8 +167,6 @@ pub(super) fn text<'a>(arguments: &'a [CowVal<'_, '_>], index: usize) -> Option<
 }
 
 pub(super) fn wrong_types(function: &str, arguments: &[CowVal<'_, '_>]) -> ExecutionError {
-    ExecutionError::no_such_overload(
-        function,
-        arguments.iter().map(|value| value.get_type().name().to_owned()).collect(),
-    )
+    let types = arguments.iter().map(|value| value.get_type().name().to_owned());
+    ExecutionError::no_such_overload(function, types.collect())
 }

@@ -38,10 +38,8 @@ impl Regexes {
         }
         let [.., size_max] = SIZES;
         let regex = RegexBuilder::new(pattern).size_limit(size_max).build().map_err(|error| {
-            format!(
-                "invalid regular expression: {}",
-                error.to_string().rsplit("error: ").next().unwrap_or_default()
-            )
+            let message = error.to_string();
+            format!("invalid regular expression: {}", message.rsplit("error: ").next().unwrap_or_default())
         })?;
         // A class of Unicode has many states, of which few are active at a time. So the size for ASCII counts if there is one.
         let fits = |size, unicode| {
@@ -49,17 +47,14 @@ impl Regexes {
         };
         let size = SIZES.into_iter().find(|size| fits(*size, false) || (folded <= 2 && fits(*size, true)));
         let (name, bytes_max) = (format!("@{MATCHES}{}", self.count), WORK_MAX / size.unwrap_or(size_max));
-        let added =
-            env.add_overload_with(&name, &name, vec![DYN_TYPE], move |arguments| match text(&arguments, 0) {
-                Some(text) if text.len() <= bytes_max => {
-                    Ok(CowVal::owned(CelBool::from(regex.is_match(text))))
-                }
-                Some(_) => Err(ExecutionError::function_error(
-                    MATCHES,
-                    format!("this pattern takes at most {bytes_max} bytes"),
-                )),
-                None => Err(wrong_types(MATCHES, &arguments)),
-            });
+        let added = env.add_overload_with(&name, &name, vec![DYN_TYPE], move |arguments| {
+            let text = text(&arguments, 0).ok_or_else(|| wrong_types(MATCHES, &arguments))?;
+            if text.len() > bytes_max {
+                let reason = format!("this pattern takes at most {bytes_max} bytes");
+                return Err(ExecutionError::function_error(MATCHES, reason));
+            }
+            Ok(CowVal::owned(CelBool::from(regex.is_match(text))))
+        });
         added.map(|()| name).map_err(|error| error.to_string())
     }
 }

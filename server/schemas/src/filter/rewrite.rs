@@ -62,11 +62,9 @@ impl Rewriter<'_> {
             Expr::Select(select) => {
                 self.visit(&mut select.operand, depth)?;
                 if select.test {
-                    let name = IdedExpr {
-                        id,
-                        expr: Expr::Literal(LiteralValue::String(mem::take(&mut select.field).into())),
-                    };
-                    expression.expr = call(HAS, vec![mem::take(&mut *select.operand), name]);
+                    let name = Expr::Literal(LiteralValue::String(mem::take(&mut select.field).into()));
+                    let operands = vec![mem::take(&mut *select.operand), IdedExpr { id, expr: name }];
+                    expression.expr = call(HAS, operands);
                 }
                 Ok(())
             }
@@ -119,10 +117,8 @@ impl Rewriter<'_> {
         };
         let (is_method, count) =
             (call.target.is_some(), call.args.len() + usize::from(call.target.is_some()));
-        if function
-            .overloads()
-            .any(|form| form.is_member_function() == is_method && form.arg_types().len() == count)
-        {
+        let mut forms = function.overloads();
+        if forms.any(|form| form.is_member_function() == is_method && form.arg_types().len() == count) {
             return Ok(());
         }
         let has_method = function.overloads().any(|form| form.is_member_function());
@@ -140,22 +136,13 @@ impl Rewriter<'_> {
     }
 
     fn visit_loop(&mut self, comprehension: &mut ComprehensionExpr, depth: usize) -> Result<(), Invalid> {
-        let ComprehensionExpr {
-            iter_range,
-            iter_var,
-            iter_var2,
-            accu_var,
-            accu_init,
-            loop_cond,
-            loop_step,
-            result,
-        } = comprehension;
         // The interpreter takes more stack for a loop than for an operator.
         let (depth, outer_locals) = (depth + 1, self.locals.len());
-        self.visit(iter_range, depth)?;
-        self.visit(accu_init, depth)?;
-        self.locals.extend([iter_var.clone(), accu_var.clone()].into_iter().chain(iter_var2.clone()));
-        for part in [loop_cond, loop_step, result] {
+        self.visit(&mut comprehension.iter_range, depth)?;
+        self.visit(&mut comprehension.accu_init, depth)?;
+        self.locals.extend([comprehension.iter_var.clone(), comprehension.accu_var.clone()]);
+        self.locals.extend(comprehension.iter_var2.clone());
+        for part in [&mut comprehension.loop_cond, &mut comprehension.loop_step, &mut comprehension.result] {
             self.visit(part, depth)?;
         }
         self.locals.truncate(outer_locals);
@@ -176,15 +163,14 @@ impl Rewriter<'_> {
                     (&*select.operand, Step::Name(select.field.clone()))
                 }
                 Expr::Call(call) if call.func_name == INDEX => {
-                    match (call.args.first()?, &call.args.get(1)?.expr) {
-                        (operand, Expr::Literal(LiteralValue::String(name))) => {
-                            (operand, Step::Name(name.inner().to_owned()))
-                        }
-                        (operand, Expr::Literal(LiteralValue::Int(index))) => {
-                            (operand, Step::Index((*index.inner()).try_into().ok()?))
+                    let step = match &call.args.get(1)?.expr {
+                        Expr::Literal(LiteralValue::String(name)) => Step::Name(name.inner().to_owned()),
+                        Expr::Literal(LiteralValue::Int(index)) => {
+                            Step::Index((*index.inner()).try_into().ok()?)
                         }
                         _ => return None,
-                    }
+                    };
+                    (call.args.first()?, step)
                 }
                 _ => return None,
             };

@@ -80,22 +80,24 @@ pub(super) struct Variables<'a> {
     is_ascii: bool,
     /// `None` for a path that the record lacks.
     values: Vec<OnceLock<Option<Boxed<'a>>>>,
-}
-
-/// Fails the use of variables after a deadline, which CEL checks only in loops.
-pub(super) struct Resolver<'v, 'a> {
-    variables: &'v Variables<'a>,
-    deadline: Deadline,
+    /// The use of a variable fails after it, because CEL checks it only in loops.
+    deadline: Option<Deadline>,
     has_timed_out: AtomicBool,
 }
 
 impl<'a> Variables<'a> {
     pub(super) fn new(record: &'a DecodedRecord<'a>, paths: &'a [Path], is_ascii: bool) -> Self {
-        Self { record, paths, is_ascii, values: paths.iter().map(|_| OnceLock::new()).collect() }
+        let values = paths.iter().map(|_| OnceLock::new()).collect();
+        Self { record, paths, is_ascii, values, deadline: None, has_timed_out: AtomicBool::new(false) }
     }
 
-    pub(super) fn until(&self, deadline: Deadline) -> Resolver<'_, 'a> {
-        Resolver { variables: self, deadline, has_timed_out: AtomicBool::new(false) }
+    pub(super) fn set_deadline(&mut self, deadline: Deadline) {
+        self.deadline = Some(deadline);
+        self.has_timed_out = AtomicBool::new(false);
+    }
+
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.has_timed_out.load(Ordering::Relaxed)
     }
 
     /// The reason why a key or value that the expression has used is not decoded.
@@ -132,11 +134,7 @@ impl<'a> Variables<'a> {
                     .filter_map(|header| Some((str::from_utf8(header.name).ok()?, header.value)));
                 Some(map(named.map(|(name, value)| (name, header_value(value)))))
             }
-            (Root::Headers, [Step::Name(name)]) => record
-                .headers
-                .filter(|header| header.name == name.as_bytes())
-                .last()
-                .map(|header| header_value(header.value)),
+            (Root::Headers, [Step::Name(name)]) => record.header(name).map(header_value),
             (Root::Headers, _) => None,
             (Root::Partition, _) => number(record.partition.into()),
             (Root::Offset, _) => number(record.offset),
@@ -150,21 +148,15 @@ impl<'a> Variables<'a> {
     }
 }
 
-impl Resolver<'_, '_> {
-    pub(super) fn has_timed_out(&self) -> bool {
-        self.has_timed_out.load(Ordering::Relaxed)
-    }
-}
-
-impl VariableResolver for Resolver<'_, '_> {
+impl VariableResolver for Variables<'_> {
     fn resolve<'b>(&'b self, name: &str) -> Option<CowVal<'b, 'b>> {
         let index: usize = name.strip_prefix(PATH_PREFIX)?.parse().ok()?;
-        let (path, value) = (self.variables.paths.get(index)?, self.variables.values.get(index)?);
-        if self.deadline.is_interrupted() {
+        let (path, value) = (self.paths.get(index)?, self.values.get(index)?);
+        if self.deadline.is_some_and(|deadline| deadline.is_interrupted()) {
             self.has_timed_out.store(true, Ordering::Relaxed);
             return None;
         }
-        let value: &'b (dyn Val + 'b) = value.get_or_init(|| self.variables.convert(path)).as_deref()?;
+        let value: &'b (dyn Val + 'b) = value.get_or_init(|| self.convert(path)).as_deref()?;
         Some(CowVal::Borrowed(value))
     }
 }
@@ -206,9 +198,8 @@ fn convert<'a>(field: &Field<'_>, datum: &'a Datum) -> Boxed<'a> {
 }
 
 fn map<'a>(entries: impl Iterator<Item = (&'a str, Boxed<'a>)>) -> Boxed<'a> {
-    Box::new(CelMap::from(
-        entries.map(|(name, value)| (CelMapKey::from(name), value)).collect::<HashMap<_, _>>(),
-    ))
+    let entries: HashMap<_, _> = entries.map(|(name, value)| (CelMapKey::from(name), value)).collect();
+    Box::new(CelMap::from(entries))
 }
 
 fn header_value(value: Option<&[u8]>) -> Boxed<'_> {
