@@ -49,9 +49,7 @@ impl InternalTopic {
 
     fn read_type(self, key: &mut Reader<'_>) -> Result<&'static RecordType, String> {
         let number = key.i16().map_err(|_| "the key has no record type")?;
-        self.0
-            .iter()
-            .find(|record| record.number == number)
-            .ok_or_else(|| format!("unknown record type {number}"))
+        let record = self.0.iter().find(|record| record.number == number);
+        record.ok_or_else(|| format!("unknown record type {number}"))
     }
 }

@@ -147,12 +147,9 @@ impl UrlLoader for References {
             let by_path = decoded.ends_with(&format!("/{}", path.join("/"))).then_some(path.len());
             (name == decoded).then_some(usize::MAX).or(by_path).or(by_id)
         };
-        let best = self
-            .0
-            .iter()
-            .filter_map(|reference| Some((fit(reference)?, reference)))
-            .max_by_key(|(fit, _)| *fit);
-        best.map(|(_, (_, document))| document.clone()).ok_or_else(|| "not a reference".into())
+        let fitting = self.0.iter().filter_map(|reference| Some((fit(reference)?, &reference.1)));
+        let (_, document) = fitting.max_by_key(|(fit, _)| *fit).ok_or("not a reference")?;
+        Ok(document.clone())
     }
 }
 
@@ -172,11 +169,8 @@ fn describe(error: &CompileError) -> String {
 /// and else a branch of the value's type.
 fn mismatch(error: &ValidationError<'_, '_>) -> Mismatch {
     let weight = |cause: &ValidationError<'_, '_>| {
-        (
-            cause.causes.is_empty(),
-            cause.instance_location.tokens.len(),
-            !matches!(cause.kind, ErrorKind::Type { .. }),
-        )
+        let has_type = !matches!(cause.kind, ErrorKind::Type { .. });
+        (cause.causes.is_empty(), cause.instance_location.tokens.len(), has_type)
     };
     let (mut pending, mut best) = (vec![error], error);
     while let Some(cause) = pending.pop() {

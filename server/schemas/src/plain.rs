@@ -16,11 +16,12 @@ pub(crate) fn detect(bytes: &[u8]) -> Option<(Format, Datum)> {
     // Small integers and the prefix of a schema id are valid UTF-8, but contain NUL.
     let text = str::from_utf8(bytes).ok().filter(|_| !bytes.contains(&0))?;
     // Other JSON is ambiguous: the key `17` is the same kind of thing as the key `17a`.
-    let json = begins_as_json(text).then(|| decode(&Format::Json, bytes).ok());
-    Some(
-        json.flatten()
-            .map_or_else(|| (Format::Text, Datum::Text(text.to_owned())), |json| (Format::Json, json)),
-    )
+    if begins_as_json(text)
+        && let Ok(json) = decode(&Format::Json, bytes)
+    {
+        return Some((Format::Json, json));
+    }
+    Some((Format::Text, Datum::Text(text.to_owned())))
 }
 
 pub(crate) fn begins_as_json(text: &str) -> bool {
@@ -66,12 +67,8 @@ pub(crate) fn encode(format: &Format, typed: &[u8]) -> Result<Vec<u8>, String> {
         Format::Int16 => number(text()?, i16::to_be_bytes),
         Format::Int32 => number(text()?, i32::to_be_bytes),
         Format::Int64 => number(text()?, i64::to_be_bytes),
-        Format::Float => {
-            Datum::Text(text()?.into()).to_float::<f32>().map(|float| float.to_be_bytes().into())
-        }
-        Format::Double => {
-            Datum::Text(text()?.into()).to_float::<f64>().map(|float| float.to_be_bytes().into())
-        }
+        Format::Float => Datum::Text(text()?.into()).to_float().map(f32::to_be_bytes).map(Vec::from),
+        Format::Double => Datum::Text(text()?.into()).to_float().map(f64::to_be_bytes).map(Vec::from),
         // Kafka's `UUIDSerializer` writes text.
         Format::Uuid => Uuid::try_parse(text()?).ok().map(|uuid| uuid.to_string().into()),
     };

@@ -46,7 +46,15 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn position(&self, indexes: &[i32]) -> Result<usize, String> {
-        indexes::position(&self.declared, indexes)
+        if self.declared.is_empty() {
+            return Err("the schema has no message".to_owned());
+        }
+        let messages = || self.declared.iter();
+        let by_descriptor = || messages().position(|message| message.descriptor_indexes == indexes);
+        let position = messages().position(|message| indexes.is_empty() || message.indexes == indexes);
+        position.or_else(by_descriptor).ok_or_else(|| {
+            format!("the schema has no message with the indexes {:?}", indexes.get(..10).unwrap_or(indexes))
+        })
     }
 
     pub(crate) fn decode(&self, position: usize, payload: &[u8], is_exact: bool) -> Result<Datum, Mismatch> {

@@ -53,39 +53,39 @@ pub(super) fn encode(
     let run = |notation| {
         let mut encoder = Encoder::new(types, notation, datum);
         encoder.value(node, datum)?;
-        encoder.unknown_branch.take().map_or(Ok(encoder), Err)
+        encoder.unknown_branch.map_or(Ok((encoder.output.0, encoder.evidence)), Err)
     };
     let natural = run(notation.unwrap_or(Notation::Natural));
     let Precedents { has_standard, has_ambiguous } = precedents;
+    let evidence = natural.as_ref().ok().map(|(_, evidence)| evidence);
     let is_ordinary = !has_standard.load(Relaxed)
-        && natural
-            .as_ref()
-            .is_ok_and(|natural| !(natural.wraps_optional || (natural.wraps && natural.has_decimal)));
+        && evidence
+            .is_some_and(|natural| !(natural.wraps_optional || (natural.wraps && natural.has_decimal)));
     // The standard reading of an ordinary value can only set `has_ambiguous`.
     let is_decided = notation.is_some()
-        || natural.as_ref().is_ok_and(|natural| {
+        || evidence.is_some_and(|natural| {
             !natural.has_bytes || (is_ordinary && (natural.is_natural || has_ambiguous.load(Relaxed)))
         });
     let standard = (!is_decided).then(|| run(Notation::Standard).ok()).flatten();
-    let Some(standard) = standard.filter(|standard| !standard.is_natural) else {
-        return Ok(natural?.output.0);
+    let Some((standard_payload, standard)) = standard.filter(|(_, standard)| !standard.is_natural) else {
+        return Ok(natural?.0);
     };
     match natural {
-        Ok(natural) if is_ordinary => {
+        Ok((payload, _)) if is_ordinary => {
             has_ambiguous.fetch_or(standard.is_ambiguous, Relaxed);
-            Ok(natural.output.0)
+            Ok(payload)
         }
         _ if standard.is_ambiguous => Err(Mismatch::new(
             "a string of bytes or of a decimal has two readings: pass --avro-json for Avro's own JSON encoding, or write bytes in \
              base64 and optional values without {\"TYPE\": …}",
         )),
-        Ok(natural) => Ok(natural.output.0),
+        Ok((payload, _)) => Ok(payload),
         Err(error) if has_ambiguous.load(Relaxed) => Err(Mismatch::new(format!(
             "{error}; if this is Avro's own JSON encoding, earlier lines were misread: write all again with --avro-json"
         ))),
         Err(_) if standard.has_binary || (standard.wraps_optional && !standard.has_decimal) => {
             has_standard.store(true, Relaxed);
-            Ok(standard.output.0)
+            Ok(standard_payload)
         }
         Err(error) => Err(Mismatch::new(format!("{error}; for Avro's own JSON encoding, pass --avro-json"))),
     }
@@ -113,6 +113,14 @@ struct Encoder<'a> {
     notation: Notation,
     output: Output,
     budget: Budget,
+    evidence: Evidence,
+    /// See [`Notation::Exported`]. As an immediate error, it would select another branch of an enclosing union.
+    unknown_branch: Option<Mismatch>,
+}
+
+/// The signs of its notation that a value has shown.
+#[derive(Default)]
+struct Evidence {
     /// The value has a wrapper where there is no choice, as only the standard notation needs it.
     wraps_optional: bool,
     wraps: bool,
@@ -126,27 +134,12 @@ struct Encoder<'a> {
     /// A union lacks its wrapper, a string has not the size of its `fixed`, or a decimal is a string such as "1.00", which its bytes
     /// are not by chance.
     is_natural: bool,
-    /// See [`Notation::Exported`]. As an immediate error, it would select another branch of an enclosing union.
-    unknown_branch: Option<Mismatch>,
 }
 
 impl<'a> Encoder<'a> {
     fn new(types: &'a Types, notation: Notation, datum: &Datum) -> Self {
         let (output, budget) = (Output::default(), Budget::for_encoding(datum));
-        Self {
-            types,
-            notation,
-            output,
-            budget,
-            wraps_optional: false,
-            wraps: false,
-            has_bytes: false,
-            has_binary: false,
-            has_decimal: false,
-            is_ambiguous: false,
-            is_natural: false,
-            unknown_branch: None,
-        }
+        Self { types, notation, output, budget, evidence: Evidence::default(), unknown_branch: None }
     }
 
     fn value(&mut self, node: &Node, datum: &Datum) -> Result<(), Mismatch> {
@@ -198,14 +191,9 @@ impl<'a> Encoder<'a> {
             if **key == *TYPE_MEMBER && value.as_str() == Some(name) {
                 continue;
             }
-            let Some(slot) = record.positions.get(&**key).and_then(|position| values.get_mut(*position))
-            else {
-                return Err(Mismatch::unknown_field(
-                    key,
-                    name,
-                    record.fields.iter().map(|field| &*field.name),
-                ));
-            };
+            let names = record.fields.iter().map(|field| &*field.name);
+            let slot = record.positions.get(&**key).and_then(|position| values.get_mut(*position));
+            let slot = slot.ok_or_else(|| Mismatch::unknown_field(key, name, names))?;
             if slot.replace(value).is_some() {
                 return Err(Mismatch::new("it has two values").in_field(key));
             }
@@ -235,9 +223,9 @@ impl<'a> Encoder<'a> {
     fn union(&mut self, branches: &[TypeId], datum: &Datum) -> Result<(), Mismatch> {
         self.budget.spend(branches.len())?;
         let attempts = self.attempts(branches, datum);
-        let (start, was_natural) = (self.output.0.len(), self.is_natural);
+        let (start, was_natural) = (self.output.0.len(), self.evidence.is_natural);
         if self.notation == Notation::Exported && datum.is_number() && self.unknown_branch.is_none() {
-            self.unknown_branch = self.check_single_branch(&attempts, datum).err();
+            self.unknown_branch = self.rival_branches(&attempts, datum);
         }
         let (mut errors, had_unknown_branch) = (Vec::new(), self.unknown_branch.is_some());
         for (index, node, value) in attempts {
@@ -246,38 +234,34 @@ impl<'a> Encoder<'a> {
                 Ok(()) => {
                     let choices =
                         branches.iter().filter(|id| !matches!(self.types.get(**id).kind, Type::Null));
-                    self.wraps |= !ptr::eq(value, datum);
-                    self.wraps_optional |= !ptr::eq(value, datum) && choices.count() == 1;
-                    self.is_natural |= self.notation == Notation::Natural
+                    self.evidence.wraps |= !ptr::eq(value, datum);
+                    self.evidence.wraps_optional |= !ptr::eq(value, datum) && choices.count() == 1;
+                    self.evidence.is_natural |= self.notation == Notation::Natural
                         && !matches!(datum, Datum::Null | Datum::Object(_));
                     return Ok(());
                 }
                 Err(error) => errors.push(error),
             }
             self.output.0.truncate(start);
-            self.is_natural = was_natural;
+            self.evidence.is_natural = was_natural;
             self.unknown_branch.take_if(|_| !had_unknown_branch);
             self.budget.spend(FAILED_BRANCH_BYTES)?;
         }
         // The branch that failed deepest in the value is most likely the intended one.
         Err(errors.into_iter().min_by_key(|error| Reverse(error.depth())).unwrap_or_else(|| {
-            let names = Mismatch::list(branches.iter().map(|id| &*self.types.get(*id).name));
-            Mismatch::expected(&format!("one of [{names}]"), datum)
+            Mismatch::expected_one_of(branches.iter().map(|id| &*self.types.get(*id).name), datum)
         }))
     }
 
-    fn check_single_branch(
-        &self,
-        attempts: &[(usize, &Node, &Datum)],
-        number: &Datum,
-    ) -> Result<(), Mismatch> {
+    /// Returns an error if several branches fit a number.
+    fn rival_branches(&self, attempts: &[(usize, &Node, &Datum)], number: &Datum) -> Option<Mismatch> {
         let mut fitting = attempts.iter().map(|(_, node, _)| node).filter(|node| {
             // A time is exported as text.
             !matches!(node.kind, Type::Int(Some(_)) | Type::Long(Some(_)))
                 && Self::new(self.types, self.notation, number).scalar(node, number).is_ok()
         });
-        let Some((one, other)) = fitting.next().zip(fitting.next()) else { return Ok(()) };
-        Err(Mismatch::new(format!(
+        let (one, other) = fitting.next().zip(fitting.next())?;
+        Some(Mismatch::new(format!(
             "{number} fits the branches {} and {1} of its union: name one, as in {{\"{1}\":{number}}}",
             one.name, other.name
         )))
@@ -339,10 +323,8 @@ impl<'a> Encoder<'a> {
             (Type::Uuid, _) => return Err(expected("a UUID")),
             (Type::Enum(symbols), _) => {
                 let position = datum.as_str().and_then(|symbol| symbols.positions.get(symbol));
-                let names = || Mismatch::list(symbols.symbols.iter().map(String::as_str));
-                self.output.size(
-                    *position.ok_or_else(|| Mismatch::expected(&format!("one of [{}]", names()), datum))?,
-                );
+                let names = symbols.symbols.iter().map(String::as_str);
+                self.output.size(*position.ok_or_else(|| Mismatch::expected_one_of(names, datum))?);
             }
             (Type::Bytes(meaning), _) => {
                 let bytes = self.bytes(*meaning, None, datum)?;
@@ -351,11 +333,8 @@ impl<'a> Encoder<'a> {
             (Type::Fixed(size, meaning), _) => {
                 let bytes = self.bytes(*meaning, Some(*size), datum)?;
                 if bytes.len() != *size {
-                    return Err(Mismatch::new(format!(
-                        "{} has {size} bytes, not {}",
-                        node.name,
-                        bytes.len()
-                    )));
+                    let reason = format!("{} has {size} bytes, not {}", node.name, bytes.len());
+                    return Err(Mismatch::new(reason));
                 }
                 self.output.0.extend(bytes);
             }
@@ -371,9 +350,8 @@ impl<'a> Encoder<'a> {
         name: &str,
     ) -> Result<(), Mismatch> {
         let number = match datum.as_str() {
-            Some(text) => temporal
-                .filter(|_| self.notation != Notation::Standard)
-                .and_then(|temporal| temporal.parse(text)),
+            Some(_) if self.notation == Notation::Standard => None,
+            Some(text) => temporal.and_then(|temporal| temporal.parse(text)),
             None => datum.to_integer(),
         };
         let Some(number) = number.filter(|number| T::try_from(*number).is_ok()) else {
@@ -390,25 +368,24 @@ impl<'a> Encoder<'a> {
         let is_decimal = matches!(meaning, Meaning::Decimal { .. } | Meaning::BigDecimal);
         let is_fraction = is_decimal && raw.as_ref().is_some_and(|raw| raw.len() > 3 && raw.contains(&b'.'));
         if raw.is_some() && self.notation != Notation::Default {
-            (self.has_bytes, self.has_decimal) = (true, self.has_decimal || is_decimal);
+            self.evidence.has_bytes = true;
+            self.evidence.has_decimal |= is_decimal;
         }
         match (self.notation, raw) {
             (Notation::Default, Some(raw)) => Ok(raw),
             (Notation::Standard, Some(raw)) => {
-                self.has_binary |=
+                self.evidence.has_binary |=
                     raw.iter().any(|byte| char::from(*byte).is_control() && !b"\t\n\r".contains(byte));
-                let natural = meaning
-                    .encode(datum, size)
-                    .ok()
-                    .filter(|natural| size.is_none_or(|size| size == natural.len()));
-                self.is_ambiguous |= natural.as_ref().is_some_and(|natural| *natural != raw);
-                self.is_natural |= is_fraction && natural.is_some();
+                let fits = |natural: &Vec<u8>| size.is_none_or(|size| size == natural.len());
+                let natural = meaning.encode(datum, size).ok().filter(fits);
+                self.evidence.is_ambiguous |= natural.as_ref().is_some_and(|natural| *natural != raw);
+                self.evidence.is_natural |= is_fraction && natural.is_some();
                 // Checks the precision of a decimal.
                 meaning.encode(&meaning.decode(&raw)?, size).map(|_| raw)
             }
             (Notation::Standard, _) => Err(Mismatch::expected("a string of bytes", datum)),
             (Notation::Natural, Some(raw)) => {
-                self.is_natural |= is_fraction || size.is_some_and(|size| size != raw.len());
+                self.evidence.is_natural |= is_fraction || size.is_some_and(|size| size != raw.len());
                 meaning.encode(datum, size)
             }
             _ => meaning.encode(datum, size),

@@ -4,10 +4,7 @@
 //! wrong type, `"doc": null`, and types that several references define. So only the parts that affect the encoding
 //! reach the crate, with full names.
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Once,
-};
+use std::collections::{HashMap, HashSet};
 
 use apache_avro::{
     AvroResult, Schema,
@@ -86,12 +83,8 @@ impl<'a> Joiner<'a> {
         let namespace = name.as_deref().map_or(namespace, namespace_of);
         let fields = schema.get("fields").and_then(Datum::as_list).unwrap_or_default();
         let inner = ["type", "items", "values"].into_iter().filter_map(|key| schema.get(key));
-        let mut children = schema
-            .as_list()
-            .unwrap_or_default()
-            .iter()
-            .chain(inner)
-            .chain(fields.iter().filter_map(|field| field.get("type")));
+        let branches = schema.as_list().unwrap_or_default().iter();
+        let mut children = branches.chain(inner).chain(fields.iter().filter_map(|field| field.get("type")));
         children.try_for_each(|child| self.collect(child, namespace, is_main))
     }
 
@@ -252,12 +245,9 @@ impl EnumSymbolNameValidator for AnyName {
     }
 }
 
-/// The crate's validators belong to the process. If a program has set its own, they stay.
+/// The crate's validators belong to the process, and only the first call sets them. If a program has set its own, they stay.
 fn accept_all_names() {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
-        let _ = validator::set_schema_name_validator(Box::new(AnyName));
-        let _ = validator::set_record_field_name_validator(Box::new(AnyName));
-        let _ = validator::set_enum_symbol_name_validator(Box::new(AnyName));
-    });
+    let _ = validator::set_schema_name_validator(Box::new(AnyName));
+    let _ = validator::set_record_field_name_validator(Box::new(AnyName));
+    let _ = validator::set_enum_symbol_name_validator(Box::new(AnyName));
 }

@@ -68,8 +68,7 @@ pub(super) struct Field {
 
 impl Types {
     pub(super) fn new(schema: &Schema, defaults: &[Datum]) -> Result<Self, String> {
-        let mut builder =
-            Builder { nodes: Vec::new(), ids: HashMap::new(), shapes: HashMap::new(), defaults };
+        let mut builder = Builder { defaults, ..Builder::default() };
         builder.add(schema)?;
         Ok(Self { nodes: builder.nodes, null: Node { name: "null".into(), kind: Type::Null } })
     }
@@ -89,6 +88,7 @@ impl Types {
     }
 }
 
+#[derive(Default)]
 struct Builder<'a> {
     nodes: Vec<Node>,
     ids: HashMap<&'a str, TypeId>,

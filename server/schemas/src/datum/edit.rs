@@ -42,21 +42,14 @@ impl Datum {
         let mut is_changed = false;
         for (field, number) in edited {
             let Some((digits, exact)) = inexact.get_key_value(&number.normalized(false)) else { continue };
-            match by_field
-                .get(&(field, digits.clone()))
-                .filter(|own| own.len() == 1)
-                .and_then(|own| own.values().next())
-            {
-                Some(own) => {
-                    is_changed |= own.normalized(false) != *digits;
-                    number.clone_from(own);
-                }
-                None => {
-                    return Err(format!(
-                        "{number} may be {exact} after rounding: edit with jq 1.7, or remove the base64 to write the JSON as it is"
-                    ));
-                }
-            }
+            let in_field = by_field.get(&(field, digits.clone())).filter(|own| own.len() == 1);
+            let Some(own) = in_field.and_then(|own| own.values().next()) else {
+                return Err(format!(
+                    "{number} may be {exact} after rounding: edit with jq 1.7, or remove the base64 to write the JSON as it is"
+                ));
+            };
+            is_changed |= own.normalized(false) != *digits;
+            number.clone_from(own);
         }
         Ok(is_changed)
     }

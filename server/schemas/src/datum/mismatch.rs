@@ -37,6 +37,11 @@ impl Mismatch {
     }
 
     #[cold]
+    pub(crate) fn expected_one_of<'a>(names: impl Iterator<Item = &'a str>, found: &Datum) -> Self {
+        Self::expected(&format!("one of [{}]", Self::list(names)), found)
+    }
+
+    #[cold]
     pub(crate) fn unknown_field<'a>(name: &str, owner: &str, known: impl Iterator<Item = &'a str>) -> Self {
         let known = Self::list(known);
         Self::new(format!("{} has no such field; its fields are: {known}", excerpt(owner))).in_field(name)

@@ -5,39 +5,32 @@ use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, NaiveTime, Timelike};
 const SECONDS_PER_DAY: i64 = 86_400;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
+/// Each has the number of its digits in a fraction of a second.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum TimeUnit {
-    Seconds,
-    Millis,
-    Micros,
-    Nanos,
+    Seconds = 0,
+    Millis = 3,
+    Micros = 6,
+    Nanos = 9,
 }
 
 impl TimeUnit {
-    fn digits(self) -> u32 {
-        match self {
-            Self::Seconds => 0,
-            Self::Millis => 3,
-            Self::Micros => 6,
-            Self::Nanos => 9,
-        }
+    fn per_second(self) -> i64 {
+        10_i64.pow(self as u32)
     }
 
-    pub(crate) fn per_second(self) -> i64 {
-        10_i64.pow(self.digits())
-    }
-
-    /// Returns the largest unit that can express `nanos`.
-    pub(crate) fn of_nanos(nanos: i64) -> Self {
+    /// Returns the largest unit that can express `nanos`, and their number in it.
+    pub(crate) fn of_nanos(nanos: i64) -> (Self, i64) {
         let fits = |unit: &Self| nanos % (NANOS_PER_SECOND / unit.per_second()) == 0;
-        [Self::Seconds, Self::Millis, Self::Micros].into_iter().find(fits).unwrap_or(Self::Nanos)
+        let unit = [Self::Seconds, Self::Millis, Self::Micros].into_iter().find(fits).unwrap_or(Self::Nanos);
+        (unit, nanos / (NANOS_PER_SECOND / unit.per_second()))
     }
 
     /// Appends the point and the digits of a fraction of a second, which is given in this unit.
     pub(crate) fn push_fraction(self, text: &mut String, fraction: i64) {
-        if self.digits() > 0 {
+        if !matches!(self, Self::Seconds) {
             text.push('.');
-            push_digits(text, fraction, self.digits());
+            push_digits(text, fraction, self as u32);
         }
     }
 }

@@ -31,12 +31,7 @@ pub(super) const TYPES: &[RecordType] = &[
     record(20, "streams_group_target_assignment_metadata", GROUP, TARGET_EPOCH),
     record(21, "streams_group_target_assignment_member", MEMBER, STREAMS_TARGET),
     record(22, "streams_group_current_member_assignment", MEMBER, STREAMS_ASSIGNMENT),
-    record(
-        23,
-        "streams_group_topology",
-        GROUP,
-        &[field("epoch", Int32), field("subtopologies", List(&Struct(SUBTOPOLOGY)))],
-    ),
+    record(23, "streams_group_topology", GROUP, TOPOLOGY),
 ];
 
 // Kafka has `group_id` in the newer keys. One name lets a filter select all records of a group.
@@ -203,6 +198,8 @@ const STREAMS_ASSIGNMENT: &[Field] = &[
     field("standby_tasks_pending_revocation", TASKS),
     field("warmup_tasks_pending_revocation", TASKS),
 ];
+
+const TOPOLOGY: &[Field] = &[field("epoch", Int32), field("subtopologies", List(&Struct(SUBTOPOLOGY)))];
 
 const SUBTOPOLOGY: &[Field] = &[
     field("subtopology_id", Text),

@@ -117,11 +117,8 @@ impl StructReader {
             Kind::Int64 => Datum::Int(reader.i64()?),
             Kind::Named(names) => {
                 let number = reader.i8()?;
-                let name = usize::try_from(number)
-                    .ok()
-                    .and_then(|index| names.get(index))
-                    .filter(|name| !name.is_empty());
-                name.map_or(Datum::Int(number.into()), |name| text(name))
+                let name = usize::try_from(number).ok().and_then(|index| names.get(index));
+                name.filter(|name| !name.is_empty()).map_or(Datum::Int(number.into()), |name| text(name))
             }
             Kind::Uuid => Datum::Text(base64_id(reader.uuid()?)),
             Kind::Text => reader.nullable_string(self.is_flexible)?.map_or(Datum::Null, text),

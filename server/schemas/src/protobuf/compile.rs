@@ -29,13 +29,7 @@ pub(super) fn compile(
     text: &str,
     references: &[(String, String)],
 ) -> Result<(DescriptorPool, Vec<Declared>), String> {
-    let mut compiler = Compiler {
-        references,
-        pool: DescriptorPool::new(),
-        importers: Vec::new(),
-        missing: Vec::new(),
-        declarations: 0,
-    };
+    let mut compiler = Compiler { references, ..Compiler::default() };
     // A reference may have the name of the main file.
     let is_taken = references.iter().any(|(reference, _)| reference == name);
     let name = if is_taken { format!("./{name}") } else { name.to_owned() };
@@ -80,6 +74,7 @@ fn parse(name: &str, text: &str) -> Result<(FileDescriptorProto, bool), String> 
     }
 }
 
+#[derive(Default)]
 struct Compiler<'a> {
     references: &'a [(String, String)],
     pool: DescriptorPool,
@@ -157,11 +152,8 @@ impl Compiler<'_> {
             oneof.options = None;
             self.declare(scope, oneof.name())?;
         }
-        message
-            .field
-            .iter_mut()
-            .chain(&mut message.extension)
-            .try_for_each(|field| self.reduce_field(scope, field))?;
+        let mut fields = message.field.iter_mut().chain(&mut message.extension);
+        fields.try_for_each(|field| self.reduce_field(scope, field))?;
         message.enum_type.iter_mut().try_for_each(|inner| self.reduce_enum(scope, inner))?;
         message.nested_type.iter_mut().try_for_each(|inner| self.reduce_message(scope, inner))
     }

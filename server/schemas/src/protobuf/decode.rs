@@ -66,15 +66,11 @@ impl Decoder<'_> {
             self.budget.spend(unknown.len())?;
             members.push((UNKNOWN_MEMBER.into(), Datum::base64(&unknown)));
         }
+        let is_not_finite = |member: &_| matches!(member, (_, Datum::Float(number)) if !number.is_finite());
         let datum = match message.well_known {
             None => Ok(Datum::Object(members)),
             Some(WellKnown::Decimal) if self.is_exact => Ok(Datum::Object(members)),
-            Some(WellKnown::Value)
-                if self.is_exact
-                    && members
-                        .iter()
-                        .all(|(_, value)| matches!(value, Datum::Float(number) if !number.is_finite())) =>
-            {
+            Some(WellKnown::Value) if self.is_exact && members.iter().all(is_not_finite) => {
                 Err(Mismatch::new(
                     "JSON has no Value that is empty or not finite, so an edit would change it: write a new record",
                 ))

@@ -6,7 +6,7 @@ use prost::{
     Message,
     encoding::{DecodeContext, WireType, decode_key, encode_key, encode_varint, key_len, skip_field},
 };
-use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor};
+use prost_reflect::{DynamicMessage, ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
 use super::well_known::{self, TYPE_MEMBER, UNKNOWN_MEMBER, WellKnown};
 use crate::datum::{Budget, Datum, Mismatch};
@@ -63,17 +63,7 @@ impl Encoder {
                 }
                 (Some(field), _) => (field.number(), self.field(&fields, &field, datum)),
                 (None, Some(_)) if *datum == Datum::Null => continue,
-                (None, Some(own)) => {
-                    let slot = Slot { number: own.number(), kind: own.kind(), is_group: own.is_group() };
-                    (
-                        own.number(),
-                        if own.is_list() {
-                            self.list(&slot, own.is_packed(), datum)
-                        } else {
-                            self.tagged(&slot, datum)
-                        },
-                    )
-                }
+                (None, Some(extension)) => (extension.number(), self.extension(&extension, datum)),
                 (None, None) if &**name == UNKNOWN_MEMBER => {
                     unknown.extend(unknown_bytes(descriptor, datum).map_err(named)?);
                     continue;
@@ -103,11 +93,8 @@ impl Encoder {
         if let Some(oneof) = field.containing_oneof() {
             self.budget.spend(oneof.fields().len())?;
             if let Some(other) = oneof.fields().find(|other| is_set(earlier, other)) {
-                return Err(Mismatch::new(format!(
-                    "the oneof {} already has the field {}",
-                    oneof.name(),
-                    other.name()
-                )));
+                let reason = format!("the oneof {} already has the field {}", oneof.name(), other.name());
+                return Err(Mismatch::new(reason));
             }
         }
         match slot.kind.as_message() {
@@ -115,6 +102,11 @@ impl Encoder {
             _ if field.is_list() => self.list(&slot, field.is_packed(), datum),
             _ => self.single(field, datum),
         }
+    }
+
+    fn extension(&mut self, own: &ExtensionDescriptor, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
+        let slot = Slot { number: own.number(), kind: own.kind(), is_group: own.is_group() };
+        if own.is_list() { self.list(&slot, own.is_packed(), datum) } else { self.tagged(&slot, datum) }
     }
 
     /// A field without presence omits its default.
@@ -129,9 +121,8 @@ impl Encoder {
     fn list(&mut self, slot: &Slot, is_packed: bool, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
         self.budget.enter()?;
         let mut bytes = Vec::new();
-        for (index, item) in
-            datum.as_list().ok_or_else(|| Mismatch::expected("a list", datum))?.iter().enumerate()
-        {
+        let items = datum.as_list().ok_or_else(|| Mismatch::expected("a list", datum))?;
+        for (index, item) in items.iter().enumerate() {
             let item = if is_packed { self.value(&slot.kind, item) } else { self.tagged(slot, item) };
             bytes.extend(item.map_err(|error| error.in_item(index))?);
         }
@@ -157,9 +148,8 @@ impl Encoder {
         }
         self.budget.leave();
         let pairs = keys.iter().filter_map(|key| values.remove_entry(key));
-        Ok(pairs
-            .flat_map(|(key, value)| slot.tag(WireType::LengthDelimited, &[key, value].concat()))
-            .collect())
+        let entries = pairs.map(|(key, value)| [key, value].concat());
+        Ok(entries.flat_map(|entry| slot.tag(WireType::LengthDelimited, &entry)).collect())
     }
 
     fn tagged(&mut self, slot: &Slot, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
@@ -276,20 +266,12 @@ fn scalar(kind: &Kind, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
     let integer = |number: i64| match kind {
         Kind::Fixed32 | Kind::Sfixed32 => (number as u32).to_le_bytes().to_vec(),
         Kind::Fixed64 | Kind::Sfixed64 => number.to_le_bytes().to_vec(),
-        _ => {
-            let (mut bytes, is_zigzag) = (Vec::new(), matches!(kind, Kind::Sint32 | Kind::Sint64));
-            encode_varint(
-                if is_zigzag { (number << 1) ^ (number >> 63) } else { number }.cast_unsigned(),
-                &mut bytes,
-            );
-            bytes
-        }
+        Kind::Sint32 | Kind::Sint64 => varint((number << 1) ^ (number >> 63)),
+        _ => varint(number),
     };
     let (value, expected) = match kind {
-        Kind::Bool => (
-            if let Datum::Bool(value) = datum { Some(vec![u8::from(*value)]) } else { None },
-            "true or false",
-        ),
+        Kind::Bool if let Datum::Bool(value) = datum => return Ok(vec![u8::from(*value)]),
+        Kind::Bool => (None, "true or false"),
         Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => {
             (datum.to_integer::<i32>().map(i64::from).map(integer), "an int32")
         }
@@ -305,11 +287,16 @@ fn scalar(kind: &Kind, datum: &Datum) -> Result<Vec<u8>, Mismatch> {
             let named =
                 datum.as_str().and_then(|name| values.get_value_by_name(name)).map(|value| value.number());
             return named.or_else(|| datum.to_integer()).map(i64::from).map(integer).ok_or_else(|| {
-                let names =
-                    Mismatch::list(values.enum_descriptor_proto().value.iter().map(|value| value.name()));
-                Mismatch::expected(&format!("one of [{names}]"), datum)
+                let names = values.enum_descriptor_proto().value.iter().map(|value| value.name());
+                Mismatch::expected_one_of(names, datum)
             });
         }
     };
     value.ok_or_else(|| Mismatch::expected(expected, datum))
+}
+
+fn varint(number: i64) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode_varint(number.cast_unsigned(), &mut bytes);
+    bytes
 }

@@ -6,18 +6,18 @@
 
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 
+#[derive(Default)]
 pub(super) struct Declared {
     pub(super) name: String,
     /// Counts the messages that the schema spells out.
     pub(super) indexes: Vec<i32>,
     /// Also counts the entries of `map` fields.
-    descriptor_indexes: Vec<i32>,
+    pub(super) descriptor_indexes: Vec<i32>,
 }
 
 /// Lists the messages of a file, without map entries. `is_text` is false for a registered descriptor.
 pub(super) fn declared(file: &FileDescriptorProto, is_text: bool) -> Vec<Declared> {
-    let root =
-        Declared { name: file.package().to_owned(), indexes: Vec::new(), descriptor_indexes: Vec::new() };
+    let root = Declared { name: file.package().to_owned(), ..Declared::default() };
     let mut list = Vec::new();
     add_children(&mut list, &root, &file.message_type, is_text);
     list
@@ -40,15 +40,4 @@ fn add_children(list: &mut Vec<Declared>, parent: &Declared, messages: &[Descrip
             add_children(list, &child(), &message.nested_type, is_text);
         }
     }
-}
-
-pub(super) fn position(declared: &[Declared], indexes: &[i32]) -> Result<usize, String> {
-    if declared.is_empty() {
-        return Err("the schema has no message".to_owned());
-    }
-    let by_descriptor = || declared.iter().position(|message| message.descriptor_indexes == indexes);
-    let position = declared.iter().position(|message| indexes.is_empty() || message.indexes == indexes);
-    position.or_else(by_descriptor).ok_or_else(|| {
-        format!("the schema has no message with the indexes {:?}", indexes.get(..10).unwrap_or(indexes))
-    })
 }

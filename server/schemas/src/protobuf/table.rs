@@ -82,10 +82,8 @@ impl MessageType {
                 _ => Shape::Implicit,
             };
             let proto = own.field_descriptor_proto();
-            let oneof = proto
-                .oneof_index
-                .filter(|_| !proto.proto3_optional())
-                .and_then(|index| index.try_into().ok());
+            let oneof = proto.oneof_index.filter(|_| !proto.proto3_optional());
+            let oneof = oneof.and_then(|index| index.try_into().ok());
             Field { oneof, ..field(own.name(), own.number(), own.kind(), own.is_group(), shape) }
         });
         let extensions = descriptor.extensions().map(|added| {

@@ -50,8 +50,8 @@ impl WellKnown {
     pub(super) fn simplify(self, mut fields: Vec<(Arc<str>, Datum)>) -> Result<Datum, Mismatch> {
         let simple = match (self, fields.as_mut_slice()) {
             (Self::Timestamp, [(_, Datum::Int(seconds)), (_, Datum::Int(nanos @ 0..NANOS_PER_SECOND))]) => {
-                let unit = TimeUnit::of_nanos(*nanos);
-                Temporal::Timestamp(unit).format_parts(*seconds, in_unit(*nanos, unit)).map(Datum::Text)
+                let (unit, fraction) = TimeUnit::of_nanos(*nanos);
+                Temporal::Timestamp(unit).format_parts(*seconds, fraction).map(Datum::Text)
             }
             (Self::Duration, [(_, Datum::Int(seconds)), (_, Datum::Int(nanos))]) => {
                 duration(*seconds, *nanos)
@@ -83,10 +83,6 @@ pub(super) fn decimal_fields(datum: &Datum) -> Result<Datum, Mismatch> {
     ]))
 }
 
-fn in_unit(nanos: i64, unit: TimeUnit) -> i64 {
-    nanos / (NANOS_PER_SECOND / unit.per_second())
-}
-
 fn duration(seconds: i64, nanos: i64) -> Option<Datum> {
     /// The 10,000 years of the specification.
     const SECONDS_MAX: u64 = 315_576_000_000;
@@ -96,8 +92,8 @@ fn duration(seconds: i64, nanos: i64) -> Option<Datum> {
         return None;
     }
     let mut text = format!("{}{}", if seconds < 0 || nanos < 0 { "-" } else { "" }, seconds.abs());
-    let unit = TimeUnit::of_nanos(nanos);
-    unit.push_fraction(&mut text, in_unit(nanos.abs(), unit));
+    let (unit, fraction) = TimeUnit::of_nanos(nanos.abs());
+    unit.push_fraction(&mut text, fraction);
     Some(Datum::Text(text + "s"))
 }
 
@@ -108,10 +104,8 @@ fn field_mask(paths: &[Datum]) -> Option<Datum> {
         let mut words = path.split('_');
         let mut camel = words.next()?.to_owned();
         for word in words {
-            let (first, rest) = word
-                .split_at_checked(1)
-                .filter(|(first, _)| first.bytes().all(|c| c.is_ascii_lowercase()))?;
-            camel += &(first.to_ascii_uppercase() + rest);
+            let rest = word.strip_prefix(|c: char| c.is_ascii_lowercase())?;
+            camel += &(word.get(..1)?.to_ascii_uppercase() + rest);
         }
         path.bytes().all(|c| matches!(c, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'.')).then_some(camel)
     };
