@@ -1,6 +1,6 @@
-//! Sorts and pages the rows of a table. The state is in the URL: `sort=lag` ascends, and `sort=-lag` descends.
+//! Sorts, pages and renders the rows of a table. The state is in the URL: `sort=lag` ascends, and `sort=-lag` descends.
 
-use maud::{Markup, html};
+use maud::{Markup, Render, html};
 
 use crate::{
     params::Params,
@@ -23,24 +23,31 @@ pub(super) struct List<'a, T> {
     /// The parameters that the links keep.
     kept: &'a [&'a str],
     parameter: &'static str,
-    /// The titles, as for [`Table::new`], with `true` for a column that sorts.
-    columns: Vec<(&'static str, bool)>,
+    columns: Vec<Column<'a, T>>,
     /// The title of the column that the rows are sorted by.
     sorted: Option<(&'static str, Order)>,
+    adds_details: bool,
     is_sorted_by_detail: bool,
+}
+
+struct Column<'a, T> {
+    /// As for [`Table::new`].
+    title: &'static str,
+    sorts: bool,
+    cell: Box<dyn Fn(&T) -> Markup + 'a>,
 }
 
 impl<'a, T> List<'a, T> {
     pub(super) fn new(params: &'a Params, kept: &'a [&'a str], rows: impl IntoIterator<Item = T>) -> Self {
-        let rows = Vec::from_iter(rows);
         Self {
-            rows,
+            rows: Vec::from_iter(rows),
             total: None,
             params,
             kept,
             parameter: SORT,
             columns: Vec::new(),
             sorted: None,
+            adds_details: false,
             is_sorted_by_detail: false,
         }
     }
@@ -55,43 +62,67 @@ impl<'a, T> List<'a, T> {
         Self { total, ..self }
     }
 
-    pub(super) fn column<K: Ord>(self, title: &'static str, key: impl Fn(&T) -> K) -> Self {
-        self.optional(title, |row| Some(key(row)))
+    /// A column that sorts by a value, and renders it with `show`.
+    pub(super) fn column<K: Ord, R: Render>(
+        self,
+        title: &'static str,
+        value: impl Fn(&T) -> K + Copy + 'a,
+        show: impl Fn(K) -> R + 'a,
+    ) -> Self {
+        self.optional(title, move |row| Some(value(row)), show)
     }
 
     /// A column by which the rows ascend unless the URL selects another.
-    pub(super) fn initial<K: Ord>(mut self, title: &'static str, key: impl Fn(&T) -> K) -> Self {
+    pub(super) fn initial<K: Ord, R: Render>(
+        mut self,
+        title: &'static str,
+        value: impl Fn(&T) -> K + Copy + 'a,
+        show: impl Fn(K) -> R + 'a,
+    ) -> Self {
         if self.sorted.is_none() {
-            self.sort(Order::Ascending, &|row| Some(key(row)));
-            self.sorted = Some((title, Order::Ascending));
+            self.sort(title, Order::Ascending, &|row| Some(value(row)));
         }
-        self.column(title, key)
+        self.column(title, value, show)
     }
 
-    /// A column with unknown values, which come last in both orders.
-    pub(super) fn optional<K: Ord>(mut self, title: &'static str, key: impl Fn(&T) -> Option<K>) -> Self {
-        self.columns.push((title, true));
-        let Some(order) = self.requested(title) else { return self };
-        self.sort(order, &key);
-        Self { sorted: Some((title, order)), ..self }
+    /// A column with unknown values.
+    pub(super) fn optional<K: Ord, R: Render>(
+        self,
+        title: &'static str,
+        value: impl Fn(&T) -> Option<K> + Copy + 'a,
+        show: impl Fn(K) -> R + 'a,
+    ) -> Self {
+        self.cell(title, move |row| ui::or_absent(value(row).map(&show))).sorted_by(value)
     }
 
-    fn sort<K: Ord>(&mut self, order: Order, key: &dyn Fn(&T) -> Option<K>) {
+    /// A column that is rendered from the whole row. It does not sort without [`List::sorted_by`].
+    pub(super) fn cell<R: Render>(mut self, title: &'static str, cell: impl Fn(&T) -> R + 'a) -> Self {
+        self.columns.push(Column { title, sorts: false, cell: Box::new(move |row| cell(row).render()) });
+        self
+    }
+
+    /// Lets the last column sort. Unknown keys come last in both orders.
+    pub(super) fn sorted_by<K: Ord>(mut self, key: impl Fn(&T) -> Option<K>) -> Self {
+        let Some(column) = self.columns.last_mut() else { return self };
+        column.sorts = true;
+        let title = column.title;
+        if let Some(order) = self.requested(title) {
+            self.sort(title, order, &key);
+            self.is_sorted_by_detail = self.adds_details;
+        }
+        self
+    }
+
+    /// Declares whether the values of the further columns need a request: see [`List::to_describe`].
+    pub(super) fn details(self, adds_details: bool) -> Self {
+        Self { adds_details, ..self }
+    }
+
+    fn sort<K: Ord>(&mut self, title: &'static str, order: Order, key: &dyn Fn(&T) -> Option<K>) {
         let indexes = sorted_indexes(&Vec::from_iter(self.rows.iter().map(key)), order);
         let mut rows = Vec::from_iter(self.rows.drain(..).map(Some));
         self.rows.extend(indexes.into_iter().filter_map(|index| rows.get_mut(index)?.take()));
-    }
-
-    /// As [`List::optional`], for values that need a request: see [`List::to_describe`].
-    pub(super) fn detail<K: Ord>(mut self, title: &'static str, key: impl Fn(&T) -> Option<K>) -> Self {
-        self.is_sorted_by_detail |= self.requested(title).is_some();
-        self.optional(title, key)
-    }
-
-    /// A column that does not sort, such as that of the buttons.
-    pub(super) fn unsorted(mut self, title: &'static str) -> Self {
-        self.columns.push((title, false));
-        self
+        self.sorted = Some((title, order));
     }
 
     /// The rows whose details are needed: all if these decide the order, and otherwise those of the page. A view makes the
@@ -108,10 +139,6 @@ impl<'a, T> List<'a, T> {
         self.is_sorted_by_detail
     }
 
-    pub(super) fn has(&self, title: &str) -> bool {
-        self.columns.iter().any(|column| column.0 == title)
-    }
-
     pub(super) fn all(&self) -> &[T] {
         &self.rows
     }
@@ -120,8 +147,13 @@ impl<'a, T> List<'a, T> {
         if self.total.is_some() { &self.rows } else { self.paging().slice(&self.rows) }
     }
 
-    /// A table without rows, whose titles are links that sort. The first click on numbers shows the largest.
-    pub(super) fn table(&self, label: &'static str) -> Table<'static> {
+    /// The table of the page or else `empty`, and the links to the other pages.
+    pub(super) fn paged(&self, label: &'static str, empty: impl Render) -> Markup {
+        html! { (self.table(label, self.page()).or(empty)) (self.links()) }
+    }
+
+    /// A table of `rows`, whose titles are links that sort. The first click on numbers shows the largest.
+    pub(super) fn table(&self, label: &'static str, rows: &[T]) -> Table<'static> {
         let others = kept(self.params, self.kept).into_iter().filter(|(name, _)| *name != self.parameter);
         let others = Vec::from_iter(others);
         let link = |title: &'static str| {
@@ -131,9 +163,14 @@ impl<'a, T> List<'a, T> {
             let url = ui::url("", &[&others[..], &[(self.parameter, &value)]].concat());
             SortLink { url, anchor: self.parameter, order }
         };
-        let titles = Vec::from_iter(self.columns.iter().map(|(title, _)| *title));
-        Table::new(label, &titles)
-            .sortable(self.columns.iter().map(|&(title, sorts)| sorts.then(|| link(title))))
+        let titles = Vec::from_iter(self.columns.iter().map(|column| column.title));
+        let links = self.columns.iter().map(|column| column.sorts.then(|| link(column.title)));
+        let mut table = Table::new(label, &titles).sortable(links);
+        for row in rows {
+            let cells = Vec::from_iter(self.columns.iter().map(|column| (column.cell)(row)));
+            table.row(&Vec::from_iter(cells.iter().map(|cell| cell as &dyn Render)));
+        }
+        table
     }
 
     /// The links to the adjacent pages.
@@ -188,16 +225,16 @@ fn name(title: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use maud::Render as _;
 
     use super::*;
 
     /// Each tenth row has no lag, and the others share theirs with one more.
     fn list(params: &Params) -> List<'_, i32> {
         List::new(params, &["q"], (0..120).rev())
-            .initial("#Partition", |row| *row)
-            .detail("#Total lag", |row| (row % 10 != 0).then_some(row / 2))
-            .unsorted("")
+            .initial("#Partition", |row| *row, ui::number)
+            .details(true)
+            .optional("#Total lag", |row| (row % 10 != 0).then_some(row / 2), ui::number)
+            .cell("", |_| "")
     }
 
     #[test]
@@ -219,7 +256,7 @@ mod tests {
     #[test]
     fn a_title_reverses_its_order_and_links_keep_the_view() {
         let params = Params::of(&[("q", "a&"), ("sort", "-total-lag"), ("page", "2"), ("confirm", "x")]);
-        let (head, links) = (list(&params).table("T").render().0, list(&params).links().0);
+        let (head, links) = (list(&params).table("T", &[]).render().0, list(&params).links().0);
         assert_eq!(head.matches("aria-sort").count(), 1);
         let sorted = r#"aria-sort="descending"><a id="sort" href="?q=a%26&amp;sort=total-lag#sort">"#;
         assert!(head.contains(sorted), "{head}");

@@ -3,6 +3,7 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
+    convert::identity,
     slice,
     time::Duration,
 };
@@ -29,10 +30,11 @@ pub(super) async fn of_cluster(context: &mut Context) -> Markup {
     let mut sum = TierUsage::default();
     nodes.values().for_each(|node| sum.include(&node.usage));
     let age = nodes.values().filter_map(|node| u64::try_from(node.backup_age_ms).ok()).max();
-    let age = age.map_or_else(ui::absent, |age| html! { (seconds(age)) });
+
     let partitions = format!("with {}", plural(sum.partitions, "partition"));
     let topics = ui::stat("Tiered topics", ui::number(topics), partitions, Tone::Neutral);
-    let backup = ui::stat("Backup age", age, "of metadata and offsets", Tone::Neutral);
+    let backup =
+        ui::stat("Backup age", ui::or_absent(age.map(seconds)), "of metadata and offsets", Tone::Neutral);
     ui::stats(&[&[topics][..], &tiles(&sum), &[backup]].concat())
 }
 
@@ -64,43 +66,33 @@ pub(super) async fn of_partitions(
     if indexes.is_empty() || !status::is_tiered(cluster, name).await {
         return Markup::default();
     }
-    let columns = |found: &BTreeMap<i32, PartitionTiers>| {
-        let offset = |index: &i32, of: fn(&PartitionTiers) -> i64| {
-            found.get(index).map(of).filter(|offset| *offset >= 0)
-        };
-        let usage = |index: &i32| found.get(index).map(|one| &one.usage);
-        List::new(params, &["name", "state"], indexes.iter().copied())
-            .parameter("tiers-sort")
-            .column("Partition", |index| *index)
-            .detail("Uploads", |index| usage(index).map(|usage| Reverse((usage.stopped, usage.lag_ms))))
-            .detail("#Log start", |index| offset(index, |one| one.log_start))
-            .detail("#Local start", |index| offset(index, |one| one.local_start))
-            .detail("#Tiered end", |index| offset(index, |one| one.tiered_end))
-            .detail("#Local", |index| Some(usage(index)?.local_bytes))
-            .detail("#Remote", |index| Some(usage(index)?.remote_bytes))
-            .detail("#Upload lag", |index| Some(usage(index)?.lag_bytes))
-    };
-    let keys = BTreeSet::from_iter(
-        columns(&BTreeMap::new()).to_describe().iter().map(|index| (name.to_owned(), *index)),
-    );
+    let described = columns(params, indexes, &BTreeMap::new()).to_describe().to_vec();
+    let keys = BTreeSet::from_iter(described.into_iter().map(|index| (name.to_owned(), index)));
     let found = status::partition_tiers(cluster, &keys, wait).await.unwrap_or_default();
     let found = BTreeMap::from_iter(found.into_iter().map(|((_, index), one)| (index, one)));
-    let list = columns(&found);
-    let mut table = list.table("Tiers");
-    for index in list.page() {
-        let cell = |value: fn(&PartitionTiers) -> Markup| found.get(index).map_or_else(ui::absent, value);
-        table.row(&[
-            index,
-            &cell(|one| state(&one.usage)),
-            &cell(|one| offset(one.log_start)),
-            &cell(|one| offset(one.local_start)),
-            &cell(|one| offset(one.tiered_end)),
-            &cell(|one| html! { (ui::size(one.usage.local_bytes)) }),
-            &cell(|one| html! { (ui::size(one.usage.remote_bytes)) }),
-            &cell(|one| html! { (ui::size(one.usage.lag_bytes)) }),
-        ]);
-    }
-    ui::card("Tiers", table)
+    let list = columns(params, indexes, &found);
+    ui::card("Tiers", list.table("Tiers", list.page()))
+}
+
+fn columns<'a>(
+    params: &'a Params,
+    indexes: &[i32],
+    found: &'a BTreeMap<i32, PartitionTiers>,
+) -> List<'a, i32> {
+    let known = |offset: i64| (offset >= 0).then_some(offset);
+    let usage = |index: &i32| found.get(index).map(|one| &one.usage);
+    List::new(params, &["name", "state"], indexes.iter().copied())
+        .parameter("tiers-sort")
+        .column("Partition", |index| *index, identity)
+        .details(true)
+        .cell("Uploads", move |index| ui::or_absent(usage(index).map(state)))
+        .sorted_by(|index| usage(index).map(|usage| Reverse((usage.stopped, usage.lag_ms))))
+        .optional("#Log start", move |index| known(found.get(index)?.log_start), ui::number)
+        .optional("#Local start", move |index| known(found.get(index)?.local_start), ui::number)
+        .optional("#Tiered end", move |index| known(found.get(index)?.tiered_end), ui::number)
+        .optional("#Local", move |index| Some(usage(index)?.local_bytes), ui::size)
+        .optional("#Remote", move |index| Some(usage(index)?.remote_bytes), ui::size)
+        .optional("#Upload lag", move |index| Some(usage(index)?.lag_bytes), ui::size)
 }
 
 /// The badge of uploads that need attention.
@@ -128,14 +120,6 @@ fn tiles(usage: &TierUsage) -> [Markup; 3] {
         ui::stat("Remote tier", ui::size(usage.remote_bytes), segments, Tone::Neutral),
         ui::stat("Upload lag", ui::size(usage.lag_bytes), wait, tone),
     ]
-}
-
-fn offset(offset: i64) -> Markup {
-    if offset < 0 {
-        ui::absent()
-    } else {
-        html! { (ui::number(offset)) }
-    }
 }
 
 fn seconds(millis: u64) -> String {

@@ -1,6 +1,6 @@
 //! The heading that all pages of a topic share.
 
-use maud::html;
+use maud::{Markup, html};
 use quorate_metadata::internal_topics::is_internal;
 
 use crate::ui::{self, Page, Section, Tone};
@@ -34,6 +34,10 @@ const TABS: [(Tab, &str); 5] = [
     (Tab::Configs, "Configs"),
     (Tab::Transactions, "Transactions"),
 ];
+
+pub(super) fn link(topic: &str) -> Markup {
+    ui::link(&Tab::Partitions.url(topic), topic)
+}
 
 /// Begins a page with the name of the topic, its actions and its tabs.
 pub(super) fn page(topic: &str, current: Tab) -> Page {

@@ -75,6 +75,10 @@ pub fn absent() -> Markup {
     muted("–")
 }
 
+pub(crate) fn or_absent(value: Option<impl Render>) -> Markup {
+    value.map_or_else(absent, |value| value.render())
+}
+
 pub fn notice(tone: Tone, body: impl Render) -> Markup {
     html! { div.notice.(tone.class()) { (body) } }
 }

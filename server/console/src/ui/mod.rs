@@ -16,6 +16,7 @@ mod table;
 mod user_text;
 
 pub use assets::asset;
+pub(crate) use blocks::or_absent;
 pub use blocks::{
     Tone, absent, badge, button, card, card_with, columns, command, empty, facts, failure, muted, notice,
     progress, stat, stats, tabs, timeline, unavailable,

@@ -1,5 +1,7 @@
 //! `/acls`: the ACLs, filtered by user and resource.
 
+use std::convert::identity;
+
 use maud::{Markup, html};
 use quorate_client::{AttemptError, ClusterClient, acls, names};
 use quorate_metadata::{
@@ -19,7 +21,7 @@ use crate::{
         search::Search,
     },
     params::Params,
-    ui::{self, Field, Page, Section, Table, Tone},
+    ui::{self, Field, Page, Section, Tone},
 };
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
@@ -45,40 +47,31 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
 async fn read(cluster: &mut ClusterClient, params: &Params) -> Result<(Markup, usize), AttemptError> {
     let mut all = acls::list(cluster, None).await?;
     acls::sort_by_principal(&mut all);
-    let (table, links) = table(params, &["user", "type", "q"], find(&all, params));
+    let list = columns(params, &["user", "type", "q"], find(&all, params));
     let empty = if all.is_empty() {
         ui::empty("No ACLs", "Only super.users have access, unless allow.everyone.if.no.acl.found is set.")
     } else {
         ui::empty("No matches", "No ACL applies to this user and resource.")
     };
-    Ok((html! { (table.or(empty)) (links) }, all.len()))
+    Ok((list.paged("ACLs", empty), all.len()))
 }
 
-/// Returns one page, and the links to the others.
-pub(super) fn table(params: &Params, kept: &[&str], acls: Vec<&Acl>) -> (Table<'static>, Markup) {
-    let list = List::new(params, kept, acls)
-        .initial("Principal", |acl| &acl.principal)
-        .column("Permission", |acl| acl.permission.name())
-        .column("Operation", |acl| acl.operation.name())
-        .column("Resource", |acl| acl.resource_type.name())
-        .column("Name", |acl| &acl.name)
-        .column("Host", |acl| acl.host.as_str())
-        .unsorted("");
-    let mut table = list.table("ACLs");
-    for acl in list.page() {
-        let tone = if acl.permission == PermissionType::Allow { Tone::Good } else { Tone::Danger };
+pub(super) fn columns<'a>(params: &'a Params, kept: &'a [&str], acls: Vec<&'a Acl>) -> List<'a, &'a Acl> {
+    let tone = |acl: &Acl| if acl.permission == PermissionType::Allow { Tone::Good } else { Tone::Danger };
+    let name = |acl: &&Acl| {
         let is_prefix = acl.pattern_type == PatternType::Prefixed;
-        table.row(&[
-            &ui::text(&acl.principal),
-            &ui::badge(tone, acl.permission.name()),
-            &acl.operation.name(),
-            &acl.resource_type.name(),
-            &html! { span { (ui::text(&acl.name)) @if is_prefix { " " (ui::badge(Tone::Neutral, "prefix")) } } },
-            &ui::text(acl.host.as_str()),
-            &ui::button(&ui::url("/acl/remove", &fields::query(acl)), "Remove", Tone::Danger),
-        ]);
-    }
-    (table, list.links())
+        html! { span { (ui::text(&acl.name)) @if is_prefix { " " (ui::badge(Tone::Neutral, "prefix")) } } }
+    };
+    List::new(params, kept, acls)
+        .initial("Principal", |acl| acl.principal.as_str(), ui::text)
+        .cell("Permission", move |acl| ui::badge(tone(acl), acl.permission.name()))
+        .sorted_by(|acl| Some(acl.permission.name()))
+        .column("Operation", |acl| acl.operation.name(), identity)
+        .column("Resource", |acl| acl.resource_type.name(), identity)
+        .cell("Name", name)
+        .sorted_by(|acl| Some(&acl.name))
+        .column("Host", |acl| acl.host.as_str(), ui::text)
+        .cell("", |acl| ui::button(&ui::url("/acl/remove", &fields::query(acl)), "Remove", Tone::Danger))
 }
 
 /// Includes the wildcards and prefixes that cover the user and the resource.

@@ -10,7 +10,7 @@ use quorate_security::Principal;
 
 use super::{
     fields::{choice, select},
-    list::table,
+    list::columns,
 };
 use crate::{
     command::Command,
@@ -73,12 +73,12 @@ async fn answer(context: &mut Context) -> Result<Option<Markup>, Error> {
     let operands = [params.text("user"), question.operation.name(), &resource];
     let command = operands.into_iter().fold(context.command().words("acl why"), Command::operand);
     let kept = ["user", "operation", "type", "name", "host"];
-    let (table, links) = table(params, &kept, explanation.acls.iter().collect());
+    let list = columns(params, &kept, explanation.acls.iter().collect());
     Ok(Some(html! {
         (ui::card("Decision", decision(&question, &explanation)))
         (ui::card("Equivalent command", ui::command(&command.option("--host", params.text("host")).to_string())))
-        (ui::card("ACLs that cover the resource", table.or(ui::muted("None."))))
-        (links)
+        (ui::card("ACLs that cover the resource", list.table("ACLs", list.page()).or(ui::muted("None."))))
+        (list.links())
     }))
 }
 

@@ -49,23 +49,23 @@ pub(in crate::pages) async fn with_table(
 fn table(configs: &[Config], owner: &Resource, params: &Params) -> Markup {
     let search = Search::new(params);
     let found = configs.iter().enumerate().filter(|(_, config)| search.matches(&config.key));
-    let list = List::new(params, &["name", "id", "q"], found)
-        .column("Key", |(_, config)| &config.key)
-        .optional("Value", |(_, config)| value_key(config))
-        .initial("Source", |(position, _)| *position)
-        .unsorted("");
-    let mut table = list.table("Configs");
-    for (_, config) in list.all() {
-        let edit = html! {
+    let edit = |config: &Config| {
+        html! {
             @if ignored_reason(&config.key).is_some() {
                 (ui::muted("no effect"))
             } @else if config.is_read_only {
                 (ui::muted("only in the file"))
             }
             @if !config.is_read_only { (ui::button(&owner::alter_url(owner, &config.key), "Edit", Tone::Neutral)) }
-        };
-        table.row(&[&ui::text(&config.key), &value(config), &source(config), &edit]);
-    }
+        }
+    };
+    let list = List::new(params, &["name", "id", "q"], found)
+        .column("Key", |(_, config)| config.key.as_str(), ui::text)
+        .cell("Value", |(_, config)| value(config))
+        .sorted_by(|(_, config)| value_key(config))
+        .initial("Source", |(position, _)| *position, |at| ui::or_absent(configs.get(at).map(source)))
+        .cell("", |(_, config)| edit(config));
+    let table = list.table("Configs", list.all());
     table.or(search.empty("No configs", "None is set here. The page of a broker has all keys."))
 }
 

@@ -1,6 +1,8 @@
 //! Voters, learners and observers.
 
-use maud::{Markup, Render as _, html};
+use std::convert::identity;
+
+use maud::{Markup, html};
 use quorate_client::{
     quorum::{Member, QuorumStatus, Role},
     status::Runbook,
@@ -14,40 +16,27 @@ use crate::{
 };
 
 pub(super) fn render(status: &QuorumStatus, params: &Params) -> Markup {
+    let problem = |problem| html! { (ui::message(problem)) " · " (runbook::link(Runbook::PeerUnresponsive)) };
+    let ago = |ms| html! { (ui::millis(ms as f64)) " ago" };
     let list = List::new(params, &["broker"], &status.members)
-        .column("Node", |member| member.node)
-        .column("Role", |member| member.role.name())
-        .optional("Address", |member| member.endpoint.as_ref())
-        .optional("#Lag in entries", |member| member.lag)
-        .optional("#Last contact", |member| member.last_contact_ms)
-        .optional("Problem", |member| member.problem.as_ref());
-    let mut table = list.table("Members");
-    for member in list.all() {
-        table.row(&[
-            &member.node,
-            &ui::badge(tone(member), member.role.name()),
-            &member.endpoint.as_deref().map_or(ui::absent(), ui::text),
-            &member.lag.map_or(ui::absent(), |lag| ui::number(lag).render()),
-            &member.last_contact_ms.map_or(ui::absent(), |ms| html! { (ui::millis(ms as f64)) " ago" }),
-            &member.problem.as_deref().map_or(ui::absent(), |problem| {
-                html! { (ui::message(problem)) " · " (runbook::link(Runbook::PeerUnresponsive)) }
-            }),
-        ]);
-    }
-    ui::card("Members", table)
+        .column("Node", |member| member.node, identity)
+        .cell("Role", |member| ui::badge(tone(member), member.role.name()))
+        .sorted_by(|member| Some(member.role.name()))
+        .optional("Address", |member| member.endpoint.as_deref(), ui::text)
+        .optional("#Lag in entries", |member| member.lag, ui::number)
+        .optional("#Last contact", |member| member.last_contact_ms, ago)
+        .optional("Problem", |member| member.problem.as_deref(), problem);
+    ui::card("Members", list.table("Members", list.all()))
 }
 
 /// Lists the voters in the report of any node. Only a leader has their lag.
 pub(super) fn without_leader(report: Option<&NodeReport>, params: &Params) -> Markup {
     let voters = report.into_iter().flat_map(|report| &report.voters);
     let list = List::new(params, &["broker"], voters)
-        .column("Node", |&(node, _)| node)
-        .unsorted("Role")
-        .column("Address", |&(_, endpoint)| endpoint);
-    let mut table = list.table("Members");
-    for (node, endpoint) in list.all() {
-        table.row(&[node, &ui::badge(Tone::Neutral, Role::Voter.name()), &ui::text(endpoint)]);
-    }
+        .column("Node", |&(node, _)| node, identity)
+        .cell("Role", |_| ui::badge(Tone::Neutral, Role::Voter.name()))
+        .column("Address", |&(_, endpoint)| endpoint.as_str(), ui::text);
+    let table = list.table("Members", list.all());
     ui::card("Members", table.or(ui::unavailable("only the active controller reports them")))
 }
 

@@ -1,7 +1,7 @@
 //! Values that several pages of groups show.
 
 use maud::{Markup, html};
-use quorate_client::groups::{DetailedReport, Report, TotalLag};
+use quorate_client::groups::{DetailedReport, TotalLag};
 
 use crate::ui::{self, Tone};
 
@@ -10,10 +10,6 @@ pub(super) const KEPT: [&str; 3] = ["id", "tab", "q"];
 
 pub(super) fn group_url(id: &str) -> String {
     ui::url("/group", &[("id", id)])
-}
-
-pub(super) fn topic(name: &str) -> Markup {
-    ui::link(&ui::url("/topic", &[("name", name)]), name)
 }
 
 pub(super) fn state(state: &str) -> Markup {
@@ -27,10 +23,6 @@ pub(super) fn state(state: &str) -> Markup {
 
 pub(super) fn incomplete_list() -> Markup {
     ui::notice(Tone::Warning, "Groups may be missing: a partition of __consumer_offsets has no leader.")
-}
-
-pub(super) fn member_count(report: &Report) -> Markup {
-    report.group.as_ref().map_or_else(ui::absent, |group| html! { (ui::number(group.members.len())) })
 }
 
 /// The words for the offsets of a group.
@@ -79,7 +71,7 @@ pub(super) fn total_lag(detailed: &DetailedReport) -> (String, Option<String>) {
 
 #[cfg(test)]
 mod tests {
-    use quorate_client::groups::{LogEnd, PartitionLag};
+    use quorate_client::groups::{LogEnd, PartitionLag, Report};
 
     use super::*;
 

@@ -1,5 +1,7 @@
 //! `/group/delete-offsets`: the URL selects partitions, and the form deletes their offsets if they are still as previewed.
 
+use std::convert::identity;
+
 use maud::{Markup, html};
 use quorate_client::{groups::OffsetDeletion, terminal::plural::plural};
 
@@ -12,7 +14,7 @@ use crate::{
     command::Command,
     context::Context,
     error::Error,
-    pages::{list::List, preview},
+    pages::{list::List, preview, topic_heading},
     params::Params,
     ui::{self, Form, Page, Section, Tone},
 };
@@ -47,17 +49,13 @@ async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
 
 fn table(plan: &OffsetDeletion, params: &Params) -> Markup {
     let terms = Terms::of(plan.is_share());
-    let offsets =
-        plan.offsets.iter().map(|(partition, offset)| (partition, (*offset >= 0).then_some(*offset)));
-    let list = List::new(params, &["id", "topics"], offsets)
-        .initial("Topic", |(partition, _)| &partition.0)
-        .column("#Partition", |(partition, _)| partition.1)
-        .optional(terms.column, |(_, offset)| *offset);
-    let mut table = list.table("Preview");
-    for ((topic, index), offset) in list.page() {
-        table.row(&[&cells::topic(topic), index, &cells::offset(*offset, terms.absent)]);
-    }
-    html! { (table) (list.links()) }
+    let offset = |offset: &i64| (*offset >= 0).then_some(*offset);
+    let list = List::new(params, &["id", "topics"], &plan.offsets)
+        .initial("Topic", |&((topic, _), _)| topic.as_str(), topic_heading::link)
+        .column("#Partition", |((_, index), _)| *index, identity)
+        .cell(terms.column, |(_, committed)| cells::offset(offset(committed), terms.absent))
+        .sorted_by(|(_, committed)| offset(committed));
+    html! { (list.table("Preview", list.page())) (list.links()) }
 }
 
 fn command(params: &Params, quorate: Command) -> String {

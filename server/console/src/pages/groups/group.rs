@@ -96,7 +96,7 @@ fn summary(detailed: &DetailedReport) -> Markup {
         ui::stat("Lag", lag, hint, tone),
         ui::stat(
             "Members",
-            cells::member_count(report),
+            ui::or_absent(report.group.as_ref().map(|group| ui::number(group.members.len()))),
             format!("{} protocol", report.protocol),
             Tone::Neutral,
         ),

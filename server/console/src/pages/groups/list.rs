@@ -48,20 +48,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     };
     let summaries = reports.iter().flatten().next().map_or(summaries, |reports| &reports.value);
     let list = columns(&params, Vec::from_iter(groups), summaries).page_of(Some(*matches));
-    let (mut table, pending) = (list.table("Groups"), Summary::unknown("…"));
-    for group in list.page() {
-        let (id, protocol) = (group.group_id.as_str(), ui::text(&group.group_type.to_lowercase()));
-        let (link, state) = (ui::link(&cells::group_url(id), id), cells::state(&group.group_state));
-        let summary = summaries.get(id).unwrap_or(&pending);
-        table.row(&[
-            &link,
-            &state,
-            &protocol,
-            &summary.topics_cell(),
-            &summary.members_cell(),
-            &summary.lag_cell,
-        ]);
-    }
+
     let first = html! {
         p { "A group appears when its first consumer joins it:" }
         (ui::command(&context.command().words("consume TOPIC --group GROUP").to_string()))
@@ -74,8 +61,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
             Ok(None) => {}
             Err(problem) => { (problem.notice()) }
         }
-        (table.or(Search::new(&params).empty("No groups", first)))
-        (list.links())
+        (list.paged("Groups", Search::new(&params).empty("No groups", first)))
     };
     Ok(page.fixed(search::field(&params, "/groups", "Search groups", &[])).live("groups", content))
 }
@@ -83,33 +69,37 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
 fn columns<'a>(
     params: &'a Params,
     groups: Vec<&'a ListedGroup>,
-    summaries: &Summaries,
+    summaries: &'a Summaries,
 ) -> List<'a, &'a ListedGroup> {
     let summary = |group: &ListedGroup| summaries.get(group.group_id.as_str());
     List::new(params, &["q"], groups)
-        .initial("Group", |group| group.group_id.as_str())
-        .column("State", |group| group.group_state.as_str())
-        .column("Protocol", |group| group.group_type.to_lowercase())
-        .detail("Topics", |group| summary(group)?.topics.first())
-        .detail("#Members", |group| summary(group)?.members)
-        .detail("#Lag", |group| summary(group)?.lag)
+        .initial("Group", |group| group.group_id.as_str(), |id| ui::link(&cells::group_url(id), id))
+        .column("State", |group| group.group_state.as_str(), cells::state)
+        .column("Protocol", |group| group.group_type.to_lowercase(), |protocol| ui::text(&protocol))
+        .details(true)
+        .cell("Topics", move |group| summary(group).unwrap_or(&Summary::default()).topics_cell())
+        .sorted_by(|group| summary(group)?.topics.first())
+        .optional("#Members", move |group| summary(group)?.members, ui::number)
+        .cell("#Lag", move |group| summary(group).map_or_else(|| ui::muted("…"), |one| one.lag_cell.clone()))
+        .sorted_by(|group| summary(group)?.lag)
 }
 
 /// Also returns the number of groups and partitions that were read.
 async fn read_list(cluster: &mut ClusterClient, params: &Params) -> Result<(Listed, usize), AttemptError> {
     let (all, search) = (groups::list(cluster).await?, Search::new(params));
     let found = Vec::from_iter(all.groups.values().filter(|group| search.matches(&group.group_id)));
-    let (mut list, mut summaries, mut read) =
-        (columns(params, found.clone(), &Summaries::new()), Summaries::new(), 0);
+    let (mut summaries, mut read, none) = (Summaries::new(), 0, Summaries::new());
+    let mut list = columns(params, found.clone(), &none);
     if list.is_sorted_by_detail() {
         (summaries, read) = summarize(cluster, list.to_describe()).await?;
         read += summaries.len();
         list = columns(params, found, &summaries);
     }
-    let groups = Vec::from_iter(list.page().iter().copied().cloned());
+    let (groups, matches) = (Vec::from_iter(list.page().iter().copied().cloned()), list.all().len());
+    drop(list);
     summaries.retain(|id, _| groups.iter().any(|group| group.group_id.as_str() == id));
     let notices = html! { @if !all.is_complete { (cells::incomplete_list()) } };
-    Ok((Listed { groups, matches: list.all().len(), notices, summaries }, all.groups.len() + read))
+    Ok((Listed { groups, matches, notices, summaries }, all.groups.len() + read))
 }
 
 /// Also returns the number of the groups' partitions.

@@ -28,19 +28,14 @@ pub(super) fn table(report: &Report, members: Vec<&Member>, params: &Params) -> 
         return ui::empty("You may not list the members", "This needs Describe on all topics of the group.");
     }
     let list = List::new(params, &KEPT, members)
-        .initial("Member", |member| &member.id)
-        .column("Client id", |member| &member.client_id)
-        .optional("Instance id", |member| member.instance.as_ref())
-        .column("Host", |member| &member.host)
-        .optional("Assignment", |member| member.assignment.as_ref().map(count));
-    let mut table = list.table("Members");
-    for member in list.page() {
-        let [id, client, host] = [&member.id, &member.client_id, &member.host].map(|name| ui::text(name));
-        let instance = member.instance.as_deref().map_or_else(ui::absent, ui::text);
-        table.row(&[&id, &client, &instance, &host, &assignment(member)]);
-    }
+        .initial("Member", |member| member.id.as_str(), ui::text)
+        .column("Client id", |member| member.client_id.as_str(), ui::text)
+        .optional("Instance id", |member| member.instance.as_deref(), ui::text)
+        .column("Host", |member| member.host.as_str(), ui::text)
+        .cell("Assignment", |member| assignment(member))
+        .sorted_by(|member| member.assignment.as_ref().map(count));
     let reason = "The consumers have stopped, or they select their partitions themselves.";
-    html! { (table.or(Search::new(params).empty("No members", reason))) (list.links()) }
+    list.paged("Members", Search::new(params).empty("No members", reason))
 }
 
 /// The number of partitions or tasks.

@@ -1,6 +1,8 @@
 //! `/topic/consumers`: the groups with offsets or assignments in a topic. Kafka's APIs have no index by topic, so this
 //! describes every group.
 
+use std::convert::identity;
+
 use maud::{Markup, html};
 use quorate_client::{AttemptError, ClusterClient, groups, terminal::plural::plural};
 use quorate_protocol::errors::ErrorCode;
@@ -95,25 +97,16 @@ async fn read(
 }
 
 fn table(consumers: &[Consumer], params: &Params, empty: Markup) -> Markup {
+    let link = |id| ui::link(&ui::url("/group", &[("id", id), ("q", params.text("name"))]), id);
     let list = List::new(params, &["name", "q"], consumers)
-        .initial("Group", |one| &one.id)
-        .column("State", |one| &one.state)
-        .column("Protocol", |one| one.protocol)
-        .optional("#Members", |one| one.summary.members)
-        .optional("#Lag", |one| one.summary.lag);
-    let mut table = list.table("Consumers");
-    for Consumer { id, state, protocol, summary } in list.page() {
-        table.row(&[
-            &ui::link(&ui::url("/group", &[("id", id), ("q", params.text("name"))]), id),
-            &cells::state(state),
-            protocol,
-            &summary.members_cell(),
-            &summary.lag_cell,
-        ]);
-    }
+        .initial("Group", |one| one.id.as_str(), link)
+        .column("State", |one| one.state.as_str(), cells::state)
+        .column("Protocol", |one| one.protocol, identity)
+        .optional("#Members", |one| one.summary.members, ui::number)
+        .cell("#Lag", |one| &one.summary.lag_cell)
+        .sorted_by(|one| one.summary.lag);
     html! {
-        (table.or(empty))
-        (list.links())
+        (list.paged("Consumers", empty))
         @if !consumers.is_empty() {
             p.hint { "Members and lag are those in this topic. Consumers without a group are not listed." }
         }

@@ -1,13 +1,13 @@
 //! The table of a group's partitions.
 
-use std::{cell::LazyCell, cmp::Reverse, collections::BTreeMap};
+use std::{cell::LazyCell, cmp::Reverse, collections::BTreeMap, convert::identity};
 
 use maud::{Markup, html};
 use quorate_client::groups::{DetailedReport, LogEnd, PartitionLag, Report};
 
 use super::cells::{self, KEPT, Terms};
 use crate::{
-    pages::{list::List, search::Search},
+    pages::{list::List, search::Search, topic_heading},
     params::Params,
     ui::{self, Tone},
 };
@@ -33,40 +33,29 @@ pub(super) fn sort_by_lag(report: &DetailedReport, partitions: &mut [&PartitionL
 pub(super) fn table(detailed: &DetailedReport, partitions: &[&PartitionLag], params: &Params) -> Markup {
     let terms = Terms::of(detailed.is_share());
     let clients = LazyCell::new(|| first_owners(&detailed.report));
+    let committed = |one: &&PartitionLag| {
+        let absent = if detailed.is_unavailable(one) { terms.unavailable } else { terms.absent };
+        cells::offset(one.committed, absent)
+    };
+    let end = |one: &&PartitionLag| match one.log_end {
+        LogEnd::Offset(end) => html! { (ui::number(end)) },
+        LogEnd::NoLeader if detailed.is_leader_unresponsive(one) => ui::badge(Tone::Warning, "no response"),
+        LogEnd::NoLeader => ui::badge(Tone::Danger, "no leader"),
+        LogEnd::Deleted => ui::badge(Tone::Neutral, "topic deleted"),
+    };
     let list = List::new(params, &KEPT, partitions.iter().copied())
-        .column("Topic", |one| &one.topic)
-        .column("#Partition", |one| one.index)
-        .optional("Client id", |one| clients.get(&(one.topic.as_str(), one.index)).copied())
-        .optional(terms.column, |one| one.committed)
-        .optional(
-            "#Log end offset",
-            |one| if let LogEnd::Offset(end) = one.log_end { Some(end) } else { None },
-        )
-        .optional("#Lag", |one| detailed.lag(one));
-    let mut table = list.table("Partitions");
-    for partition in list.page() {
-        let owner = owners(&detailed.report, partition);
-        let end = match partition.log_end {
-            LogEnd::Offset(end) => html! { (ui::number(end)) },
-            LogEnd::NoLeader if detailed.is_leader_unresponsive(partition) => {
-                ui::badge(Tone::Warning, "no response")
-            }
-            LogEnd::NoLeader => ui::badge(Tone::Danger, "no leader"),
-            LogEnd::Deleted => ui::badge(Tone::Neutral, "topic deleted"),
-        };
-        let absent = if detailed.is_unavailable(partition) { terms.unavailable } else { terms.absent };
-        let (topic, committed) = (cells::topic(&partition.topic), cells::offset(partition.committed, absent));
-        table.row(&[
-            &topic,
-            &partition.index,
-            &owner,
-            &committed,
-            &end,
-            &lag(partition, detailed.lag(partition)),
-        ]);
-    }
+        .column("Topic", |one| one.topic.as_str(), topic_heading::link)
+        .column("#Partition", |one| one.index, identity)
+        .cell("Client id", |one| owners(&detailed.report, one))
+        .sorted_by(|one| clients.get(&(one.topic.as_str(), one.index)).copied())
+        .cell(terms.column, committed)
+        .sorted_by(|one| one.committed)
+        .cell("#Log end offset", end)
+        .sorted_by(|one| if let LogEnd::Offset(end) = one.log_end { Some(end) } else { None })
+        .cell("#Lag", |one| lag(one, detailed.lag(one)))
+        .sorted_by(|one| detailed.lag(one));
     let reason = "The group has no offset and no assignment in a topic that you may describe.";
-    html! { (table.or(Search::new(params).empty("No partitions", reason))) (list.links()) }
+    list.paged("Partitions", Search::new(params).empty("No partitions", reason))
 }
 
 /// The client id that [`owners`] shows for each assigned partition.

@@ -1,5 +1,7 @@
 //! `/group/reset`: the URL selects partitions and a target, and the form carries the previewed offsets to the commit.
 
+use std::convert::identity;
+
 use maud::{Markup, html};
 use quorate_client::{
     groups::reset::{Plan, Reset, Target},
@@ -16,7 +18,7 @@ use crate::{
     command::Command,
     context::Context,
     error::Error,
-    pages::{list::List, preview},
+    pages::{list::List, preview, topic_heading},
     params::Params,
     ui::{self, Field, Form, Page, Section, Tone},
 };
@@ -77,24 +79,13 @@ fn filters(params: &Params) -> Markup {
 fn preview(plan: &Plan, params: &Params) -> Markup {
     let terms = Terms::of(plan.is_share());
     let list = List::new(params, &["id", "topics", "to", "value"], &plan.resets)
-        .initial("Topic", |&((topic, _), _)| topic)
-        .column("#Partition", |((_, index), _)| *index)
-        .optional(terms.column, |(_, reset)| reset.from)
-        .column("#New offset", |(_, reset)| reset.to)
-        .column("#New lag", |(_, reset)| reset.lag())
-        .unsorted("Note");
-    let mut table = list.table("Preview");
-    for ((topic, index), reset) in list.page() {
-        let [to, lag] = [reset.to, reset.lag()].map(ui::number);
-        table.row(&[
-            &cells::topic(topic),
-            index,
-            &cells::offset(reset.from, terms.absent),
-            &to,
-            &lag,
-            &reset.note,
-        ]);
-    }
+        .initial("Topic", |&((topic, _), _)| topic.as_str(), topic_heading::link)
+        .column("#Partition", |((_, index), _)| *index, identity)
+        .cell(terms.column, |(_, reset)| cells::offset(reset.from, terms.absent))
+        .sorted_by(|(_, reset)| reset.from)
+        .column("#New offset", |(_, reset)| reset.to, ui::number)
+        .column("#New lag", |(_, reset)| reset.lag(), ui::number)
+        .cell("Note", |(_, reset)| html! { (reset.note) });
     let sum = |offsets: fn(&Reset) -> Option<i64>| {
         let positive = plan.resets.values().filter_map(offsets).map(|offsets| offsets.max(0));
         positive.reduce(i64::saturating_add).map_or_else(|| "unknown".to_owned(), ui::number)
@@ -115,7 +106,7 @@ fn preview(plan: &Plan, params: &Params) -> Markup {
     ];
     // The start offset of a share group does not show which records it has finished.
     let tiles = Vec::from_iter(tiles.into_iter().skip(if plan.is_share() { 2 } else { 0 }));
-    html! { (ui::stats(&tiles)) (table) (list.links()) }
+    html! { (ui::stats(&tiles)) (list.table("Preview", list.page())) (list.links()) }
 }
 
 fn command(params: &Params, quorate: Command) -> String {

@@ -4,11 +4,11 @@ use maud::{Markup, html};
 use quorate_client::groups::{Member, StreamsDetails, Subtopology};
 
 use super::{
-    cells::{self, KEPT},
+    cells::KEPT,
     members::{count, indexes},
 };
 use crate::{
-    pages::{list::List, search::Search},
+    pages::{list::List, search::Search, topic_heading},
     params::Params,
     ui::{self, Tone},
 };
@@ -27,18 +27,15 @@ pub(super) fn missing_topics(details: &StreamsDetails) -> Markup {
 pub(super) fn members(details: &StreamsDetails, members: Vec<&Member>, params: &Params) -> Markup {
     let members = members.into_iter().filter_map(|member| Some((member, details.members.get(&member.id)?)));
     let list = List::new(params, &KEPT, members)
-        .initial("Member", |(member, _)| &member.id)
-        .column("Client id", |(member, _)| &member.client_id)
-        .column("Host", |(member, _)| &member.host)
-        .column("Process", |(_, own)| &own.process_id)
-        .column("Active tasks", |(_, own)| count(&own.active))
-        .column("Standby tasks", |(_, own)| count(&own.standby));
-    let mut table = list.table("Members");
-    for (member, own) in list.page() {
-        let [id, client, host, process] =
-            [&member.id, &member.client_id, &member.host, &own.process_id].map(|name| ui::text(name));
-        table.row(&[&id, &client, &host, &process, &indexes(&own.active), &indexes(&own.standby)]);
-    }
+        .initial("Member", |(member, _)| member.id.as_str(), ui::text)
+        .column("Client id", |(member, _)| member.client_id.as_str(), ui::text)
+        .column("Host", |(member, _)| member.host.as_str(), ui::text)
+        .column("Process", |(_, own)| own.process_id.as_str(), ui::text)
+        .cell("Active tasks", |(_, own)| indexes(&own.active))
+        .sorted_by(|(_, own)| Some(count(&own.active)))
+        .cell("Standby tasks", |(_, own)| indexes(&own.standby))
+        .sorted_by(|(_, own)| Some(count(&own.standby)));
+    let table = list.table("Members", list.page());
     html! { (table) (list.links()) p.hint { "A task is a subtopology with a partition of its source topics." } }
 }
 
@@ -51,19 +48,18 @@ pub(super) fn find<'a>(details: &'a StreamsDetails, search: &Search<'_>) -> Vec<
 }
 
 pub(super) fn topology(parts: Vec<&Subtopology>, params: &Params) -> Markup {
-    let list = List::new(params, &KEPT, parts)
-        .initial("Subtopology", |part| (part.id.len(), &part.id))
-        .optional("Source topics", |part| part.sources.first())
-        .optional("Repartition sinks", |part| part.repartition_sinks.first())
-        .optional("Changelogs", |part| part.changelogs.first());
-    let mut table = list.table("Topology");
-    for part in list.page() {
-        let [sources, sinks, changelogs] = [&part.sources, &part.repartition_sinks, &part.changelogs]
-            .map(|names| topics(names, cells::topic));
-        table.row(&[&ui::text(&part.id), &sources, &sinks, &changelogs]);
-    }
-    let empty = Search::new(params).empty("No topology", "The first member of the group sends it.");
-    html! { (table.or(empty)) (list.links()) }
+    List::new(params, &KEPT, parts)
+        .initial("Subtopology", |part| (part.id.len(), &part.id), |(_, id)| ui::text(id))
+        .cell("Source topics", |part| topics(&part.sources, topic_heading::link))
+        .sorted_by(|part| part.sources.first())
+        .cell("Repartition sinks", |part| topics(&part.repartition_sinks, topic_heading::link))
+        .sorted_by(|part| part.repartition_sinks.first())
+        .cell("Changelogs", |part| topics(&part.changelogs, topic_heading::link))
+        .sorted_by(|part| part.changelogs.first())
+        .paged(
+            "Topology",
+            Search::new(params).empty("No topology", "The first member of the group sends it."),
+        )
 }
 
 fn topics(names: &[String], render: fn(&str) -> Markup) -> Markup {

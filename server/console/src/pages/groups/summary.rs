@@ -7,7 +7,10 @@ use quorate_client::groups::{DetailedReport, Report};
 use quorate_protocol::errors::ErrorCode;
 
 use super::cells;
-use crate::ui::{self, Tone};
+use crate::{
+    pages::topic_heading,
+    ui::{self, Tone},
+};
 
 /// More topics would make a row several lines high.
 const TOPICS_MAX: usize = 2;
@@ -46,12 +49,8 @@ impl Summary {
         }
     }
 
-    pub(super) fn unknown(reason: &str) -> Self {
+    fn unknown(reason: &str) -> Self {
         Self { lag_cell: ui::muted(reason), ..Self::default() }
-    }
-
-    pub(super) fn members_cell(&self) -> Markup {
-        self.members.map_or_else(ui::absent, |count| html! { (ui::number(count)) })
     }
 
     pub(super) fn topics_cell(&self) -> Markup {
@@ -59,7 +58,7 @@ impl Summary {
             span {
                 @for (position, name) in self.topics.iter().enumerate() {
                     @if position > 0 { ", " }
-                    (cells::topic(name))
+                    (topic_heading::link(name))
                 }
                 @if self.topic_count > TOPICS_MAX {
                     span.muted { " and " (ui::number(self.topic_count - TOPICS_MAX)) " more" }

@@ -20,7 +20,7 @@ use crate::{
         list::{List, float_key},
         paced::Paced,
         search::{self, Search},
-        topic_heading::Tab,
+        topic_heading,
     },
     params::Params,
     ui::{self, Page, Section, Tone},
@@ -70,33 +70,21 @@ fn topics(mirror: &MirrorStatus, params: &Params) -> Markup {
     let search = Search::new(params);
     let mut topics = Vec::from_iter(mirror.topics.iter().filter(|topic| search.matches(&topic.name)));
     topics.sort_by_key(|topic| topic.halts().next().is_none());
-    let list = List::new(params, &["name", "q"], topics)
-        .column("Topic", |topic| &topic.name)
-        .column("State", |topic| summary::state(topic).0)
-        .column("#Partitions", |topic| topic.partitions.len())
-        .optional("Copied", |topic| copied(topic).map(float_key))
-        .optional("#Lag", |topic| topic.state.is_copy().then(|| topic.lag()));
-    let mut table = list.table("Topics");
-    for topic in list.page() {
-        let (state, tone) = summary::state(topic);
-        let lag = summary::lag(topic.lag(), topic.is_lag_known() && topic.halts().next().is_none());
-        table.row(&[
-            &ui::link(&Tab::Partitions.url(&topic.name), &topic.name),
-            &ui::badge(tone, state),
-            &ui::number(topic.partitions.len()),
-            &copied(topic)
-                .map_or_else(ui::absent, |fraction| ui::progress(&topic.name, fraction, Tone::Info)),
-            &if topic.state.is_copy() {
-                html! { (lag) }
-            } else {
-                ui::absent()
-            },
-        ]);
-    }
-    let body = html! {
-        (table.or(search.empty("No topics", "The source has none that match the patterns.")))
-        (list.links())
+    let state = |(name, tone)| ui::badge(tone, name);
+    let progress = |topic: &TopicStatus| Some(ui::progress(&topic.name, copied(topic)?, Tone::Info));
+    let lag = |topic: &TopicStatus| {
+        summary::lag(topic.lag(), topic.is_lag_known() && topic.halts().next().is_none())
     };
+    let body = List::new(params, &["name", "q"], topics)
+        .column("Topic", |topic| topic.name.as_str(), topic_heading::link)
+        .cell("State", |topic| state(summary::state(topic)))
+        .sorted_by(|topic| Some(summary::state(topic).0))
+        .column("#Partitions", |topic| topic.partitions.len(), ui::number)
+        .cell("Copied", |topic| ui::or_absent(progress(topic)))
+        .sorted_by(|topic| copied(topic).map(float_key))
+        .cell("#Lag", |topic| ui::or_absent(topic.state.is_copy().then(|| lag(topic))))
+        .sorted_by(|topic| topic.state.is_copy().then(|| topic.lag()))
+        .paged("Topics", search.empty("No topics", "The source has none that match the patterns."));
     ui::card_with("Topics", summary::badges(mirror), body)
 }
 

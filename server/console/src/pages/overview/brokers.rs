@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, Render as _, html};
+use maud::{Markup, html};
 use quorate_client::status::{Absence, BrokerStatus, ClusterStatus, Disk, NodeStatus};
 
 use crate::{
@@ -16,32 +16,24 @@ const FILLING_SHARE: f64 = 0.85;
 
 pub(super) fn render(cluster: &ClusterStatus, params: &Params) -> Markup {
     let controller = cluster.newest().and_then(|status| status.controller);
-    let list = List::new(params, &[], &cluster.brokers)
-        .initial("Broker", |broker| broker.node)
-        .column("State", |broker| state(broker).1)
-        .column("Address", |broker| &broker.endpoint)
-        .optional("Rack", |broker| broker.rack.as_ref())
-        .optional("#Leaders", |broker| Some(broker.status.as_ref().ok()?.counts.led))
-        .optional("#Replicas", |broker| Some(broker.status.as_ref().ok()?.counts.replicas))
-        .optional("Disks", |broker| {
-            broker.status.as_ref().ok()?.disks.iter().map(|disk| disk.free_bytes).min()
-        })
-        .optional("Process", |broker| Some(broker.status.as_ref().ok()?.uptime_ms));
-    let mut table = list.table("Brokers");
-    for broker in list.all() {
-        let reported = |cell: fn(&NodeStatus) -> Markup| broker.status.as_ref().map_or(ui::absent(), cell);
+    let badges = |broker: &&BrokerStatus| {
         let (tone, label) = state(broker);
-        table.row(&[
-            &configs::broker_link(broker.node),
-            &html! { (ui::badge(tone, label)) @if controller == Some(broker.node) { " " (ui::badge(Tone::Info, "controller")) } },
-            &ui::text(&broker.endpoint),
-            &broker.rack.as_deref().map_or(ui::absent(), ui::text),
-            &reported(|status| ui::number(status.counts.led).render()),
-            &reported(|status| ui::number(status.counts.replicas).render()),
-            &reported(|status| html! { @for disk in &status.disks { (usage(disk)) } }),
-            &reported(process),
-        ]);
-    }
+        html! { (ui::badge(tone, label)) @if controller == Some(broker.node) { " " (ui::badge(Tone::Info, "controller")) } }
+    };
+    let disks = |status: &NodeStatus| html! { @for disk in &status.disks { (usage(disk)) } };
+    let list = List::new(params, &[], &cluster.brokers)
+        .initial("Broker", |broker| broker.node, configs::broker_link)
+        .cell("State", badges)
+        .sorted_by(|broker| Some(state(broker).1))
+        .column("Address", |broker| broker.endpoint.as_str(), ui::text)
+        .optional("Rack", |broker| broker.rack.as_deref(), ui::text)
+        .optional("#Leaders", |broker| Some(broker.status.as_ref().ok()?.counts.led), ui::number)
+        .optional("#Replicas", |broker| Some(broker.status.as_ref().ok()?.counts.replicas), ui::number)
+        .cell("Disks", |broker| broker.status.as_ref().map_or(ui::absent(), disks))
+        .sorted_by(|broker| broker.status.as_ref().ok()?.disks.iter().map(|disk| disk.free_bytes).min())
+        .cell("Process", |broker| broker.status.as_ref().map_or(ui::absent(), process))
+        .sorted_by(|broker| Some(broker.status.as_ref().ok()?.uptime_ms));
+    let table = list.table("Brokers", list.all());
     ui::card_with("Brokers", ui::button("/cluster/configs", "Configs", Tone::Neutral), table)
 }
 

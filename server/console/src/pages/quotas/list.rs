@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use quorate_client::{AttemptError, ClusterClient, quotas};
-use quorate_metadata::security::{EntityName, QuotaKey};
+use quorate_metadata::security::{EntityName, QuotaEntity, QuotaKey};
 
 use super::entity;
 use crate::{
@@ -38,43 +38,29 @@ async fn read(cluster: &mut ClusterClient, params: &Params) -> Result<(Markup, u
     let search = Search::new(params);
     let found = all.iter().filter(|(entity, key, _)| search.matches(&format!("{entity} {key}")));
     let list = List::new(params, &["q"], found)
-        .optional("User", |quota| quota.0.user.as_ref())
-        .optional("Client id", |quota| quota.0.client_id.as_ref())
-        .optional("IP address", |quota| quota.0.ip.as_ref())
-        .column("Quota", |quota| quota.1.name())
-        .column("#Limit", |quota| float_key(quota.2))
-        .unsorted("");
-    let mut table = list.table("Quotas");
-    for (entity, key, value) in list.page() {
-        let [user, client_id, ip] =
-            [&entity.user, &entity.client_id, &entity.ip].map(Option::as_ref).map(name);
-        let change =
-            entity::url("/quota/change", entity, &[("key", key.name()), ("value", &value.to_string())]);
-        let buttons = html! {
-            (ui::button(&change, "Change", Tone::Neutral))
-            (ui::button(&entity::url("/quota/remove", entity, &[("key", key.name())]), "Remove", Tone::Danger))
-        };
-        table.row(&[
-            &user,
-            &client_id,
-            &ip,
-            &html! { code { (key.name()) } },
-            &limit(*key, *value),
-            &buttons,
-        ]);
-    }
-    let content = html! {
-        (table.or(search.empty("No quotas", "No client is throttled. A quota keeps one client from slowing the others.")))
-        (list.links())
-    };
-    Ok((content, all.len()))
+        .optional("User", |quota| quota.0.user.as_ref(), name)
+        .optional("Client id", |quota| quota.0.client_id.as_ref(), name)
+        .optional("IP address", |quota| quota.0.ip.as_ref(), name)
+        .column("Quota", |quota| quota.1.name(), |key| html! { code { (key) } })
+        .cell("#Limit", |quota| limit(quota.1, quota.2))
+        .sorted_by(|quota| Some(float_key(quota.2)))
+        .cell("", |quota| buttons(quota));
+    let advice = "No client is throttled. A quota keeps one client from slowing the others.";
+    Ok((list.paged("Quotas", search.empty("No quotas", advice)), all.len()))
 }
 
-fn name(name: Option<&EntityName>) -> Markup {
+fn buttons((entity, key, value): &(QuotaEntity, QuotaKey, f64)) -> Markup {
+    let change = entity::url("/quota/change", entity, &[("key", key.name()), ("value", &value.to_string())]);
+    html! {
+        (ui::button(&change, "Change", Tone::Neutral))
+        (ui::button(&entity::url("/quota/remove", entity, &[("key", key.name())]), "Remove", Tone::Danger))
+    }
+}
+
+fn name(name: &EntityName) -> Markup {
     match name {
-        None => ui::absent(),
-        Some(EntityName::Default) => ui::badge(Tone::Info, "default"),
-        Some(EntityName::Named(name)) => ui::text(name),
+        EntityName::Default => ui::badge(Tone::Info, "default"),
+        EntityName::Named(name) => ui::text(name),
     }
 }
 

@@ -38,6 +38,8 @@ const OBSTACLES_MAX: usize = 2;
 struct Details {
     topics: BTreeMap<String, TopicDescription>,
     sizes: BTreeMap<TopicPartition, BTreeMap<i32, u64>>,
+    /// The brokers of the reassignments that are not running.
+    stopped: BTreeSet<i32>,
     /// The reason why the topics are missing.
     problem: Option<Error>,
 }
@@ -49,6 +51,20 @@ impl Details {
 
     fn progress(&self, one: &Move) -> Option<Progress> {
         Progress::of(one, self.partition(one)?, self.sizes.get(&(one.topic.clone(), one.index))?)
+    }
+
+    fn obstacle(&self, one: &Move) -> Option<String> {
+        reassign::obstacle(one, self.partition(one)?, &self.stopped)
+    }
+
+    fn progress_cell(&self, one: &Move) -> Markup {
+        match self.progress(one) {
+            _ if self.obstacle(one).is_some() => ui::badge(Tone::Warning, "stalled"),
+            Some(progress) => {
+                ui::progress(&format!("{}-{}", one.topic, one.index), progress.fraction(), Tone::Info)
+            }
+            None => ui::absent(),
+        }
     }
 }
 
@@ -82,34 +98,16 @@ async fn read(
     let mut moves = reassign::ongoing(cluster).await?;
     let (total, search) = (moves.len(), Search::new(params));
     moves.retain(|one| search.matches(&one.topic));
-    let details = describe(cluster, columns(params, &moves, &Details::default()).to_describe(), wait).await?;
+    let none = Details::default();
+    let described = columns(params, &moves, &none).to_describe().to_vec();
+    let mut details = describe(cluster, &described, wait).await?;
+    details.stopped = reassign::stopped_brokers(&moves, &reassign::running_brokers(cluster).await?);
     let list = columns(params, &moves, &details);
-    let stopped = reassign::stopped_brokers(&moves, &reassign::running_brokers(cluster).await?);
-    let (mut table, mut obstacles) = (list.table("Reassignments"), Vec::new());
-    for one in list.page() {
-        let (partition, progress) = (details.partition(one), details.progress(one));
-        let obstacle = partition.and_then(|partition| reassign::obstacle(one, partition, &stopped));
-        let name = format!("{}-{}", one.topic, one.index);
-        let bar = match &progress {
-            _ if obstacle.is_some() => ui::badge(Tone::Warning, "stalled"),
-            Some(progress) => ui::progress(&name, progress.fraction(), Tone::Info),
-            None => ui::absent(),
-        };
-        table.row(&[
-            &ui::link(&Tab::Partitions.url(&one.topic), &name),
-            &broker_ids(&one.from),
-            &broker_ids(&one.to),
-            &partition.map_or_else(ui::absent, |partition| broker_ids(&partition.isr)),
-            &bar,
-            &progress.map_or_else(ui::absent, copied),
-        ]);
-        obstacles.extend(obstacle);
-    }
+    let obstacles = list.page().iter().filter_map(|one| details.obstacle(one));
     let body = html! {
         @if let Some(problem) = &details.problem { (problem.notice()) }
-        @for obstacle in obstacles.iter().take(OBSTACLES_MAX) { (ui::notice(Tone::Warning, ui::message(obstacle))) }
-        (table.or(search.empty("No reassignments", "")))
-        (list.links())
+        @for obstacle in obstacles.take(OBSTACLES_MAX) { (ui::notice(Tone::Warning, ui::message(&obstacle))) }
+        (list.paged("Reassignments", search.empty("No reassignments", "")))
     };
     let cancel = ui::button("/reassignments/cancel", "Cancel all", Tone::Danger);
     let title = format!("{} in progress", plural(total, "reassignment"));
@@ -117,14 +115,18 @@ async fn read(
     Ok((ui::card_with(&title, cancel, body), total + partitions))
 }
 
-fn columns<'a>(params: &'a Params, moves: &'a [Move], details: &Details) -> List<'a, &'a Move> {
+fn columns<'a>(params: &'a Params, moves: &'a [Move], details: &'a Details) -> List<'a, &'a Move> {
+    let link = |(topic, index)| ui::link(&Tab::Partitions.url(topic), &format!("{topic}-{index}"));
     List::new(params, &["q"], moves)
-        .initial("Partition", |one| (&one.topic, one.index))
-        .column("From", |one| &one.from)
-        .column("To", |one| &one.to)
-        .detail("ISR", |one| details.partition(one).map(|partition| isr_key(&partition.isr)))
-        .detail("Progress", |one| Some(float_key(details.progress(one)?.fraction())))
-        .detail("#Copied", |one| Some(details.progress(one)?.copied_bytes))
+        .initial("Partition", |one| (one.topic.as_str(), one.index), link)
+        .column("From", |one| one.from.as_slice(), broker_ids)
+        .column("To", |one| one.to.as_slice(), broker_ids)
+        .details(true)
+        .optional("ISR", |one| Some(isr_key(&details.partition(one)?.isr)), |(_, isr)| broker_ids(isr))
+        .cell("Progress", |one| details.progress_cell(one))
+        .sorted_by(|one| Some(float_key(details.progress(one)?.fraction())))
+        .cell("#Copied", |one| ui::or_absent(details.progress(one).map(copied)))
+        .sorted_by(|one| Some(details.progress(one)?.copied_bytes))
 }
 
 async fn describe(

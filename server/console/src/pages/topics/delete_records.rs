@@ -1,5 +1,7 @@
 //! `/topic/delete-records`: the URL selects the records, and the form carries the previewed offsets to the deletion.
 
+use std::convert::identity;
+
 use maud::{Markup, html};
 use quorate_client::{
     offsets::parse_datetime,
@@ -72,24 +74,18 @@ fn selection(params: &Params) -> Markup {
 
 fn table(plan: &RecordDeletion, params: &Params) -> Markup {
     let list = List::new(params, &["name", "partitions", "before", "value"], &plan.partitions)
-        .initial("Partition", |(index, _)| **index)
-        .column("#Start offset", |(_, range)| range.start)
-        .column("#New start offset", |(_, range)| range.before)
-        .column("#Deleted", |(_, range)| range.count())
-        .column("#Kept", |(_, range)| range.end - range.before);
-    let mut table = list.table("Preview");
-    for (index, range) in list.page() {
-        let [start, before, deleted, kept] =
-            [range.start, range.before, range.count(), range.end - range.before].map(ui::number);
-        table.row(&[index, &start, &before, &deleted, &kept]);
-    }
+        .initial("Partition", |(index, _)| **index, identity)
+        .column("#Start offset", |(_, range)| range.start, ui::number)
+        .column("#New start offset", |(_, range)| range.before, ui::number)
+        .column("#Deleted", |(_, range)| range.count(), ui::number)
+        .column("#Kept", |(_, range)| range.end - range.before, ui::number);
     let kept = plan.partitions.values().map(|range| range.end - range.before).fold(0, i64::saturating_add);
     let hint = format!("offsets in {}", plural(plan.partitions.len(), "partition"));
     let tiles = [
         ui::stat("Deleted", ui::number(plan.count()), &hint, Tone::Danger),
         ui::stat("Kept", ui::number(kept), &hint, Tone::Neutral),
     ];
-    html! { (ui::stats(&tiles)) (table) (list.links()) }
+    html! { (ui::stats(&tiles)) (list.table("Preview", list.page())) (list.links()) }
 }
 
 fn command(params: &Params, quorate: Command) -> String {

@@ -1,8 +1,8 @@
 //! The list of topics. A broker searches and pages it in the order of the names. Another order needs all topics.
 
-use std::{collections::BTreeMap, mem, time::Duration};
+use std::{collections::BTreeMap, convert::identity, mem, time::Duration};
 
-use maud::{Markup, Render, html};
+use maud::{Markup, html};
 use quorate_client::{
     AttemptError, ClusterClient,
     status::{self, TierUsage, TopicCount, TopicList, TopicSearch, TopicSummary, TopicTiers},
@@ -12,7 +12,7 @@ use quorate_protocol::status::TOPICS_MAX;
 
 use super::{
     counts::{self, Count},
-    usage::{Previous, Sample, or_absent},
+    usage::{Previous, Rates, Sample},
 };
 use crate::{
     context::Context,
@@ -22,11 +22,10 @@ use crate::{
         list::{self, COMPARED_ROWS_MAX, List, SORT, float_key},
         paced::Paced,
         search::{self, Search},
-        tiers,
-        topic_heading::Tab,
+        tiers, topic_heading,
     },
     params::Params,
-    ui::{self, Page, Paging, Section, Table, Tone},
+    ui::{self, Page, Paging, Section, Tone},
 };
 
 /// Stands for the number of matches until a response has it.
@@ -87,7 +86,8 @@ async fn read(
     let found =
         if is_by_name { search_page(cluster, params).await? } else { search_all(cluster, params).await? };
     let total = is_by_name.then_some(found.matches as usize);
-    let undescribed = columns(params, &found.topics, &Details::default()).page_of(total);
+    let none = Details::default();
+    let undescribed = columns(params, &found.topics, &none).page_of(total);
     let names = Vec::from_iter(undescribed.to_describe().iter().map(|topic| topic.name.clone()));
     let details = Details {
         sample: Sample::take(cluster, &names, (clock.now(), wait), previous).await?,
@@ -96,8 +96,7 @@ async fn read(
     };
     let list = columns(params, &found.topics, &details).page_of(total);
     let content = html! {
-        (table(&list, &details).or(empty))
-        (list.links())
+        (list.paged("Topics", empty))
         @if !is_by_name && found.matches > COMPARED_ROWS_MAX as u64 { (list::too_long()) }
         (details.sample.warning())
         (counts::legend(list.page().iter().filter_map(|topic| details.count(topic))))
@@ -144,52 +143,38 @@ async fn search(
 fn columns<'a>(
     params: &'a Params,
     topics: &'a [TopicSummary],
-    details: &Details,
+    details: &'a Details,
 ) -> List<'a, &'a TopicSummary> {
-    let rates = |topic: &TopicSummary| details.sample.rates(&topic.name);
+    let badges = |topic: &&TopicSummary| {
+        html! { (state(topic)) @if let Some(badge) = details.tiers(topic).and_then(tiers::warning) { " " (badge) } }
+    };
     let list = List::new(params, &["q", "internal"], topics)
-        .initial("Name", |topic| &topic.name)
-        .column("State", |topic| std::cmp::Reverse((topic.offline, topic.under_replicated)))
-        .column("#Partitions", |topic| topic.partitions)
-        .column("#Replicas", |topic| topic.replication_factor)
-        .detail("#Records", |topic| Some(details.count(topic)?.offsets));
-    let local = |topic: &&TopicSummary| details.bytes(topic);
+        .initial("Name", |topic| topic.name.as_str(), topic_heading::link)
+        .cell("State", badges)
+        .sorted_by(|topic| Some(std::cmp::Reverse((topic.offline, topic.under_replicated))))
+        .column("#Partitions", |topic| topic.partitions, ui::number)
+        .column("#Replicas", |topic| topic.replication_factor, identity)
+        .details(true)
+        .cell("#Records", |topic| counts::cell(details.count(topic)))
+        .sorted_by(|topic| Some(details.count(topic)?.offsets));
     // The column that sorts stays, whether or not the details show a tiered topic.
     let has_tiers = match params.text(SORT).trim_start_matches('-') {
         "local" | "remote" => true,
         sorted => sorted != "size" && !details.tiered.is_empty(),
     };
-    let list = if has_tiers {
-        list.detail("#Local", local).detail("#Remote", |topic| Some(details.tiers(topic)?.remote_bytes))
-    } else {
-        list.detail("#Size", local)
-    };
-    list.detail("#Record rate", |topic| Some(float_key(rates(topic)?.produced_records)))
-        .detail("#Produced", |topic| Some(float_key(rates(topic)?.produced_bytes)))
-        .detail("#Consumed", |topic| Some(float_key(rates(topic)?.fetched_bytes)))
-}
-
-fn table(list: &List<'_, &TopicSummary>, details: &Details) -> Table<'static> {
-    let mut table = list.table("Topics");
-    for topic in list.page() {
-        let (rates, usage) = (details.sample.rates(&topic.name), details.tiers(topic));
-        let mut cells = vec![
-            ui::link(&Tab::Partitions.url(&topic.name), &topic.name),
-            html! { (state(topic)) @if let Some(badge) = usage.and_then(tiers::warning) { " " (badge) } },
-            ui::number(topic.partitions).render(),
-            topic.replication_factor.render(),
-            counts::cell(details.count(topic)),
-            or_absent(details.bytes(topic).map(ui::size)),
-        ];
-        cells.extend(list.has("#Remote").then(|| or_absent(usage.map(|usage| ui::size(usage.remote_bytes)))));
-        cells.extend([
-            or_absent(rates.map(|rates| ui::rate(rates.produced_records))),
-            or_absent(rates.map(|rates| ui::byte_rate(rates.produced_bytes))),
-            or_absent(rates.map(|rates| ui::byte_rate(rates.fetched_bytes))),
-        ]);
-        table.row(&Vec::from_iter(cells.iter().map(|cell| cell as &dyn Render)));
+    let mut list =
+        list.optional(if has_tiers { "#Local" } else { "#Size" }, |topic| details.bytes(topic), ui::size);
+    if has_tiers {
+        list = list.optional("#Remote", |topic| Some(details.tiers(topic)?.remote_bytes), ui::size);
     }
-    table
+    let rate = |list: List<'a, &'a TopicSummary>, title, of: fn(Rates) -> f64, show: fn(f64) -> String| {
+        let rate = move |topic: &&TopicSummary| details.sample.rates(&topic.name).map(of);
+        list.cell(title, move |topic| ui::or_absent(rate(topic).map(show)))
+            .sorted_by(|topic| rate(topic).map(float_key))
+    };
+    let list = rate(list, "#Record rate", |rates| rates.produced_records, ui::rate);
+    let list = rate(list, "#Produced", |rates| rates.produced_bytes, ui::byte_rate);
+    rate(list, "#Consumed", |rates| rates.fetched_bytes, ui::byte_rate)
 }
 
 fn state(topic: &TopicSummary) -> Markup {

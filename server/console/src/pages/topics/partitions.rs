@@ -17,7 +17,7 @@ use quorate_client::{
 use super::{
     counts::{self, Count},
     traffic,
-    usage::{Previous, Sample, or_absent},
+    usage::{Previous, Sample},
 };
 use crate::{
     context::Context,
@@ -105,8 +105,8 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
             count.map_or("no leader reports them", Count::hint),
             Tone::Neutral,
         ),
-        ui::stat("Size", or_absent(own.map(ui::size)), size, Tone::Neutral),
-        ui::stat("On disk", or_absent(all.map(ui::size)), "with all replicas", Tone::Neutral),
+        ui::stat("Size", ui::or_absent(own.map(ui::size)), size, Tone::Neutral),
+        ui::stat("On disk", ui::or_absent(all.map(ui::size)), "with all replicas", Tone::Neutral),
     ]);
     Ok(page
         .live("mirror", mirror)
@@ -128,15 +128,16 @@ async fn read(
     topic.partitions.retain(|partition| state.is_empty() || State::of(partition).name() == state);
     let indexes =
         |partitions: &[&PartitionDescription]| Vec::from_iter(partitions.iter().map(|one| one.index));
-    let described = indexes(columns(params, &topic, &Counts::new()).to_describe());
-    let mut counts = status::partition_counts(cluster, name, &described, wait).await?;
-    let list = columns(params, &topic, &counts);
-    let missing = list.page().iter().filter(|one| one.leader >= 0 && !counts.contains_key(&one.index));
+    let none = Counts::new();
+    let described = indexes(columns(params, &topic, &none, &none).to_describe());
+    let counts = status::partition_counts(cluster, name, &described, wait).await?;
+    let page = columns(params, &topic, &counts, &none).page().to_vec();
+    let missing = page.iter().filter(|one| one.leader >= 0 && !counts.contains_key(&one.index));
     let missing = BTreeSet::from_iter(missing.map(|one| (name.to_owned(), one.index)));
-    let listed =
-        if missing.is_empty() { Counts::new() } else { listed(cluster, &topic, &missing, wait).await? };
-    counts.extend(listed);
-    let card = ui::card_with("Partitions", filters, table(name, &list, &counts));
+    let listed = if missing.is_empty() { none } else { listed(cluster, &topic, &missing, wait).await? };
+    let list = columns(params, &topic, &counts, &listed);
+    let table = list.paged("Partitions", ui::empty("No partition is in this state", ""));
+    let card = ui::card_with("Partitions", filters, table);
     let tiers = tiers::of_partitions(cluster, params, &indexes(list.all()), wait).await;
     Ok((html! { (card) (tiers) }, total + described.len()))
 }
@@ -164,21 +165,40 @@ async fn listed(
     Ok(counts.collect())
 }
 
+/// The counts in `listed` are shown but do not sort, because they exist only for one page.
 fn columns<'a>(
     params: &'a Params,
     topic: &'a TopicDescription,
-    counts: &Counts,
+    counts: &'a Counts,
+    listed: &'a Counts,
 ) -> List<'a, &'a PartitionDescription> {
+    let count = |one: &PartitionDescription| counts.get(&one.index).or(listed.get(&one.index));
+    let end = move |one: &&PartitionDescription| match count(one) {
+        None if one.leader >= 0 => ui::muted("no response"),
+        count => ui::or_absent(count.map(|count| ui::number(count.high_watermark))),
+    };
+    let bytes =
+        move |one: &PartitionDescription| Some(count(one)?.bytes).filter(|bytes| *bytes != UNKNOWN_BYTES);
+    let link = |index: i32| {
+        let index = index.to_string();
+        ui::link(&ui::url("/records", &[("topic", &topic.name), ("partition", &index)]), &index)
+    };
     List::new(params, &["name", "state"], &topic.partitions)
-        .initial("Partition", |one| one.index)
-        .column("State", |one| Reverse(State::of(one)))
-        .optional("Leader", |one| (one.leader >= 0).then_some(one.leader))
-        .column("Replicas", |one| &one.replicas)
-        .column("ISR", |one| isr_key(&one.isr))
-        .detail("#Start offset", |one| Some(counts.get(&one.index)?.log_start))
-        .detail("#End offset", |one| Some(counts.get(&one.index)?.high_watermark))
-        .detail("#Records", |one| Some(counts.get(&one.index)?.offsets()))
-        .detail("#Size", |one| Some(counts.get(&one.index)?.bytes))
+        .initial("Partition", |one| one.index, link)
+        .column("State", |one| Reverse(State::of(one)), |state| ui::badge(state.0.tone(), state.0.name()))
+        .cell("Leader", |one| leader(one))
+        .sorted_by(|one| (one.leader >= 0).then_some(one.leader))
+        .column("Replicas", |one| one.replicas.as_slice(), broker_ids)
+        .column("ISR", |one| isr_key(&one.isr), |(_, isr)| broker_ids(isr))
+        .details(true)
+        .cell("#Start offset", move |one| ui::or_absent(count(one).map(|count| ui::number(count.log_start))))
+        .sorted_by(|one| Some(counts.get(&one.index)?.log_start))
+        .cell("#End offset", end)
+        .sorted_by(|one| Some(counts.get(&one.index)?.high_watermark))
+        .cell("#Records", move |one| counts::cell(count(one).map(Count::of_partition)))
+        .sorted_by(|one| Some(counts.get(&one.index)?.offsets()))
+        .cell("#Size", move |one| ui::or_absent(bytes(one).map(ui::size)))
+        .sorted_by(|one| Some(counts.get(&one.index)?.bytes))
 }
 
 /// The numbers of all partitions and of those with a problem, as links that select them.
@@ -196,31 +216,6 @@ fn filters(topic: &TopicDescription, params: &Params) -> Markup {
             @if count > 0 { (filter(state.name(), state.name(), count)) }
         }
     }
-}
-
-fn table(topic: &str, list: &List<'_, &PartitionDescription>, counts: &Counts) -> Markup {
-    let mut table = list.table("Partitions");
-    for partition in list.page() {
-        let (index, state, count) =
-            (partition.index.to_string(), State::of(partition), counts.get(&partition.index));
-        let is_silent = count.is_none() && partition.leader >= 0;
-        table.row(&[
-            &ui::link(&ui::url("/records", &[("topic", topic), ("partition", &index)]), &index),
-            &ui::badge(state.tone(), state.name()),
-            &leader(partition),
-            &broker_ids(&partition.replicas),
-            &broker_ids(&partition.isr),
-            &or_absent(count.map(|count| ui::number(count.log_start))),
-            &if is_silent {
-                ui::muted("no response")
-            } else {
-                or_absent(count.map(|count| ui::number(count.high_watermark)))
-            },
-            &counts::cell(count.map(Count::of_partition)),
-            &or_absent(count.map(|count| count.bytes).filter(|bytes| *bytes != UNKNOWN_BYTES).map(ui::size)),
-        ]);
-    }
-    html! { (table.or(ui::empty("No partition is in this state", ""))) (list.links()) }
 }
 
 fn leader(partition: &PartitionDescription) -> Markup {

@@ -1,5 +1,7 @@
 //! `/topic/replication`: the URL has the new replication factor, and the form starts the previewed reassignments.
 
+use std::convert::identity;
+
 use maud::{Markup, html};
 use quorate_client::{
     reassign::{Move, Reassignment},
@@ -68,14 +70,10 @@ async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
 
 fn table(moves: &[Move], params: &Params) -> Markup {
     let list = List::new(params, &["name", "factor"], moves)
-        .initial("Partition", |one| one.index)
-        .column("From", |one| &one.from)
-        .column("To", |one| &one.to);
-    let mut table = list.table("Preview");
-    for one in list.page() {
-        table.row(&[&one.index, &broker_ids(&one.from), &broker_ids(&one.to)]);
-    }
-    html! { (table) (list.links()) }
+        .initial("Partition", |one| one.index, identity)
+        .column("From", |one| one.from.as_slice(), broker_ids)
+        .column("To", |one| one.to.as_slice(), broker_ids);
+    html! { (list.table("Preview", list.page())) (list.links()) }
 }
 
 fn command(params: &Params, quorate: Command) -> String {

@@ -75,10 +75,6 @@ impl Sample {
     }
 }
 
-pub(super) fn or_absent(value: Option<String>) -> Markup {
-    value.map_or_else(ui::absent, |value| html! { (value) })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,7 +13,7 @@ pub(super) fn detail_url(id: &str) -> String {
 }
 
 /// Leads to the open transactions of the partition.
-pub(super) fn partition_link(topic: &str, partition: i32) -> Markup {
+pub(super) fn partition_link((topic, partition): (&str, i32)) -> Markup {
     let href = ui::url("/topic/transactions", &[("name", topic), ("partition", &partition.to_string())]);
     ui::link(&href, &format!("{topic}-{partition}"))
 }
@@ -25,10 +25,6 @@ pub(super) fn state_badge(state: &str) -> Markup {
         _ => Tone::Neutral,
     };
     ui::badge(tone, state)
-}
-
-pub(super) fn open_for(transaction: &TransactionState, now_ms: i64) -> Markup {
-    open_ms(transaction, now_ms).map_or_else(ui::absent, duration)
 }
 
 pub(super) fn open_ms(transaction: &TransactionState, now_ms: i64) -> Option<i64> {

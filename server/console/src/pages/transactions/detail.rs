@@ -3,7 +3,7 @@
 use maud::html;
 use quorate_client::transactions;
 
-use super::cells::{abort_button, duration, open_for, partition_link, state_badge};
+use super::cells::{abort_button, duration, open_ms, partition_link, state_badge};
 use crate::{
     context::Context,
     error::Error,
@@ -20,7 +20,12 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let started = html! { @if start_ms >= 0 { "started " (ui::time(start_ms)) } };
     let epoch = format!("epoch {}", transaction.producer_epoch);
     let stats = ui::stats(&[
-        ui::stat("Open for", open_for(&transaction, context.clock.wall_ms()), started, Tone::Neutral),
+        ui::stat(
+            "Open for",
+            ui::or_absent(open_ms(&transaction, context.clock.wall_ms()).map(duration)),
+            started,
+            Tone::Neutral,
+        ),
         ui::stat(
             "Timeout",
             duration(transaction.transaction_timeout_ms),
@@ -33,15 +38,11 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let topics = transaction.topics.iter();
     let partitions =
         topics.flat_map(|added| added.partitions.iter().map(|index| (added.topic.as_str(), *index)));
-    let list = List::new(&context.params, &["id"], partitions).initial("Partition", |partition| *partition);
-    let mut table = list.table("Partitions");
-    for &(topic, index) in list.page() {
-        table.row(&[&partition_link(topic, index)]);
-    }
-    let partitions = html! {
-        (table.or(ui::empty("No partitions", "An open transaction lists those of the topics that you may describe.")))
-        (list.links())
-    };
+    let empty =
+        ui::empty("No partitions", "An open transaction lists those of the topics that you may describe.");
+    let partitions = List::new(&context.params, &["id"], partitions)
+        .initial("Partition", |partition| *partition, partition_link)
+        .paged("Partitions", empty);
     Ok(Page::new(Section::Transactions, id)
         .lead(state_badge(state))
         .actions(abort_button(id, state))

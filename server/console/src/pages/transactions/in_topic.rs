@@ -1,5 +1,7 @@
 //! The open transactions that hold back the `read_committed` consumers of a topic.
 
+use std::convert::identity;
+
 use maud::{Markup, html};
 use quorate_client::{
     AttemptError, ClusterClient,
@@ -53,29 +55,28 @@ async fn read(
     let name = params.text("name");
     let topic = cluster.topic(name, false).await?;
     let found = transactions::open_in(cluster, name, partition).await?;
-    let list = List::new(params, &["name", "partition"], &found)
-        .initial("Partition", |(open, _)| open.partition)
-        .column("First offset", |(open, _)| open.first_offset)
-        .optional("Transactional id", |(_, owner)| id_and_state(owner).map(|(id, _)| id))
-        .optional("State", |(_, owner)| id_and_state(owner).map(|(_, state)| state))
-        .column("#Producer id", |(open, _)| open.producer_id)
-        .column("#Epoch", |(open, _)| open.producer_epoch)
-        .unsorted("");
-    let mut table = list.table("Open transactions");
-    for (open, owner) in list.page() {
+    let first = |open: &OpenTransaction| {
         let (index, offset) = (open.partition.to_string(), open.first_offset.to_string());
         let record = ui::url("/record", &[("topic", name), ("partition", &index), ("offset", &offset)]);
-        let first = ui::link(&record, &ui::number(open.first_offset));
-        let [id, state, action] = owner_cells(name, open, owner);
-        table.row(&[&index, &first, &id, &state, &open.producer_id, &open.producer_epoch, &action]);
-    }
+        ui::link(&record, &ui::number(open.first_offset))
+    };
+    let list = List::new(params, &["name", "partition"], &found)
+        .initial("Partition", |(open, _)| open.partition, identity)
+        .cell("First offset", |(open, _)| first(open))
+        .sorted_by(|(open, _)| Some(open.first_offset))
+        .cell("Transactional id", |(_, owner)| owner_cells(owner).0)
+        .sorted_by(|(_, owner)| id_and_state(owner).map(|(id, _)| id))
+        .cell("State", |(_, owner)| owner_cells(owner).1)
+        .sorted_by(|(_, owner)| id_and_state(owner).map(|(_, state)| state))
+        .column("#Producer id", |(open, _)| open.producer_id, identity)
+        .column("#Epoch", |(open, _)| open.producer_epoch, identity)
+        .cell("", |(open, owner)| abort(name, open, owner));
     let leaderless = topic.partitions.iter().filter(|one| partition.is_none() && one.leader < 0).count();
     let part = html! {
         @if leaderless > 0 {
             (ui::unavailable(&format!("the transactions of {} without a leader", plural(leaderless, "partition"))))
         }
-        (table.or(ui::empty("No transaction is open", "")))
-        (list.links())
+        (list.paged("Open transactions", ui::empty("No transaction is open", "")))
         p.hint { "Consumers with read_committed read a partition only up to its first open transaction." }
     };
     Ok((part, topic.partitions.len() * READS_PER_PARTITION + found.len() * READS_PER_TRANSACTION))
@@ -85,26 +86,24 @@ fn id_and_state(owner: &Owner) -> Option<(&str, &str)> {
     if let Owner::Id { id, state } = owner { Some((id, state)) } else { None }
 }
 
-/// The id, the state, and the abort that is safe for this owner.
-fn owner_cells(topic: &str, open: &OpenTransaction, owner: &Owner) -> [Markup; 3] {
+/// The id and the state.
+fn owner_cells(owner: &Owner) -> (Markup, Markup) {
     match owner {
-        Owner::Id { id, state } => {
-            [ui::link(&detail_url(id), id), state_badge(state), abort_button(id, state)]
-        }
-        Owner::Hidden => [ui::muted("you may not describe it"), ui::badge(Tone::Neutral, "hidden"), html! {}],
-        Owner::Unknown => {
-            [ui::muted("a coordinator is not available"), ui::badge(Tone::Warning, "unknown"), html! {}]
-        }
+        Owner::Id { id, state } => (ui::link(&detail_url(id), id), state_badge(state)),
+        Owner::Hidden => (ui::muted("you may not describe it"), ui::badge(Tone::Neutral, "hidden")),
+        Owner::Unknown => (ui::muted("a coordinator is not available"), ui::badge(Tone::Warning, "unknown")),
+        Owner::Hanging => (ui::muted("no coordinator will end it"), ui::badge(Tone::Danger, "hanging")),
+    }
+}
+
+/// The button of the abort that is safe for this owner.
+fn abort(topic: &str, open: &OpenTransaction, owner: &Owner) -> Markup {
+    match owner {
+        Owner::Id { id, state } => abort_button(id, state),
+        Owner::Hidden | Owner::Unknown => Markup::default(),
         Owner::Hanging => {
-            let href = ui::url(
-                "/topic/abort-hanging",
-                &[("name", topic), ("partition", &open.partition.to_string())],
-            );
-            [
-                ui::muted("no coordinator will end it"),
-                ui::badge(Tone::Danger, "hanging"),
-                ui::button(&href, "Abort", Tone::Danger),
-            ]
+            let query = [("name", topic), ("partition", &open.partition.to_string())];
+            ui::button(&ui::url("/topic/abort-hanging", &query), "Abort", Tone::Danger)
         }
     }
 }

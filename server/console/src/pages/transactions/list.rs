@@ -1,6 +1,6 @@
 //! The transactional ids, and the partitions that have waited longest for a transaction.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, convert::identity};
 
 use maud::{Markup, html};
 use quorate_client::{
@@ -9,7 +9,7 @@ use quorate_client::{
 };
 use quorate_protocol::bodies::describe_transactions_response::TransactionState;
 
-use super::cells::{detail_url, duration, open_for, open_ms, partition_link, state_badge};
+use super::cells::{detail_url, duration, open_ms, partition_link, state_badge};
 use crate::{
     context::Context,
     error::Error,
@@ -52,25 +52,14 @@ async fn read(
     let listed = transactions::list_in_states(cluster, states).await?;
     let total = listed.ids.len();
     let ids = Vec::from_iter(listed.ids.into_iter().filter(|(id, _)| search.matches(id)));
-    let mut details = BTreeMap::new();
-    for ids in columns(params, &ids, &details, now_ms).to_describe().chunks(ROWS_PER_REQUEST) {
+    let (mut details, none) = (BTreeMap::new(), BTreeMap::new());
+    for ids in columns(params, &ids, &none, now_ms).to_describe().chunks(ROWS_PER_REQUEST) {
         let described =
             transactions::describe_listed(cluster, &Vec::from_iter(ids.iter().copied().cloned())).await?;
         details.extend(described.into_iter().map(|detail| (detail.transactional_id.to_string(), detail)));
     }
     let list = columns(params, &ids, &details, now_ms);
-    let mut table = list.table("Transactional ids");
-    for (id, listed) in list.page() {
-        let Some(detail) = details.get(id) else { continue };
-        table.row(&[
-            &ui::link(&detail_url(id), id),
-            &state_badge(&detail.transaction_state),
-            &open_for(detail, now_ms),
-            &ui::number(partition_count(detail)),
-            &detail.producer_id.0,
-            &listed.coordinator,
-        ]);
-    }
+    let described = Vec::from_iter(list.page().iter().copied().filter(|(id, _)| details.contains_key(id)));
     let empty = match open {
         "" => search
             .empty("No transactional ids", "A producer with a transactional.id appears here when it starts."),
@@ -80,7 +69,7 @@ async fn read(
         @if !listed.is_complete {
             (ui::notice(Tone::Warning, format!("Ids may be missing: {}", transactions::missing_coordinator())))
         }
-        (table.or(empty))
+        (list.table("Transactional ids", &described).or(empty))
         (list.links())
     };
     Ok((part, total + details.values().map(partition_count).sum::<usize>()))
@@ -89,16 +78,18 @@ async fn read(
 fn columns<'a>(
     params: &'a Params,
     ids: &'a [(String, ListedTransaction)],
-    details: &BTreeMap<String, TransactionState>,
+    details: &'a BTreeMap<String, TransactionState>,
     now_ms: i64,
 ) -> List<'a, &'a (String, ListedTransaction)> {
     List::new(params, &["q", "open"], ids)
-        .initial("Transactional id", |row| &row.0)
-        .detail("State", |(id, _)| Some(details.get(id)?.transaction_state.as_str()))
-        .detail("#Open for", |(id, _)| open_ms(details.get(id)?, now_ms))
-        .detail("#Partitions", |(id, _)| details.get(id).map(partition_count))
-        .detail("#Producer id", |(id, _)| Some(details.get(id)?.producer_id.0))
-        .column("#Coordinator", |(_, listed)| listed.coordinator)
+        .initial("Transactional id", |row| row.0.as_str(), |id| ui::link(&detail_url(id), id))
+        .details(true)
+        .optional("State", |(id, _)| Some(details.get(id)?.transaction_state.as_str()), state_badge)
+        .optional("#Open for", move |(id, _)| open_ms(details.get(id)?, now_ms), duration)
+        .optional("#Partitions", |(id, _)| details.get(id).map(partition_count), ui::number)
+        .optional("#Producer id", |(id, _)| Some(details.get(id)?.producer_id.0), identity)
+        .details(false)
+        .column("#Coordinator", |(_, listed)| listed.coordinator, identity)
 }
 
 fn partition_count(transaction: &TransactionState) -> usize {
@@ -108,23 +99,16 @@ fn partition_count(transaction: &TransactionState) -> usize {
 /// The leaders report these, so hanging transactions count too.
 async fn blocked_partitions(context: &mut Context) -> Markup {
     let wait = context.broker_wait();
-    let blocked = match context
-        .cluster
-        .with_retries(async |cluster| status::blocked_partitions(cluster, wait).await)
-        .await
-    {
+    let read = async |cluster: &mut ClusterClient| status::blocked_partitions(cluster, wait).await;
+    let blocked = match context.cluster.with_retries(read).await {
         Ok(blocked) if blocked.is_empty() => return Markup::default(),
         Ok(blocked) => blocked,
         Err(problem) => return Error::from(problem).notice(),
     };
     let list = List::new(&context.params, &["q", "open"], blocked.iter().take(BLOCKED_ROWS_MAX))
         .parameter("blocked-sort")
-        .column("Partition", |one| (&one.topic, one.partition))
-        .column("#Blocked for", |one| one.age_ms);
-    let mut table = list.table("Blocked partitions");
-    for one in list.all() {
-        table.row(&[&partition_link(&one.topic, one.partition), &duration(one.age_ms)]);
-    }
+        .column("Partition", |one| (one.topic.as_str(), one.partition), partition_link)
+        .column("#Blocked for", |one| one.age_ms, duration);
     let hint = ui::muted("Consumers with read_committed have waited longest here.");
-    ui::card_with("Blocked partitions", hint, table)
+    ui::card_with("Blocked partitions", hint, list.table("Blocked partitions", list.all()))
 }

@@ -34,23 +34,16 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
 async fn read(cluster: &mut ClusterClient, params: &Params) -> Result<(Markup, usize), AttemptError> {
     let users = users::list(cluster).await?;
     let search = Search::new(params);
+    let badges =
+        |names: Vec<&str>| html! { span { @for name in names { (ui::badge(Tone::Neutral, name)) " " } } };
+    let acls = |name| ui::link(&ui::url("/acls", &[("user", &names::user_argument(name))]), "ACLs");
     let list = List::new(params, &["q"], users.iter().filter(|(name, _)| search.matches(name)))
-        .initial("User", |&(name, _)| name)
-        .column("Mechanisms", |(_, mechanisms)| Vec::from_iter(mechanisms.iter().map(|one| one.name())))
-        .unsorted("Permissions")
-        .unsorted("");
-    let mut table = list.table("Users");
-    for (name, mechanisms) in list.page() {
-        let mechanisms = html! { span { @for mechanism in *mechanisms { (ui::badge(Tone::Neutral, mechanism.name())) " " } } };
-        let argument = names::user_argument(name);
-        let acls = ui::link(&ui::url("/acls", &[("user", &argument)]), "ACLs");
-        table.row(&[&ui::text(name), &mechanisms, &acls, &buttons(&argument)]);
-    }
-    let content = html! {
-        (table.or(search.empty("No users", "Users log in on a listener with SASL. Create one for each application.")))
-        (list.links())
-    };
-    Ok((content, users.len()))
+        .initial("User", |&(name, _)| name.as_str(), ui::text)
+        .column("Mechanisms", |(_, all)| Vec::from_iter(all.iter().map(|one| one.name())), badges)
+        .cell("Permissions", |&(name, _)| acls(name))
+        .cell("", |(name, _)| buttons(&names::user_argument(name)));
+    let advice = "Users log in on a listener with SASL. Create one for each application.";
+    Ok((list.paged("Users", search.empty("No users", advice)), users.len()))
 }
 
 fn buttons(name: &str) -> Markup {
