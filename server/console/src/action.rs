@@ -25,7 +25,28 @@ pub(crate) struct Action {
     pub(crate) run: fn(&mut Context) -> LocalBoxFuture<'_, Result<Done, Error>>,
 }
 
+/// Makes an [`Action`] of its `form`, `command` and `run`, of which the first and the last are async functions. `confirm` names the
+/// parameter whose value the user must type.
+macro_rules! action {
+    ($form:path, $command:expr, $run:path) => {
+        Action {
+            form: |context, form| Box::pin($form(context, form)),
+            command: $command,
+            confirmation: None,
+            run: |context| Box::pin($run(context)),
+        }
+    };
+    ($form:path, $command:expr, $run:path, confirm = $name:literal) => {
+        Action {
+            confirmation: Some(|params| params.text($name).to_owned()),
+            ..action!($form, $command, $run)
+        }
+    };
+}
+pub(crate) use action;
+
 /// The next page after a successful action.
+#[derive(Clone)]
 pub(crate) struct Done {
     pub(crate) location: String,
     pub(crate) notice: String,

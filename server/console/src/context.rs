@@ -19,7 +19,8 @@ pub(crate) struct Context {
     pub(crate) user: Option<String>,
     /// False while the browser waits for the document.
     pub(crate) is_live: bool,
-    pub(crate) bootstrap_server: String,
+    /// The beginning of every command line.
+    pub(crate) quorate: Command,
     /// The router rejects the actions and removes their buttons. This is for the text around those.
     pub(crate) is_read_only: bool,
     pub(crate) schemas: Schemas,
@@ -30,7 +31,7 @@ pub(crate) struct Context {
 impl Context {
     /// Begins a command line for this cluster.
     pub(crate) fn command(&self) -> Command {
-        Command::new(&self.bootstrap_server).with_registry(self.schemas.registry_urls())
+        self.quorate.clone()
     }
 
     /// The time to wait for the slowest broker. A document goes out without its data, and the live view adds it.

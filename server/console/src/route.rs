@@ -22,10 +22,8 @@ pub(crate) struct File {
     pub(crate) write: for<'a> fn(&'a mut Context, &'a mut Download) -> LocalBoxFuture<'a, Result<(), Error>>,
 }
 
-pub(crate) struct Route {
-    pub(crate) path: &'static str,
-    pub(crate) handler: Handler,
-}
+/// A path with its handler.
+pub(crate) type Route = (&'static str, Handler);
 
 pub(crate) enum Handler {
     View(View),
@@ -34,24 +32,6 @@ pub(crate) enum Handler {
     File(File),
 }
 
-impl Route {
-    pub(crate) const fn view(path: &'static str, view: View) -> Self {
-        Self { path, handler: Handler::View(view) }
-    }
-
-    pub(crate) const fn action(path: &'static str, action: Action) -> Self {
-        Self { path, handler: Handler::Action(action) }
-    }
-
-    pub(crate) const fn stream(path: &'static str, stream: Stream) -> Self {
-        Self { path, handler: Handler::Stream(stream) }
-    }
-
-    pub(crate) const fn file(path: &'static str, file: File) -> Self {
-        Self { path, handler: Handler::File(file) }
-    }
-}
-
 pub(crate) fn find(routes: &'static [&[Route]], path: &str) -> Option<&'static Handler> {
-    routes.iter().copied().flatten().find(|route| route.path == path).map(|route| &route.handler)
+    routes.iter().copied().flatten().find(|route| route.0 == path).map(|(_, handler)| handler)
 }

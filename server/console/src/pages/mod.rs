@@ -20,6 +20,7 @@ mod search;
 mod tiers;
 mod topic_heading;
 mod topics;
+mod traffic;
 mod transactions;
 mod users;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, rc::Rc};
 
-use maud::{Markup, html};
+use maud::{Markup, Render, html};
 use quorate_client::{AttemptError, ClusterClient};
 
 use super::access::permitted;
@@ -53,6 +53,12 @@ impl<T: 'static> Paced<T> {
         let ticks = 1 + self.entries / ENTRIES_PER_TICK;
         let paced = Rc::new(self);
         vec![paced; ticks]
+    }
+}
+
+impl Render for Paced<Markup> {
+    fn render(&self) -> Markup {
+        html! { (self.notice()) (self.value) }
     }
 }
 

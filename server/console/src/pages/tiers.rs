@@ -32,9 +32,8 @@ pub(super) async fn of_cluster(context: &mut Context) -> Markup {
     let age = nodes.values().filter_map(|node| u64::try_from(node.backup_age_ms).ok()).max();
 
     let partitions = format!("with {}", plural(sum.partitions, "partition"));
-    let topics = ui::stat("Tiered topics", ui::number(topics), partitions, Tone::Neutral);
-    let backup =
-        ui::stat("Backup age", ui::or_absent(age.map(seconds)), "of metadata and offsets", Tone::Neutral);
+    let topics = ui::tile("Tiered topics", ui::number(topics), partitions);
+    let backup = ui::tile("Backup age", ui::or_absent(age.map(seconds)), "of metadata and offsets");
     ui::stats(&[&[topics][..], &tiles(&sum), &[backup]].concat())
 }
 
@@ -116,8 +115,8 @@ fn tiles(usage: &TierUsage) -> [Markup; 3] {
     };
     let tone = if status::is_lagging(usage) { Tone::Warning } else { Tone::Neutral };
     [
-        ui::stat("Local tier", ui::size(usage.local_bytes), "on the leaders' disks", Tone::Neutral),
-        ui::stat("Remote tier", ui::size(usage.remote_bytes), segments, Tone::Neutral),
+        ui::tile("Local tier", ui::size(usage.local_bytes), "on the leaders' disks"),
+        ui::tile("Remote tier", ui::size(usage.remote_bytes), segments),
         ui::stat("Upload lag", ui::size(usage.lag_bytes), wait, tone),
     ]
 }

@@ -59,6 +59,10 @@ pub(super) fn page(topic: &str, current: Tab) -> Page {
     Page::new(Section::Topics, topic).actions(actions).fixed(ui::tabs(&tabs))
 }
 
+pub(super) fn denied() -> Markup {
+    ui::empty("You may not describe this topic", "This needs Describe on the topic.")
+}
+
 /// Begins the page of an action on a topic.
 pub(super) fn action_page(topic: &str, title: &str) -> Page {
     Page::new(Section::Topics, title).crumb(topic, &Tab::Partitions.url(topic))

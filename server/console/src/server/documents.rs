@@ -13,8 +13,7 @@ use super::{
     visit::{Mode, Visit},
 };
 use crate::{
-    action::{Action, Done},
-    command::Command,
+    action::Action,
     error::Error,
     route::View,
     ui::{self, Chrome, Form, Page},
@@ -64,7 +63,7 @@ pub(super) async fn form(mut visit: Visit, action: &'static Action, error: Optio
 
 /// Runs an action whose form has been received.
 pub(super) async fn submit(mut visit: Visit, action: &'static Action, submissions: &Submissions) -> Response {
-    match run(&mut visit, action, submissions).await {
+    match submissions.run(&mut visit, action).await {
         Ok(done) => NOTICE.set(&done.notice, &visit.request, response::redirect(&done.location)),
         Err(error) => form(visit, action, Some(error)).await,
     }
@@ -72,9 +71,7 @@ pub(super) async fn submit(mut visit: Visit, action: &'static Action, submission
 
 /// Responds with the command line for the present input of a form.
 pub(super) async fn command(mut visit: Visit, action: &'static Action) -> Result<Response, Error> {
-    let quorate =
-        Command::new(&visit.settings.bootstrap_server).with_registry(visit.options.schemas.registry_urls());
-    let params = std::mem::take(&mut visit.params);
+    let (quorate, params) = (visit.command(), std::mem::take(&mut visit.params));
     let markup = visit.compute(move || ui::command(&(action.command)(&params, quorate))).await?;
     Ok(response::html(StatusCode::OK, markup))
 }
@@ -89,12 +86,6 @@ pub(super) fn failure(visit: &Visit, error: &Error, retries: bool) -> Response {
 
 pub(super) fn redirect_to_login(request: &Request) -> Response {
     response::redirect(&ui::url("/login", &[("next", request.url())]))
-}
-
-async fn run(visit: &mut Visit, action: &'static Action, submissions: &Submissions) -> Result<Done, Error> {
-    let params = visit.params.clone();
-    visit.compute(move || action.check_confirmation(&params)).await??;
-    submissions.run_once(visit, action).await
 }
 
 /// Returns a function that renders the whole document on any thread.

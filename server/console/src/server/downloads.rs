@@ -3,7 +3,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use axum::{body::Body, response::Response};
+use axum::{body::Body, http::StatusCode, response::Response};
 use futures_util::{StreamExt as _, stream};
 use quorate_consensus::runtime::Clock;
 use tokio::{
@@ -70,9 +70,7 @@ impl Downloads {
         let name: String = (file.name)(&visit.params).chars().filter(is_safe).collect();
         let disposition = format!("attachment; filename=\"{name}\"");
         let headers = [("content-type", file.content_type), ("content-disposition", &disposition)];
-        headers
-            .iter()
-            .fold(Response::new(body), |response, (name, value)| response::with_header(response, name, value))
+        response::new(StatusCode::OK, &headers, body)
     }
 }
 

@@ -46,11 +46,9 @@ pub(super) struct Logins {
 
 impl Logins {
     pub(super) fn new(settings: Rc<Settings>, runtime: Runtime) -> Self {
+        let anonymous = settings.mechanisms.is_empty().then(|| Session::new(None, &settings, &runtime));
         Self {
-            anonymous: settings
-                .mechanisms
-                .is_empty()
-                .then(|| Rc::new(Session::new(None, &settings, &runtime))),
+            anonymous: anonymous.map(Rc::new),
             settings,
             runtime,
             sessions: Sessions::default(),

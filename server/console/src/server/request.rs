@@ -56,12 +56,7 @@ impl Request {
         mut admit: impl FnMut(usize) -> Result<(), Error>,
     ) -> Result<Vec<u8>, Error> {
         let mut chunks = std::mem::take(self.0.body_mut()).into_data_stream();
-        let too_large = || {
-            Error::new(
-                StatusCode::PAYLOAD_TOO_LARGE,
-                format!("the form is larger than {}", ui::size(bytes_max)),
-            )
-        };
+
         let read = async {
             let (mut body, mut length) = (Ok(Vec::new()), 0);
             // The excess is read too. Otherwise a browser shows a reset connection instead of the response.
@@ -70,7 +65,8 @@ impl Request {
                 length += chunk.len();
                 body = body.and_then(|mut body: Vec<u8>| {
                     if length > bytes_max {
-                        return Err(too_large());
+                        let message = format!("the form is larger than {}", ui::size(bytes_max));
+                        return Err(Error::new(StatusCode::PAYLOAD_TOO_LARGE, message));
                     }
                     admit(length)?;
                     body.extend_from_slice(&chunk);

@@ -72,7 +72,7 @@ pub(super) fn with_header(mut response: Response, name: &'static str, value: &st
     response
 }
 
-fn new(status: StatusCode, headers: &[(&'static str, &str)], body: Body) -> Response {
+pub(super) fn new(status: StatusCode, headers: &[(&'static str, &str)], body: Body) -> Response {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     headers.iter().fold(response, |response, (name, value)| with_header(response, name, value))

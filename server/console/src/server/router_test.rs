@@ -20,13 +20,13 @@ use crate::{
 const SECOND: Duration = Duration::from_secs(1);
 
 const ROUTES: &[Route] = &[
-    Route::view("/count", |context| Box::pin(count(context))),
-    Route::view("/hang", |_| Box::pin(std::future::pending())),
-    Route::view("/fail", |context| Box::pin(fail(context))),
-    Route::stream("/fail/stream", |context, _| Box::pin(fail(context).map(|page| page.map(drop)))),
-    Route::action(
+    ("/count", Handler::View(|context| Box::pin(count(context)))),
+    ("/hang", Handler::View(|_| Box::pin(std::future::pending()))),
+    ("/fail", Handler::View(|context| Box::pin(fail(context)))),
+    ("/fail/stream", Handler::Stream(|context, _| Box::pin(fail(context).map(|page| page.map(drop))))),
+    (
         "/fail/action",
-        Action {
+        Handler::Action(Action {
             form: |_, form| {
                 let text =
                     format!("{} {} on {}", form.error.unwrap_or_default(), form.command, thread_name());
@@ -35,16 +35,16 @@ const ROUTES: &[Route] = &[
             command: |_, _| format!("quoted on {}", thread_name()),
             confirmation: None,
             run: |context| Box::pin(fail(context).map(|page| page.and(Err(Error::internal())))),
-        },
+        }),
     ),
-    Route::action(
+    (
         "/delete",
-        Action {
+        Handler::Action(Action {
             form: |_, _| Box::pin(async { Ok(Page::new(Section::Topics, "form")) }),
             command: |_, quorate| quorate.to_string(),
             confirmation: Some(|params| params.text("name").to_owned()),
             run: |context| Box::pin(delete(context)),
-        },
+        }),
     ),
 ];
 
@@ -273,7 +273,7 @@ fn failed_logins_delay_only_their_address_also_if_it_disconnects() {
 #[test]
 fn every_page_has_a_path_of_its_own_and_needs_a_session() {
     with_router(pages::ROUTES, &[Mechanism::Plain], async |router| {
-        let paths: Vec<_> = pages::ROUTES.iter().copied().flatten().map(|route| route.path).collect();
+        let paths: Vec<_> = pages::ROUTES.iter().copied().flatten().map(|route| route.0).collect();
         for path in &paths {
             assert_eq!(paths.iter().filter(|other| *other == path).count(), 1, "{path}");
             for (method, prefix) in
@@ -294,9 +294,9 @@ fn the_read_only_mode_rejects_every_action_before_it_runs() {
     with_router(pages::ROUTES, &[], async |mut router| {
         router.options = Rc::new(Options { is_read_only: true, ..Options::default() });
         let routes = pages::ROUTES.iter().copied().flatten();
-        let actions = Vec::from_iter(routes.filter(|route| matches!(route.handler, Handler::Action(_))));
+        let actions = Vec::from_iter(routes.filter(|route| matches!(route.1, Handler::Action(_))));
         assert!(actions.len() > 20);
-        for Route { path, .. } in actions {
+        for (path, _) in actions {
             assert_eq!(router.get(path).await.status(), 403, "{path}");
             for prefix in ["", COMMAND] {
                 assert_eq!(router.post(&format!("{prefix}{path}"), "name=a&confirm=a").await, 403, "{path}");

@@ -30,9 +30,11 @@ pub(super) struct Submissions {
 }
 
 impl Submissions {
-    /// Runs the action, or returns the result of the same form with the same input. That includes a failure, whose outcome may
-    /// be unknown. The form that shows the failure has a new id.
-    pub(super) async fn run_once(&self, visit: &mut Visit, action: &Action) -> Result<Done, Error> {
+    /// Checks the confirmation. Then runs the action, or returns the result of the same form with the same input. That includes a
+    /// failure, whose outcome may be unknown. The form that shows the failure has a new id.
+    pub(super) async fn run(&self, visit: &mut Visit, action: &'static Action) -> Result<Done, Error> {
+        let params = visit.params.clone();
+        visit.compute(move || action.check_confirmation(&params)).await??;
         let shared =
             if visit.params.has(Form::ID_FIELD) { self.result_of(visit).await? } else { Rc::default() };
         let mut own = None;
@@ -58,8 +60,5 @@ impl Submissions {
 
 /// An error may quote megabytes of input.
 fn short_copy(result: &Result<Done, Error>) -> Result<Done, Error> {
-    match result {
-        Ok(done) => Ok(Done { location: done.location.clone(), notice: done.notice.clone() }),
-        Err(error) => Err(Error { message: error.line(), ..*error }),
-    }
+    result.as_ref().cloned().map_err(|error| Error { message: error.line(), ..*error })
 }

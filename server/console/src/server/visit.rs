@@ -14,6 +14,7 @@ use super::{
     worker::Worker,
 };
 use crate::{
+    command::Command,
     context::{Context, Memory},
     error::Error,
     params::Params,
@@ -119,6 +120,11 @@ impl Visit {
         if self.options.is_read_only { page.read_only(&is_action) } else { page }
     }
 
+    /// Begins a command line for this cluster.
+    pub(super) fn command(&self) -> Command {
+        Command::new(&self.settings.bootstrap_server).with_registry(self.options.schemas.registry_urls())
+    }
+
     /// Returns a context, and the time at which its client was created.
     pub(super) fn context(&mut self, mode: Mode) -> (Context, Moment) {
         let (cluster, created) = self.session.clients.take(mode.retry_timeout());
@@ -130,8 +136,7 @@ impl Visit {
     /// Returns a function that any thread can complete to a context.
     fn context_for(&self, mode: Mode) -> impl FnOnce(ClusterClient) -> Context + Send + use<> {
         let (params, clock, user) = (self.params.clone(), self.clock.clone(), self.session.user.clone());
-        let (bootstrap_server, options) =
-            (self.settings.bootstrap_server.clone(), Options::clone(&self.options));
+        let (quorate, options) = (self.command(), Options::clone(&self.options));
         move |mut cluster| {
             cluster.set_probe_timeout(mode.probe_timeout());
             cluster.forget_failures();
@@ -142,7 +147,7 @@ impl Visit {
                 memory: Memory::default(),
                 clock,
                 user,
-                bootstrap_server,
+                quorate,
                 is_read_only: options.is_read_only,
                 schemas: options.schemas,
                 missing_brokers: BTreeSet::new(),

@@ -57,6 +57,11 @@ pub fn stat(label: &str, value: impl Render, hint: impl Render, tone: Tone) -> M
     html! { div.stat.(tone.class()) { dt { (label) } dd.value { (value) } dd.hint { (hint) } } }
 }
 
+/// A [`stat`] without a colour.
+pub(crate) fn tile(label: &str, value: impl Render, hint: impl Render) -> Markup {
+    stat(label, value, hint, Tone::Neutral)
+}
+
 /// A list of labels and values.
 pub fn facts(facts: &[(&str, Markup)]) -> Markup {
     html! { dl.facts { @for (label, value) in facts { dt { (text(label)) } dd { (value) } } } }

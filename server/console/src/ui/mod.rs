@@ -16,11 +16,11 @@ mod table;
 mod user_text;
 
 pub use assets::asset;
-pub(crate) use blocks::or_absent;
 pub use blocks::{
     Tone, absent, badge, button, card, card_with, columns, command, empty, facts, failure, muted, notice,
     progress, stat, stats, tabs, timeline, unavailable,
 };
+pub(crate) use blocks::{or_absent, tile};
 pub use chart::{Series, Unit, chart};
 pub use format::{byte_rate, duration, millis, number, rate, size, time};
 pub use forms::{ENCODED_FIELD, Field, Form, filters, form, hidden};

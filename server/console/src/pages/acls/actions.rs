@@ -6,7 +6,7 @@ use quorate_metadata::security::{Operation, PatternType, PermissionType, Resourc
 
 use super::fields::{self, choice, select};
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
     command::Command,
     context::Context,
     error::Error,
@@ -14,19 +14,10 @@ use crate::{
     ui::{self, Field, Form, Page, Section, Tone},
 };
 
-pub(super) const ADD: Action = Action {
-    form: |context, form| Box::pin(addition_page(context, form)),
-    command: |params, quorate| arguments(params, quorate.words("acl add")),
-    confirmation: None,
-    run: |context| Box::pin(add(context)),
-};
+pub(super) const ADD: Action =
+    action!(addition_page, |params, quorate| arguments(params, quorate.words("acl add")), add);
 
-pub(super) const REMOVE: Action = Action {
-    form: |context, form| Box::pin(removal_page(context, form)),
-    command: removal_command,
-    confirmation: Some(|params| params.text("user").to_owned()),
-    run: |context| Box::pin(remove(context)),
-};
+pub(super) const REMOVE: Action = action!(removal_page, removal_command, remove, confirm = "user");
 
 async fn addition_page(Context { params, .. }: &Context, form: Form) -> Result<Page, Error> {
     let fields = html! {
@@ -94,11 +85,9 @@ async fn add(context: &mut Context) -> Result<Done, Error> {
 
 async fn remove(Context { cluster, params, .. }: &mut Context) -> Result<Done, Error> {
     let acl = fields::stored(params).map_err(Error::invalid)?;
-    if !cluster
-        .with_retries(async |cluster| acls::list(cluster, Some(&acl.principal)).await)
-        .await?
-        .contains(&acl)
-    {
+    let stored =
+        cluster.with_retries(async |cluster| acls::list(cluster, Some(&acl.principal)).await).await?;
+    if !stored.contains(&acl) {
         return Err(Error::not_found("this ACL does not exist"));
     }
     let done = Done { location: "/acls".to_owned(), notice: format!("Removed: {acl}.") };

@@ -34,13 +34,13 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let Some(list) = Paced::request(context, async |cluster| read(cluster, params).await).await? else {
         return Ok(page.denial(denied(context, "list ACLs", "Describe")));
     };
-    let content = html! { (list.notice()) (list.value) };
+
     let user = params.get("user").map(|user| ("user", user));
     let actions = html! {
         (ui::button(&ui::url("/acls/why", user.as_slice()), "Check access", Tone::Neutral))
         (ui::button(&ui::url("/acl/add", user.as_slice()), "Add ACL", Tone::Info))
     };
-    Ok(page.actions(actions).fixed(filters(params)).live("acls", content))
+    Ok(page.actions(actions).fixed(filters(params)).live("acls", &*list))
 }
 
 /// Returns the table, and the number of all ACLs.

@@ -5,11 +5,11 @@ mod fields;
 mod list;
 mod why;
 
-use crate::route::Route;
+use crate::route::{Handler, Route};
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::view("/acls", |context| Box::pin(list::view(context))),
-    Route::view("/acls/why", |context| Box::pin(why::view(context))),
-    Route::action("/acl/add", actions::ADD),
-    Route::action("/acl/remove", actions::REMOVE),
+    ("/acls", Handler::View(|context| Box::pin(list::view(context)))),
+    ("/acls/why", Handler::View(|context| Box::pin(why::view(context)))),
+    ("/acl/add", Handler::Action(actions::ADD)),
+    ("/acl/remove", Handler::Action(actions::REMOVE)),
 ];

@@ -57,15 +57,12 @@ async fn answer(context: &mut Context) -> Result<Option<Markup>, Error> {
         "Cluster" => "cluster".to_owned(),
         kind => format!("{kind}:{}", params.required("name").map_err(|error| error.message)?),
     };
+    let host = params.get("host").map(str::parse).transpose();
     let question = Question {
         principal: Principal::user(&names::user(params.text("user"))?),
         operation: names::one_of(params.text("operation"), &Operation::VALUES)?,
         resource: acls::parse_resource(&resource)?,
-        host: params
-            .get("host")
-            .map(str::parse)
-            .transpose()
-            .map_err(|_| "the address is not an IP address".to_owned())?,
+        host: host.map_err(|_| "the address is not an IP address".to_owned())?,
     };
     let explanation =
         context.cluster.with_retries(async |cluster| permitted(acls::why(cluster, &question).await)).await?;

@@ -9,7 +9,7 @@ use super::{
     owner::{self, ALTER_PATH},
 };
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
     command::Command,
     context::Context,
     error::Error,
@@ -18,14 +18,12 @@ use crate::{
 };
 
 pub(super) const ACTION: Action = Action {
-    form: |context, form| Box::pin(page(context, form)),
-    command: |params, quorate| command(params, params.text("value"), quorate),
     confirmation: Some(|params| match owner::parse(params) {
         Ok(Resource::Broker(node)) => format!("broker {node}"),
         Ok(Resource::Group(id)) => id,
         _ => "cluster".to_owned(),
     }),
-    run: |context| Box::pin(run(context)),
+    ..action!(page, |params, quorate| command(params, params.text("value"), quorate), run)
 };
 
 async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {

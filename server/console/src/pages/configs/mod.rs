@@ -6,13 +6,13 @@ mod owner;
 mod table;
 mod views;
 
-use crate::route::Route;
+use crate::route::{Handler, Route};
 
 pub(super) use self::{fields::Edit, owner::broker_link, table::with_table};
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::view("/cluster/configs", |context| Box::pin(views::cluster(context))),
-    Route::view("/broker", |context| Box::pin(views::broker(context))),
-    Route::view("/group/configs", |context| Box::pin(views::group(context))),
-    Route::action(owner::ALTER_PATH, alter::ACTION),
+    ("/cluster/configs", Handler::View(|context| Box::pin(views::cluster(context)))),
+    ("/broker", Handler::View(|context| Box::pin(views::broker(context)))),
+    ("/group/configs", Handler::View(|context| Box::pin(views::group(context)))),
+    (owner::ALTER_PATH, Handler::Action(alter::ACTION)),
 ];

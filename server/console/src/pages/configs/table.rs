@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use quorate_client::resource_configs::{self, Config, Resource};
+use quorate_client::{
+    ClusterClient,
+    resource_configs::{self, Config, Resource},
+};
 use quorate_metadata::configs::ignored_reason;
 
 use super::owner;
@@ -29,10 +32,9 @@ pub(in crate::pages) async fn with_table(
     owner: &Resource,
     path: &str,
 ) -> Result<Page, Error> {
-    let configs = context
-        .cluster
-        .with_retries(async |cluster| permitted(resource_configs::describe(cluster, owner).await));
-    let Some(configs) = configs.await? else {
+    let read =
+        async |cluster: &mut ClusterClient| permitted(resource_configs::describe(cluster, owner).await);
+    let Some(configs) = context.cluster.with_retries(read).await? else {
         let without = |permission| ui::empty("You may not describe these configs", permission);
         return Ok(page.denial(match owner {
             Resource::Topic(_) => without("This needs DescribeConfigs on the topic."),

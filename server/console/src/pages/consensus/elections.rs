@@ -23,11 +23,8 @@ pub(super) fn render(cluster: &ClusterStatus, observer: Option<i32>) -> Markup {
     let mut entries: Vec<_> = status.leader_changes.iter().rev().map(entry).collect();
     // Otherwise the broker has dropped its oldest changes.
     if status.leader_changes.first().is_none_or(|first| first.leader.is_some() && first.gap_ms.is_none()) {
-        entries.push((
-            Tone::Neutral,
-            html! { "Broker " (selected) " started" },
-            ui::time(status.started_at_ms),
-        ));
+        let title = html! { "Broker " (selected) " started" };
+        entries.push((Tone::Neutral, title, ui::time(status.started_at_ms)));
     }
     ui::card(TITLE, html! { (ui::tabs(&tabs.collect::<Vec<_>>())) (ui::timeline(&entries)) })
 }

@@ -17,11 +17,11 @@ use super::{access::denied, runbook};
 use crate::{
     context::Context,
     error::Error,
-    route::Route,
+    route::{Handler, Route},
     ui::{self, Page, Section, Tone},
 };
 
-pub(super) const ROUTES: &[Route] = &[Route::view("/consensus", |context| Box::pin(view(context)))];
+pub(super) const ROUTES: &[Route] = &[("/consensus", Handler::View(|context| Box::pin(view(context))))];
 
 async fn view(context: &mut Context) -> Result<Page, Error> {
     let (observer, wait) = (context.params.number("broker")?, context.broker_wait());
@@ -56,32 +56,20 @@ async fn observe(
 }
 
 fn state(cluster: &ClusterStatus, Observation { status, report }: &Observation) -> Markup {
-    let mut tiles = vec![match report {
-        Some(report) => ui::stat(
-            "Backend",
-            ui::text(&report.backend),
-            format!("generation {}", report.number),
-            Tone::Neutral,
-        ),
+    let backend = match report {
+        Some(report) => {
+            ui::tile("Backend", ui::text(&report.backend), format!("generation {}", report.number))
+        }
         // An active controller of an earlier release sends no report.
-        None => ui::stat(
-            "Backend",
-            cluster.newest().map_or(ui::absent(), |status| ui::text(&status.backend)),
-            "",
-            Tone::Neutral,
-        ),
-    }];
+        None => ui::tile("Backend", ui::or_absent(cluster.newest().map(|one| ui::text(&one.backend))), ""),
+    };
+    let mut tiles = vec![backend];
     let notices = match status {
         Ok(status) => {
             tiles.extend([
                 ui::stat("Controller", format!("node {}", status.leader), "leads the log", Tone::Good),
-                ui::stat("Epoch", status.epoch, "rises with each election", Tone::Neutral),
-                ui::stat(
-                    "Committed index",
-                    ui::number(status.high_watermark),
-                    "the end of the log",
-                    Tone::Neutral,
-                ),
+                ui::tile("Epoch", status.epoch, "rises with each election"),
+                ui::tile("Committed index", ui::number(status.high_watermark), "the end of the log"),
             ]);
             members::advice(status)
         }

@@ -37,11 +37,8 @@ pub(super) fn render(report: &NodeReport, quorate: &Command) -> Markup {
         @if let Some(problem) = &report.problem { (ui::notice(Tone::Warning, ui::message(problem))) }
         @for command in commands { (ui::command(&command.to_string())) }
     };
-    ui::card_with(
-        &format!("Switch from {} to {target}", switch.source_backend),
-        runbook::link(Runbook::Switch),
-        body,
-    )
+    let title = format!("Switch from {} to {target}", switch.source_backend);
+    ui::card_with(&title, runbook::link(Runbook::Switch), body)
 }
 
 /// The steps that this switch has taken and will take. They ascend.

@@ -6,18 +6,15 @@ use quorate_metadata::configs::keys::group::SHARE_AUTO_OFFSET_RESET;
 
 use super::cells::group_url;
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
+    command::Command,
     context::Context,
     error::Error,
+    params::Params,
     ui::{self, Form, Page, Section, Tone},
 };
 
-pub(super) const ACTION: Action = Action {
-    form: |context, form| Box::pin(page(context, form)),
-    command: |params, quorate| quorate.words("group delete").operand(params.text("id")).to_string(),
-    confirmation: Some(|params| params.text("id").to_owned()),
-    run: |context| Box::pin(run(context)),
-};
+pub(super) const ACTION: Action = action!(page, command, run, confirm = "id");
 
 async fn page(context: &Context, form: Form) -> Result<Page, Error> {
     let id = context.params.string("id")?;
@@ -29,6 +26,10 @@ async fn page(context: &Context, form: Form) -> Result<Page, Error> {
     };
     let form = ui::form(&form, "Delete group", &group_url(id), ui::notice(Tone::Warning, effect));
     Ok(Page::new(Section::Groups, "Delete group").crumb(id, &group_url(id)).fixed(form))
+}
+
+fn command(params: &Params, quorate: Command) -> String {
+    quorate.words("group delete").operand(params.text("id")).to_string()
 }
 
 async fn run(context: &mut Context) -> Result<Done, Error> {

@@ -10,7 +10,7 @@ use super::{
     selection,
 };
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
     command::Command,
     context::Context,
     error::Error,
@@ -19,12 +19,7 @@ use crate::{
     ui::{self, Form, Page, Section, Tone},
 };
 
-pub(super) const ACTION: Action = Action {
-    form: |context, form| Box::pin(page(context, form)),
-    command,
-    confirmation: Some(|params| params.text("id").to_owned()),
-    run: |context| Box::pin(run(context)),
-};
+pub(super) const ACTION: Action = action!(page, command, run, confirm = "id");
 
 const WARNING: &str = "The group loses the offsets of the preview, and starts in those partitions as a new group does. \
                        This cannot be undone.";

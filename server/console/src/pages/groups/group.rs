@@ -94,18 +94,17 @@ fn summary(detailed: &DetailedReport) -> Markup {
     let hint = html! { (partitions) @if let Some(missing) = missing { ", " (missing) } };
     let mut tiles = vec![
         ui::stat("Lag", lag, hint, tone),
-        ui::stat(
+        ui::tile(
             "Members",
             ui::or_absent(report.group.as_ref().map(|group| ui::number(group.members.len()))),
             format!("{} protocol", report.protocol),
-            Tone::Neutral,
         ),
     ];
     if let Some(group) = &report.group {
         let assignor = html! { @if !group.assignor.is_empty() { (ui::text(&group.assignor)) " assignor" } };
         let (node, endpoint) = &group.coordinator;
-        tiles.push(ui::stat("State", cells::state(&group.state), assignor, Tone::Neutral));
-        tiles.push(ui::stat("Coordinator", format!("Broker {node}"), ui::text(endpoint), Tone::Neutral));
+        tiles.push(ui::tile("State", cells::state(&group.state), assignor));
+        tiles.push(ui::tile("Coordinator", format!("Broker {node}"), ui::text(endpoint)));
     }
     html! {
         @if report.has_hidden_topics {

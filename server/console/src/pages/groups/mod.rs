@@ -14,13 +14,13 @@ mod selection;
 mod streams;
 mod summary;
 
-use crate::route::Route;
+use crate::route::{Handler, Route};
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::view("/groups", |context| Box::pin(list::view(context))),
-    Route::view("/group", |context| Box::pin(group::view(context))),
-    Route::view("/topic/consumers", |context| Box::pin(of_topic::view(context))),
-    Route::action("/group/delete-offsets", delete_offsets::ACTION),
-    Route::action("/group/reset", reset::ACTION),
-    Route::action("/group/delete", delete::ACTION),
+    ("/groups", Handler::View(|context| Box::pin(list::view(context)))),
+    ("/group", Handler::View(|context| Box::pin(group::view(context)))),
+    ("/topic/consumers", Handler::View(|context| Box::pin(of_topic::view(context)))),
+    ("/group/delete-offsets", Handler::Action(delete_offsets::ACTION)),
+    ("/group/reset", Handler::Action(reset::ACTION)),
+    ("/group/delete", Handler::Action(delete::ACTION)),
 ];

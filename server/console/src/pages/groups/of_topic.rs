@@ -39,13 +39,11 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let table =
         Paced::request(context, async |cluster| read(cluster, &params, is_live, &first).await).await?;
     let Some(table) = table else {
-        return Ok(
-            page.denial(ui::empty("You may not describe this topic", "This needs Describe on the topic."))
-        );
+        return Ok(page.denial(topic_heading::denied()));
     };
     Ok(page
         .fixed(search::field(&params, "/topic/consumers", "Search groups", &["name"]))
-        .live("consumers", html! { (table.notice()) (table.value) }))
+        .live("consumers", &*table))
 }
 
 /// Returns the table, and an estimate of the entries that were read for it. `first` is the command that starts a consumer.
@@ -66,16 +64,11 @@ async fn read(
     for ids in searched.chunks(ROWS_PER_REQUEST) {
         for (id, report) in groups::topic_reports(cluster, ids, &topic.name).await? {
             match &report {
-                Ok(detailed) => consumers.push(Consumer {
-                    state: listed
-                        .groups
-                        .get(&id)
-                        .map(|group| group.group_state.to_string())
-                        .unwrap_or_default(),
-                    id,
-                    protocol: detailed.report.protocol,
-                    summary: Summary::new(&report),
-                }),
+                Ok(detailed) => {
+                    let state = listed.groups.get(&id).map_or("", |group| &group.group_state).to_owned();
+                    let (protocol, summary) = (detailed.report.protocol, Summary::new(&report));
+                    consumers.push(Consumer { id, state, protocol, summary });
+                }
                 Err(ErrorCode::GROUP_ID_NOT_FOUND) => {}
                 Err(_) => skipped += 1,
             }

@@ -14,21 +14,16 @@ use super::{
     selection,
 };
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
     command::Command,
     context::Context,
     error::Error,
     pages::{list::List, preview, topic_heading},
     params::Params,
-    ui::{self, Field, Form, Page, Section, Tone},
+    ui::{self, Field, Form, Page, Section},
 };
 
-pub(super) const ACTION: Action = Action {
-    form: |context, form| Box::pin(page(context, form)),
-    command,
-    confirmation: Some(|params| params.text("id").to_owned()),
-    run: |context| Box::pin(run(context)),
-};
+pub(super) const ACTION: Action = action!(page, command, run, confirm = "id");
 
 const PATH: &str = "/group/reset";
 const TARGETS: [(&str, &str); 5] = [
@@ -95,14 +90,9 @@ fn preview(plan: &Plan, params: &Params) -> Markup {
         count => format!("offsets, without {} {}", plural(count, "partition"), terms.absent),
     };
     let tiles = [
-        ui::stat("Read again", sum(|reset| Some(reset.from?.saturating_sub(reset.to))), hint, Tone::Neutral),
-        ui::stat("Skipped", sum(|reset| Some(reset.to.saturating_sub(reset.from?))), hint, Tone::Neutral),
-        ui::stat(
-            "New lag",
-            sum(|reset| Some(reset.lag())),
-            plural(plan.resets.len(), "partition"),
-            Tone::Neutral,
-        ),
+        ui::tile("Read again", sum(|reset| Some(reset.from?.saturating_sub(reset.to))), hint),
+        ui::tile("Skipped", sum(|reset| Some(reset.to.saturating_sub(reset.from?))), hint),
+        ui::tile("New lag", sum(|reset| Some(reset.lag())), plural(plan.resets.len(), "partition")),
     ];
     // The start offset of a share group does not show which records it has finished.
     let tiles = Vec::from_iter(tiles.into_iter().skip(if plan.is_share() { 2 } else { 0 }));

@@ -18,7 +18,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         .lead("Copies of another cluster's topics, with the same offsets.");
     let base = context.command();
     Ok(match Paced::request(context, async |cluster| read(cluster, &base).await).await? {
-        Some(list) => page.live("mirrors", html! { (list.notice()) (list.value) }),
+        Some(list) => page.live("mirrors", &*list),
         None => page.denial(denied(context, "describe mirrors", "Describe")),
     })
 }

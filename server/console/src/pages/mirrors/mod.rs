@@ -5,10 +5,11 @@ mod mirror;
 mod summary;
 mod topic_note;
 
+use crate::route::{Handler, Route};
+
 pub(super) use self::topic_note::topic_note;
-use crate::route::Route;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::view("/mirrors", |context| Box::pin(list::view(context))),
-    Route::view("/mirror", |context| Box::pin(mirror::view(context))),
+    ("/mirrors", Handler::View(|context| Box::pin(list::view(context)))),
+    ("/mirror", Handler::View(|context| Box::pin(mirror::view(context)))),
 ];

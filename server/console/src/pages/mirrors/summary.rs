@@ -84,8 +84,8 @@ pub(super) fn tiles(mirror: &MirrorStatus) -> Markup {
             format!("offsets in {}", extent(&mirror.topics)),
             tone(is_current),
         ),
-        ui::stat("Rate", ui::byte_rate(mirror.byte_rate as f64), throttle, Tone::Neutral),
-        ui::stat("Time remaining", remaining, hint, Tone::Neutral),
+        ui::tile("Rate", ui::byte_rate(mirror.byte_rate as f64), throttle),
+        ui::tile("Time remaining", remaining, hint),
         ui::stat("Groups", ui::number(mirror.groups.count), imported, tone(mirror.groups.error.is_none())),
     ])
 }

@@ -1,7 +1,10 @@
 //! The note on the page of a topic that belongs to a mirror.
 
 use maud::{Markup, html};
-use quorate_client::{AttemptError, ClusterClient, mirror::status, mirror::wording::counted};
+use quorate_client::{
+    AttemptError, ClusterClient,
+    mirror::{status, wording::counted},
+};
 use quorate_metadata::mirror::MirrorState;
 
 use super::summary;
@@ -13,6 +16,7 @@ use crate::{
 };
 
 /// A type of its own, for the memory of the page.
+#[derive(Default)]
 struct Note(Markup);
 
 /// Empty for other topics, and if the mirrors cannot be described: the page does not depend on it.
@@ -25,7 +29,7 @@ pub(in crate::pages) async fn topic_note(context: &mut Context, topic: &str) -> 
     let (clock, wait) = (context.clock.clone(), context.broker_wait());
     let note = Paced::request(context, async |cluster| {
         let read = clock.timeout(wait, read(cluster, topic, &base)).await;
-        Ok(read.ok().and_then(Result::ok).unwrap_or((Note(Markup::default()), 0)))
+        Ok(read.ok().and_then(Result::ok).unwrap_or_default())
     });
     note.await.ok().flatten().map(|note| note.value.0.clone()).unwrap_or_default()
 }
@@ -36,17 +40,13 @@ async fn read(
     base: &Command,
 ) -> Result<(Note, usize), AttemptError> {
     // Each denial would be a line of the audit log.
-    let mirrors = if cluster.may_describe_cluster().await {
-        status::describe(cluster, None).await?
-    } else {
-        Vec::new()
-    };
+    if !cluster.may_describe_cluster().await {
+        return Ok((Note::default(), 0));
+    }
+    let mirrors = status::describe(cluster, None).await?;
     let entries = mirrors.iter().map(summary::partition_count).sum();
-    let Some((mirror, topic)) =
-        mirrors.iter().find_map(|mirror| Some((&mirror.spec.name, mirror.topic(name)?)))
-    else {
-        return Ok((Note(Markup::default()), entries));
-    };
+    let found = mirrors.iter().find_map(|mirror| Some((&mirror.spec.name, mirror.topic(name)?)));
+    let Some((mirror, topic)) = found else { return Ok((Note::default(), entries)) };
     let link = ui::link(&summary::url(mirror), mirror);
     let text = html! {
         @match topic.state {

@@ -46,17 +46,12 @@ fn problems(cluster: &ClusterStatus) -> Vec<(Warning, Vec<String>)> {
 }
 
 fn warnings(broker: &BrokerStatus) -> Vec<Warning> {
-    let fenced = || {
-        Warning::new(
-            Runbook::BrokerFenced,
-            "fenced, because it has stopped or is cut off from the active controller".into(),
-        )
-    };
+    let fenced = "fenced, because it has stopped or is cut off from the active controller";
     match &broker.status {
         Ok(status) if !(broker.is_fenced && status.is_ready) => {
             [status.warnings.clone(), derived(status)].concat()
         }
-        _ if broker.is_fenced => vec![fenced()],
+        _ if broker.is_fenced => vec![Warning::new(Runbook::BrokerFenced, fenced.into())],
         Err(Absence::Failed(problem)) => vec![Warning::new(Runbook::NodeDown, problem.clone())],
         _ => Vec::new(),
     }
@@ -68,10 +63,8 @@ fn derived(status: &NodeStatus) -> Vec<Warning> {
     if !status.is_ready {
         let runbook =
             if status.controller.is_some() { Runbook::BrokerFenced } else { Runbook::NoActiveController };
-        warnings.push(Warning::new(
-            runbook,
-            format!("not ready: {}", status.reason.as_ref().unwrap_or(&status.state)),
-        ));
+        let reason = status.reason.as_ref().unwrap_or(&status.state);
+        warnings.push(Warning::new(runbook, format!("not ready: {reason}")));
     }
     if status.counts.under_min_isr > 0 {
         let text = "leading partitions below min.insync.replicas, which reject records with acks=all";

@@ -2,19 +2,19 @@
 
 mod brokers;
 mod health;
-mod traffic;
 
 use maud::{Markup, html};
 use quorate_client::status::{self, Absence, BrokerStatus, ClusterStatus, Counts, NodeStatus};
 
+use super::{tiers, traffic};
 use crate::{
     context::Context,
     error::Error,
-    route::Route,
+    route::{Handler, Route},
     ui::{self, Page, Section, Tone},
 };
 
-pub(super) const ROUTES: &[Route] = &[Route::view("/", |context| Box::pin(view(context)))];
+pub(super) const ROUTES: &[Route] = &[("/", Handler::View(|context| Box::pin(view(context))))];
 
 async fn view(context: &mut Context) -> Result<Page, Error> {
     let wait = context.broker_wait();
@@ -27,7 +27,7 @@ async fn view(context: &mut Context) -> Result<Page, Error> {
             page = page.fixed(first_record(context));
         }
         let (charts, tiers) =
-            (traffic::charts(context, &cluster).await, super::tiers::of_cluster(context).await);
+            (traffic::of_cluster(context, &cluster).await, tiers::of_cluster(context).await);
         page = page.live("totals", totals(&cluster, newest)).live("tiers", tiers).live("traffic", charts);
     }
     Ok(page.live("brokers", brokers::render(&cluster, &context.params)))
@@ -70,8 +70,8 @@ fn totals(cluster: &ClusterStatus, newest: &NodeStatus) -> Markup {
             ui::text(&format!("{}, epoch {}", newest.backend, newest.epoch)),
             tone_if(newest.controller.is_none(), Tone::Danger),
         ),
-        ui::stat("Topics", ui::link("/topics", &ui::number(topics)), "not internal", Tone::Neutral),
-        ui::stat("Partitions", ui::number(partitions), "of all topics", Tone::Neutral),
+        ui::tile("Topics", ui::link("/topics", &ui::number(topics)), "not internal"),
+        ui::tile("Partitions", ui::number(partitions), "of all topics"),
         ui::stat(
             "Under-replicated",
             ui::number(under_replicated),

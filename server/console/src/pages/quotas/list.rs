@@ -25,11 +25,11 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let Some(list) = Paced::request(context, async |cluster| read(cluster, params).await).await? else {
         return Ok(page.denial(denied(context, "list quotas", "DescribeConfigs")));
     };
-    let content = html! { (list.notice()) (list.value) };
+
     Ok(page
         .actions(ui::button("/quota/set", "Set quota", Tone::Info))
         .fixed(search::field(params, "/quotas", "Search quotas", &[]))
-        .live("quotas", content))
+        .live("quotas", &*list))
 }
 
 /// Returns the table, and the number of all quotas.

@@ -4,11 +4,11 @@ mod actions;
 mod entity;
 mod list;
 
-use crate::route::Route;
+use crate::route::{Handler, Route};
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::view("/quotas", |context| Box::pin(list::view(context))),
-    Route::action("/quota/set", actions::SET),
-    Route::action("/quota/change", actions::CHANGE),
-    Route::action("/quota/remove", actions::REMOVE),
+    ("/quotas", Handler::View(|context| Box::pin(list::view(context)))),
+    ("/quota/set", Handler::Action(actions::SET)),
+    ("/quota/change", Handler::Action(actions::CHANGE)),
+    ("/quota/remove", Handler::Action(actions::REMOVE)),
 ];

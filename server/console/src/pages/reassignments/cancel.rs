@@ -3,7 +3,7 @@
 use quorate_client::{reassign, terminal::plural::plural};
 
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
     command::Command,
     context::Context,
     error::Error,
@@ -11,17 +11,13 @@ use crate::{
     ui::{self, Form, Page, Section, Tone},
 };
 
-pub(super) const ACTION: Action = Action {
-    form: |_, form| Box::pin(page(form)),
-    command,
-    confirmation: Some(|_| "all".to_owned()),
-    run: |context| Box::pin(run(context)),
-};
+pub(super) const ACTION: Action =
+    Action { confirmation: Some(|_| "all".to_owned()), ..action!(page, command, run) };
 
 const WARNING: &str = "All moves between brokers end, also those of other tools, and their unfinished copies are deleted. \
                        The throttle is removed. Partitions that have completed their move stay where they are.";
 
-async fn page(form: Form) -> Result<Page, Error> {
+async fn page(_: &Context, form: Form) -> Result<Page, Error> {
     let form = ui::form(&form, "Stop all moves", "/reassignments", ui::notice(Tone::Warning, WARNING));
     Ok(Page::new(Section::Reassignments, "Cancel reassignments").fixed(form))
 }

@@ -78,7 +78,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     }
     Ok(page
         .fixed(search::field(&params, "/reassignments", "Search by topic", &[]))
-        .live("reassignments", html! { (list.notice()) (list.value) }))
+        .live("reassignments", &*list))
 }
 
 fn empty(context: &Context) -> Markup {

@@ -4,9 +4,9 @@ mod cancel;
 mod list;
 mod progress;
 
-use crate::route::Route;
+use crate::route::{Handler, Route};
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::view("/reassignments", |context| Box::pin(list::view(context))),
-    Route::action("/reassignments/cancel", cancel::ACTION),
+    ("/reassignments", Handler::View(|context| Box::pin(list::view(context)))),
+    ("/reassignments/cancel", Handler::Action(cancel::ACTION)),
 ];

@@ -14,7 +14,7 @@ use super::{
     send,
 };
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
     command::Command,
     context::Context,
     error::Error,
@@ -22,12 +22,7 @@ use crate::{
     ui::{self, Form, Page, Tone},
 };
 
-pub(super) const ACTION: Action = Action {
-    form: |context, form| Box::pin(page(context, form)),
-    command,
-    confirmation: None,
-    run: |context| Box::pin(run(context)),
-};
+pub(super) const ACTION: Action = action!(page, command, run);
 
 /// The page has the text twice, and a browser submits it in up to three times as many bytes.
 const TEXT_BYTES_MAX: usize = 512 << 10;
@@ -125,36 +120,22 @@ impl Original {
         part: Part,
     ) -> Result<(Option<Vec<u8>>, Format), Error> {
         let (params, record) = (&context.params, self.found.copy.stored().record);
-        let name = draft::format_name(params, part);
-        let is_own_format = name == draft::format_name(&self.fields, part);
+        let (name, own_name) = (draft::format_name(params, part), draft::format_name(&self.fields, part));
+        let is_own_format = name == own_name;
         // The record's own schema id is the only one that a visitor can use.
-        let own = draft::format_name(&self.fields, part).parse::<Format>().ok();
-        let format = match (
-            own.clone().filter(|_| is_own_format).map_or_else(|| formats::parse(part, &name), Ok),
-            &self.problem,
-        ) {
-            (Err(_), Some(problem)) => {
-                return Err(Error::unavailable(format!("nothing was written: {problem}")));
-            }
-            (format, _) => format?,
-        };
+        let own = own_name.parse::<Format>().ok();
+        let format = own.clone().filter(|_| is_own_format).map_or_else(|| formats::parse(part, &name), Ok);
+        let format = format.map_err(|error| match &self.problem {
+            Some(problem) => Error::unavailable(format!("nothing was written: {problem}")),
+            None => error,
+        })?;
         let [of_key, of_value] = self.prefixes;
         let (bytes, prefix) = if part == Part::Key { (record.key, of_key) } else { (record.value, of_value) };
         if is_own_format && draft::text(params, part) == draft::text(&self.fields, part) {
             return Ok((bytes.map(Vec::from), format));
         }
-        Ok((
-            draft::encode(
-                context,
-                topic,
-                part,
-                &format,
-                bytes.zip(prefix).filter(|_| is_own_format || format.needs_registry()),
-                own,
-            )
-            .await?,
-            format,
-        ))
+        let original = bytes.zip(prefix).filter(|_| is_own_format || format.needs_registry());
+        Ok((draft::encode(context, topic, part, &format, original, own).await?, format))
     }
 }
 
@@ -228,11 +209,8 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
     let (key, key_format) = original.encode(context, &topic, Part::Key).await?;
     let (value, value_format) = original.encode(context, &topic, Part::Value).await?;
     // Deserializers would prefer the header to the id before the payload.
-    for (part, _) in [(Part::Key, &key_format), (Part::Value, &value_format)]
-        .into_iter()
-        .filter(|(_, format)| format.needs_registry())
-    {
-        headers.retain(|(name, _)| name != part.schema_id_header());
+    for (part, format) in [(Part::Key, &key_format), (Part::Value, &value_format)] {
+        headers.retain(|(name, _)| !format.needs_registry() || name != part.schema_id_header());
     }
     let record = NewRecord { timestamp: context.clock.wall_ms(), key, value, headers };
     draft::write(context, (&topic, partition), record, &draft::reading(key_format, value_format)).await

@@ -33,11 +33,8 @@ pub(super) struct Found {
     pub(super) outcome: Outcome,
 }
 
-pub(super) enum Lookup {
-    Found(Found),
-    /// With the reason.
-    Missing(&'static str),
-}
+/// The error is the reason why the offset has no record.
+type Lookup = Result<Found, &'static str>;
 
 impl Address {
     pub(super) fn parse(params: &Params) -> Result<Self, Error> {
@@ -76,20 +73,20 @@ impl Address {
         let fetched =
             reader.try_read(&mut context.cluster, self.partition, self.offset, FETCH_BYTES_MAX).await?;
         let Some((batch, outcome)) = fetched.iter().flat_map(|fetched| fetched.to_vec()).next() else {
-            return Ok(Lookup::Missing("It has been deleted, or has not been written yet."));
+            return Ok(Err("It has been deleted, or has not been written yet."));
         };
         let mut decoder = Decoder::default();
         let payload = decoder.payload(&batch).await?;
         let mut found: Option<StoredRecord<'_>> = None;
         decoder.visit(&batch, &payload, &mut |stored| found.insert(stored).offset < self.offset).await?;
         Ok(match found.filter(|stored| stored.offset == self.offset) {
-            None => Lookup::Missing("Compaction has removed it."),
+            None => Err("Compaction has removed it."),
             Some(_) if batch.header().attributes.is_control() => {
-                Lookup::Missing("It is the marker that ends a transaction.")
+                Err("It is the marker that ends a transaction.")
             }
             Some(stored) => {
                 let copy = RecordCopy::whole(self.partition, &stored);
-                Lookup::Found(Found { copy, batch: *batch.header(), outcome })
+                Ok(Found { copy, batch: *batch.header(), outcome })
             }
         })
     }
@@ -97,10 +94,8 @@ impl Address {
     /// As [`Address::read`], for an action that needs the record.
     pub(super) async fn require(&self, context: &mut Context) -> Result<Found, Error> {
         let mut reader = TopicReader::try_open(&mut context.cluster, &self.topic).await?;
-        match self.read(context, &mut reader).await? {
-            Lookup::Found(found) => Ok(found),
-            Lookup::Missing(reason) => Err(Error::not_found(format!("No record at this offset. {reason}"))),
-        }
+        let found = self.read(context, &mut reader).await?;
+        found.map_err(|reason| Error::not_found(format!("No record at this offset. {reason}")))
     }
 }
 

@@ -29,16 +29,16 @@ mod selector;
 mod send;
 mod source;
 
-use crate::route::Route;
+use crate::route::{Handler, Route};
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::view("/records", |context| Box::pin(list::page(context))),
-    Route::stream("/records/search", |context, events| Box::pin(results::stream(context, events))),
-    Route::stream("/records/follow", |context, events| Box::pin(follow::stream(context, events))),
-    Route::view("/records/export", |context| Box::pin(export_form::page(context))),
-    Route::file("/records/download", export::FILE),
-    Route::action("/records/produce", produce::ACTION),
-    Route::view("/record", |context| Box::pin(record::page(context))),
-    Route::action("/record/send", send::ACTION),
-    Route::action("/record/edit", edit::ACTION),
+    ("/records", Handler::View(|context| Box::pin(list::page(context)))),
+    ("/records/search", Handler::Stream(|context, events| Box::pin(results::stream(context, events)))),
+    ("/records/follow", Handler::Stream(|context, events| Box::pin(follow::stream(context, events)))),
+    ("/records/export", Handler::View(|context| Box::pin(export_form::page(context)))),
+    ("/records/download", Handler::File(export::FILE)),
+    ("/records/produce", Handler::Action(produce::ACTION)),
+    ("/record", Handler::View(|context| Box::pin(record::page(context)))),
+    ("/record/send", Handler::Action(send::ACTION)),
+    ("/record/edit", Handler::Action(edit::ACTION)),
 ];

@@ -21,18 +21,17 @@ impl Problem {
 
     /// `subject` is the beginning of a sentence. A missing registry is no fault of the record.
     pub(super) fn notice(&self, subject: Markup, has_registry: bool) -> Markup {
-        match self.schema_id.as_ref().filter(|_| !has_registry) {
-            Some(id) => ui::notice(
-                Tone::Info,
-                html! {
-                    (subject) " has schema id " (id) ". To decode it, set "
-                    code { (keys::QUORATE_CONSOLE_SCHEMA_REGISTRY_URL.name) } " on this node."
-                },
-            ),
-            None => {
-                ui::notice(Tone::Warning, html! { (subject) " is not decoded: " (ui::message(&self.reason)) })
-            }
-        }
+        let Some(id) = self.schema_id.as_ref().filter(|_| !has_registry) else {
+            return ui::notice(
+                Tone::Warning,
+                html! { (subject) " is not decoded: " (ui::message(&self.reason)) },
+            );
+        };
+        let setting = html! { code { (keys::QUORATE_CONSOLE_SCHEMA_REGISTRY_URL.name) } };
+        ui::notice(
+            Tone::Info,
+            html! { (subject) " has schema id " (id) ". To decode it, set " (setting) " on this node." },
+        )
     }
 }
 

@@ -10,7 +10,7 @@ use super::{
     lookup::from_registry,
 };
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
     command::Command,
     context::Context,
     error::Error,
@@ -18,12 +18,7 @@ use crate::{
     ui::{self, Field, Form, Page, Section, Tone},
 };
 
-pub(super) const ACTION: Action = Action {
-    form: |context, form| Box::pin(page(context, form)),
-    command,
-    confirmation: None,
-    run: |context| Box::pin(run(context)),
-};
+pub(super) const ACTION: Action = action!(page, command, run);
 
 async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
     let topic = context.params.required("topic")?.to_owned();
@@ -87,9 +82,8 @@ async fn select_subjects(context: &mut Context, topic: &str) -> Markup {
     let both = futures_util::future::try_join(has(Part::Key), has(Part::Value));
     let found = from_registry(both).await.flatten();
     let (has_key, has_value) = found.clone().unwrap_or((false, true));
-    for (name, has_subject) in
-        [(Part::Key, has_key), (Part::Value, has_value)].map(|(part, has)| (draft::format_field(part), has))
-    {
+    for (part, has_subject) in [(Part::Key, has_key), (Part::Value, has_value)] {
+        let name = draft::format_field(part);
         if has_subject && !context.params.has(name) {
             context.params.merge(Params::of(&[(name, draft::SUBJECT)]));
         }

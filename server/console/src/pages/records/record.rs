@@ -12,7 +12,7 @@ use quorate_schemas::{FieldView, RecordView, View};
 use super::{
     content::{self, Excerpt, Format},
     formats,
-    lookup::{self, Address, Found, Lookup},
+    lookup::{self, Address, Found},
     problems::Problem,
     query, row,
 };
@@ -35,7 +35,7 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
     let mut reader = TopicReader::try_open(&mut context.cluster, &address.topic).await?;
     let consume = lookup::consume(&context.params, context.command());
     let body = match address.read(context, &mut reader).await {
-        Ok(Lookup::Found(found)) => {
+        Ok(Ok(found)) => {
             let decoded = found.decoded(&mut fields, &View::up_to(content::BLOCK_BYTES_MAX)).await;
             let consume =
                 if matches!(decoded, Ok(None)) { consume } else { address.formats.options(consume) };
@@ -48,11 +48,9 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
             }
         }
         // The command would print the next record.
-        Ok(Lookup::Missing(reason)) => ui::empty("No record at this offset", reason),
+        Ok(Err(reason)) => ui::empty("No record at this offset", reason),
         // The command would fail too.
-        Err(error) if error.cause != Some(FailureCause::Rejected) => {
-            return Err(error);
-        }
+        Err(error) if error.cause != Some(FailureCause::Rejected) => return Err(error),
         Err(error) => html! { (error.notice()) (ui::command(&consume.to_string())) },
     };
     let params = &context.params;
@@ -126,10 +124,8 @@ fn details(address: &Address, found: &Found, [key, value]: [&FieldView; 2]) -> M
         None => vec![("Key", key_bytes)],
     };
     for (label, decoded) in [("Key format", key), ("Value format", value)] {
-        let kind = decoded
-            .kind
-            .map(|kind| kind.to_string())
-            .or(decoded.text.as_ref().map(|_| decoded.format.clone()));
+        let format = decoded.text.as_ref().map(|_| decoded.format.clone());
+        let kind = decoded.kind.map(|kind| kind.to_string()).or(format);
         let id = decoded.schema_id.as_ref().map(|id| format!("schema id {id}"));
         let message = decoded.message.as_ref().map(|name| format!("message {name}"));
         let parts = Vec::from_iter([kind, id, message].into_iter().flatten());

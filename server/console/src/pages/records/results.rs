@@ -6,7 +6,6 @@ use maud::{Markup, html};
 use serde_json::json;
 
 use super::{
-    cursor::Cursor,
     list,
     query::{Query, Start, url},
     row,
@@ -100,12 +99,8 @@ fn ending(query: &Query, state: &State) -> Markup {
         State::Running | State::Complete => html! {},
         State::OutOfBudget => {
             let (bytes, time) = (ui::size(query.budget_bytes), ui::duration(TIME_BUDGET));
-            ui::notice(
-                Tone::Info,
-                format!(
-                    "The search has used its budget of {bytes} or {time}. It can continue where it stopped."
-                ),
-            )
+            let used = format!("The search has used its budget of {bytes} or {time}.");
+            ui::notice(Tone::Info, used + " It can continue where it stopped.")
         }
         State::Failed(notice) => notice.clone(),
     }
@@ -129,10 +124,8 @@ fn footer(context: &Context, query: &Query, search: &Search, source: &Source, st
     } else if matches!(query.start, Start::Newest | Start::Offset(0)) && query.cursor.offsets.is_empty() {
         let command = context.command().words("produce").operand(&query.topic).value("--value", "hello");
         let button = if context.is_read_only { "" } else { "with the button Produce, or " };
-        ui::empty(
-            "No records",
-            html! { "Write one " (button) "from a terminal:" (ui::command(&command.to_string())) },
-        )
+        let body = html! { "Write one " (button) "from a terminal:" (ui::command(&command.to_string())) };
+        ui::empty("No records", body)
     } else {
         ui::empty("No further records", "The log has no record from this position on.")
     }
@@ -140,19 +133,14 @@ fn footer(context: &Context, query: &Query, search: &Search, source: &Source, st
 
 /// The link has the range of the listed offsets in each partition.
 fn export_button(context: &Context, query: &Query, search: &Search) -> Markup {
-    let [mut starts, mut ends]: [Cursor; 2] = [query.cursor.clone(), query.cursor.clone()];
+    let (mut starts, mut ends) = (query.cursor.clone(), query.cursor.clone());
     starts.offsets.clear();
     ends.offsets.clear();
     for row in search.rows() {
-        starts
-            .offsets
-            .entry(row.partition)
-            .and_modify(|start| *start = row.offset.min(*start))
-            .or_insert(row.offset);
-        ends.offsets
-            .entry(row.partition)
-            .and_modify(|end| *end = (row.offset + 1).max(*end))
-            .or_insert(row.offset + 1);
+        let start = starts.offsets.entry(row.partition).or_insert(i64::MAX);
+        *start = row.offset.min(*start);
+        let end = ends.offsets.entry(row.partition).or_insert(i64::MIN);
+        *end = (row.offset + 1).max(*end);
     }
     let (count, starts, ends) = (search.rows().len().to_string(), starts.to_string(), ends.to_string());
     // The list has a notice about these records.

@@ -16,17 +16,8 @@ pub(super) struct Row {
     pub(super) partition: i32,
     pub(super) offset: i64,
     pub(super) timestamp: i64,
-    content: Content,
-}
-
-enum Content {
-    Record {
-        cells: Box<Cells>,
-        headers: usize,
-        outcome: Outcome,
-    },
-    /// Stands for a whole batch, whatever the filter is.
-    Unreadable(String),
+    /// The error stands for a whole batch that cannot be read, whatever the filter is.
+    cells: Result<Box<Cells>, String>,
 }
 
 /// The key and the value of a row.
@@ -38,34 +29,38 @@ struct Cells {
     schema: Option<String>,
     problem: Option<Problem>,
     warning: Option<String>,
+    headers: usize,
+    outcome: Outcome,
 }
 
 impl Cells {
-    fn new(record: &Record<'_>, RecordView { key, value, columns, .. }: &RecordView) -> Self {
+    fn new(
+        record: &Record<'_>,
+        RecordView { key, value, columns, .. }: &RecordView,
+        outcome: Outcome,
+    ) -> Self {
         let excerpt = |field: &FieldView, bytes: Option<&[u8]>, bytes_max| match &field.text {
             Some(text) => Some(Excerpt::decoded(text, bytes_max)),
             None => bytes.map(|bytes| Excerpt::new(bytes, bytes_max)),
         };
+        let column = |text: &Option<_>| Some(Excerpt::decoded(text.as_ref()?, VALUE_BYTES_MAX));
         let kind = value.kind.map_or_else(|| "schema".to_owned(), |kind| kind.to_string());
+        // A GUID would leave no room for the value.
+        let schema = |id: &String| if id.contains('-') { kind } else { format!("{kind} #{id}") };
         Self {
             key: excerpt(key, record.key, KEY_BYTES_MAX),
             value: excerpt(value, record.value, VALUE_BYTES_MAX),
-            columns: columns
-                .iter()
-                .map(|text| Some(Excerpt::decoded(text.as_ref()?, VALUE_BYTES_MAX)))
-                .collect(),
-            // A GUID would leave no room for the value.
-            schema: value
-                .schema_id
-                .as_ref()
-                .map(|id| if id.contains('-') { kind } else { format!("{kind} #{id}") }),
+            columns: columns.iter().map(column).collect(),
+            schema: value.schema_id.as_ref().map(schema),
             problem: Problem::of(value).or_else(|| Problem::of(key)),
             warning: value.warning.clone().or_else(|| key.warning.clone()),
+            headers: record.headers.len(),
+            outcome,
         }
     }
 
-    fn render(&self, headers: usize, outcome: Outcome) -> Markup {
-        let Self { key, value, columns, schema, problem, warning } = self;
+    fn to_markup(&self) -> Markup {
+        let Self { key, value, columns, schema, problem, warning, headers, outcome } = self;
         let reasons = [
             (problem.as_ref().map(|problem| &problem.reason), "not decoded"),
             (warning.as_ref(), "breaks its schema"),
@@ -73,7 +68,7 @@ impl Cells {
         html! {
             span.key { @if let Some(key) = key { (key) } }
             span.value {
-                (marks(value.is_none(), outcome))
+                (marks(value.is_none(), *outcome))
                 @for (reason, label) in reasons {
                     @if let Some(reason) = reason { span title=(ui::plain(reason)) { (ui::badge(Tone::Warning, label)) } }
                 }
@@ -85,7 +80,7 @@ impl Cells {
             }
             span.about {
                 @if let Some(schema) = schema { span.schema { (schema) } }
-                @if headers > 0 { span.headers { (ui::number(headers)) " header" @if headers > 1 { "s" } } }
+                @if *headers > 0 { span.headers { (ui::number(*headers)) " header" @if *headers > 1 { "s" } } }
             }
         }
     }
@@ -99,28 +94,16 @@ impl Row {
         outcome: Outcome,
     ) -> Self {
         let StoredRecord { offset, timestamp, record } = *stored;
-        Self {
-            partition,
-            offset,
-            timestamp,
-            content: Content::Record {
-                cells: Cells::new(&record, view).into(),
-                headers: record.headers.len(),
-                outcome,
-            },
-        }
+        Self { partition, offset, timestamp, cells: Ok(Cells::new(&record, view, outcome).into()) }
     }
 
     pub(super) fn unreadable(partition: i32, offset: i64, batch: &BatchHeader, reason: &str) -> Self {
         let text = format!("offsets {} to {}: {reason}", batch.base_offset.0, batch.last_offset().0);
-        Self { partition, offset, timestamp: batch.max_timestamp, content: Content::Unreadable(text) }
+        Self { partition, offset, timestamp: batch.max_timestamp, cells: Err(text) }
     }
 
     pub(super) fn problem(&self) -> Option<&Problem> {
-        match &self.content {
-            Content::Record { cells, .. } => cells.problem.as_ref(),
-            Content::Unreadable(_) => None,
-        }
+        self.cells.as_ref().ok()?.problem.as_ref()
     }
 
     /// The key of the element is the URL of the record, whose page fills the region when the row is opened.
@@ -131,9 +114,9 @@ impl Row {
                     span.partition.numeric { (self.partition) }
                     span.offset.numeric { (self.offset) }
                     span.time { (ui::time(self.timestamp)) }
-                    @match &self.content {
-                        Content::Record { cells, headers, outcome } => (cells.render(*headers, *outcome)),
-                        Content::Unreadable(text) => {
+                    @match &self.cells {
+                        Ok(cells) => (cells.to_markup()),
+                        Err(text) => {
                             span.key {}
                             span.value { (ui::badge(Tone::Warning, "not read")) (ui::text(text)) }
                         }
@@ -147,10 +130,8 @@ impl Row {
 
 /// The URL of a page about one record.
 pub(super) fn url(path: &str, topic: &str, (partition, offset): (i32, i64), formats: &Formats) -> String {
-    formats.url(
-        path,
-        &[("topic", topic), ("partition", &partition.to_string()), ("offset", &offset.to_string())],
-    )
+    let (partition, offset) = (partition.to_string(), offset.to_string());
+    formats.url(path, &[("topic", topic), ("partition", &partition), ("offset", &offset)])
 }
 
 /// `1,234 records`.

@@ -9,7 +9,7 @@ use super::{
     lookup::{self, Address, Found},
 };
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
     command::Command,
     context::Context,
     error::Error,
@@ -17,12 +17,7 @@ use crate::{
     ui::{self, Field, Form, Page, Section, Tone},
 };
 
-pub(super) const ACTION: Action = Action {
-    form: |context, form| Box::pin(page(context, form)),
-    command,
-    confirmation: None,
-    run: |context| Box::pin(run(context)),
-};
+pub(super) const ACTION: Action = action!(page, command, run);
 
 /// Each takes about 50 bytes of memory, and a record has room for millions.
 const HEADERS_MAX: usize = 100_000;
@@ -114,15 +109,12 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
             "the record has more than {HEADERS_MAX} headers: run the command instead"
         )));
     }
+    let headers = stored.record.headers.map(|header| (header.name.into(), header.value.map(Vec::from)));
     let record = NewRecord {
         timestamp: if context.params.has("timestamp") { stored.timestamp } else { context.clock.wall_ms() },
         key: stored.record.key.map(Vec::from),
         value: stored.record.value.map(Vec::from),
-        headers: stored
-            .record
-            .headers
-            .map(|header| (header.name.into(), header.value.map(Vec::from)))
-            .collect(),
+        headers: headers.collect(),
     };
     draft::write(context, (&topic, partition), record, &address.formats).await
 }

@@ -9,11 +9,11 @@ use self::manual::Reference;
 use crate::{
     context::Context,
     error::Error,
-    route::Route,
+    route::{Handler, Route},
     ui::{self, Page, Section, Tone},
 };
 
-pub(super) const ROUTES: &[Route] = &[Route::view("/runbook", |context| Box::pin(view(context)))];
+pub(super) const ROUTES: &[Route] = &[("/runbook", Handler::View(|context| Box::pin(view(context))))];
 
 async fn view(context: &mut Context) -> Result<Page, Error> {
     let reference = Reference {

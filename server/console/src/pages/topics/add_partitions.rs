@@ -4,7 +4,7 @@ use maud::html;
 use quorate_client::topics;
 
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
     command::Command,
     context::Context,
     error::Error,
@@ -13,12 +13,7 @@ use crate::{
     ui::{self, Field, Form, Page, Tone},
 };
 
-pub(super) const ACTION: Action = Action {
-    form: |context, form| Box::pin(page(context, form)),
-    command,
-    confirmation: Some(|params| params.text("name").to_owned()),
-    run: |context| Box::pin(run(context)),
-};
+pub(super) const ACTION: Action = action!(page, command, run, confirm = "name");
 
 const WARNING: &str = "Partitions cannot be removed again. Producers will map keys to other partitions, so consumers may \
                        read a key's new records before its old ones.";

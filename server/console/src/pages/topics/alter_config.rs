@@ -5,7 +5,7 @@ use quorate_client::{resource_configs::Resource, topics};
 use quorate_metadata::configs::keys::topic::REMOTE_STORAGE_ENABLE;
 
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
     command::Command,
     context::Context,
     error::Error,
@@ -17,12 +17,7 @@ use crate::{
     ui::{self, Form, Page, Tone},
 };
 
-pub(super) const ACTION: Action = Action {
-    form: |context, form| Box::pin(page(context, form)),
-    command,
-    confirmation: Some(|params| params.text("name").to_owned()),
-    run: |context| Box::pin(run(context)),
-};
+pub(super) const ACTION: Action = action!(page, command, run, confirm = "name");
 
 const TIERED_WARNING: &str = "Switching this off deletes the topic's records in the bucket, and needs remote.log.delete.on.disable=true. \
      To keep them and only stop the uploads, set remote.log.copy.disable=true instead.";

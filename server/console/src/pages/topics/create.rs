@@ -4,7 +4,7 @@ use maud::html;
 use quorate_client::topics;
 
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
     command::Command,
     context::Context,
     error::Error,
@@ -13,12 +13,7 @@ use crate::{
     ui::{self, Field, Form, Page, Section},
 };
 
-pub(super) const ACTION: Action = Action {
-    form: |context, form| Box::pin(page(context, form)),
-    command,
-    confirmation: None,
-    run: |context| Box::pin(run(context)),
-};
+pub(super) const ACTION: Action = action!(page, command, run);
 
 async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
     let params = &context.params;
@@ -54,11 +49,8 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
     if matches!((partitions, replicas), (Some(..=0), _) | (_, Some(..=0))) {
         return Err(Error::invalid("a topic needs at least one partition and one replica"));
     }
-    topics::try_create(
-        &mut context.cluster,
-        topics::new_topic(name, partitions, replicas, &configs(params)?),
-    )
-    .await?;
+    let topic = topics::new_topic(name, partitions, replicas, &configs(params)?);
+    topics::try_create(&mut context.cluster, topic).await?;
     Ok(Done { location: Tab::Partitions.url(name), notice: format!("Created topic '{name}'.") })
 }
 

@@ -3,7 +3,7 @@
 use quorate_client::{status, topics};
 
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
     command::Command,
     context::Context,
     error::Error,
@@ -12,12 +12,7 @@ use crate::{
     ui::{self, Form, Page, Tone},
 };
 
-pub(super) const ACTION: Action = Action {
-    form: |context, form| Box::pin(page(context, form)),
-    command,
-    confirmation: Some(|params| params.text("name").to_owned()),
-    run: |context| Box::pin(run(context)),
-};
+pub(super) const ACTION: Action = action!(page, command, run, confirm = "name");
 
 const WARNING: &str = "All records of the topic are deleted, on all brokers. This cannot be undone.";
 const TIERED_WARNING: &str = "All records of the topic are deleted on all brokers, and by default a day later in the bucket. \

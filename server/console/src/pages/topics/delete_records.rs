@@ -10,7 +10,7 @@ use quorate_client::{
 };
 
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
     command::Command,
     context::Context,
     error::Error,
@@ -23,12 +23,7 @@ use crate::{
     ui::{self, Field, Form, Page, Tone},
 };
 
-pub(super) const ACTION: Action = Action {
-    form: |context, form| Box::pin(page(context, form)),
-    command,
-    confirmation: Some(|params| params.text("name").to_owned()),
-    run: |context| Box::pin(run(context)),
-};
+pub(super) const ACTION: Action = action!(page, command, run, confirm = "name");
 
 const RANGES: [(&str, &str); 3] = [("offset", "Before an offset"), ("time", "Before a time"), ("end", "All")];
 const WARNING: &str = "The records of the preview are deleted on all brokers, also if a group has not read them. This \
@@ -83,7 +78,7 @@ fn table(plan: &RecordDeletion, params: &Params) -> Markup {
     let hint = format!("offsets in {}", plural(plan.partitions.len(), "partition"));
     let tiles = [
         ui::stat("Deleted", ui::number(plan.count()), &hint, Tone::Danger),
-        ui::stat("Kept", ui::number(kept), &hint, Tone::Neutral),
+        ui::tile("Kept", ui::number(kept), &hint),
     ];
     html! { (ui::stats(&tiles)) (list.table("Preview", list.page())) (list.links()) }
 }

@@ -12,7 +12,7 @@ use quorate_protocol::status::TOPICS_MAX;
 
 use super::{
     counts::{self, Count},
-    usage::{Previous, Rates, Sample},
+    usage::{Previous, Sample},
 };
 use crate::{
     context::Context,
@@ -23,6 +23,7 @@ use crate::{
         paced::Paced,
         search::{self, Search},
         tiers, topic_heading,
+        traffic::Rates,
     },
     params::Params,
     ui::{self, Page, Paging, Section, Tone},
@@ -71,7 +72,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     Ok(page
         .actions(html! { (toggle) (ui::button("/topic/create", "Create topic", Tone::Info)) })
         .fixed(search::field(&params, "/topics", "Search topics", &["internal"]))
-        .live("topics", html! { (topics.notice()) (topics.value) }))
+        .live("topics", &*topics))
 }
 
 /// Returns the table, and the number of topics that were read for it.

@@ -10,19 +10,18 @@ mod delete_records;
 mod list;
 mod partitions;
 mod replication;
-mod traffic;
 mod usage;
 
-use crate::route::Route;
+use crate::route::{Handler, Route};
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::view("/topics", |context| Box::pin(list::view(context))),
-    Route::view("/topic", |context| Box::pin(partitions::view(context))),
-    Route::view("/topic/configs", |context| Box::pin(configs::view(context))),
-    Route::action("/topic/create", create::ACTION),
-    Route::action("/topic/alter-config", alter_config::ACTION),
-    Route::action("/topic/add-partitions", add_partitions::ACTION),
-    Route::action("/topic/delete", delete::ACTION),
-    Route::action("/topic/delete-records", delete_records::ACTION),
-    Route::action("/topic/replication", replication::ACTION),
+    ("/topics", Handler::View(|context| Box::pin(list::view(context)))),
+    ("/topic", Handler::View(|context| Box::pin(partitions::view(context)))),
+    ("/topic/configs", Handler::View(|context| Box::pin(configs::view(context)))),
+    ("/topic/create", Handler::Action(create::ACTION)),
+    ("/topic/alter-config", Handler::Action(alter_config::ACTION)),
+    ("/topic/add-partitions", Handler::Action(add_partitions::ACTION)),
+    ("/topic/delete", Handler::Action(delete::ACTION)),
+    ("/topic/delete-records", Handler::Action(delete_records::ACTION)),
+    ("/topic/replication", Handler::Action(replication::ACTION)),
 ];

@@ -16,7 +16,6 @@ use quorate_client::{
 
 use super::{
     counts::{self, Count},
-    traffic,
     usage::{Previous, Sample},
 };
 use crate::{
@@ -29,6 +28,7 @@ use crate::{
         replicas::{broker_ids, isr_key},
         tiers,
         topic_heading::{self, Tab},
+        traffic,
     },
     params::Params,
     ui::{self, Page, Tone},
@@ -82,9 +82,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let page = topic_heading::page(&name, Tab::Partitions);
     let partitions = Paced::request(context, async |cluster| read(cluster, &params, wait).await).await?;
     let Some(partitions) = partitions else {
-        return Ok(
-            page.denial(ui::empty("You may not describe this topic", "This needs Describe on the topic."))
-        );
+        return Ok(page.denial(topic_heading::denied()));
     };
     let (names, previous, clock) = (slice::from_ref(&name), context.memory.get::<Previous>(), &context.clock);
     let totals = context.cluster.with_retries(async |cluster| {
@@ -94,26 +92,21 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let (counts, sample) = totals.await?;
     let mirror = topic_note(context, &name).await;
     let tiers = tiers::of_topic(context, &name).await;
-    let charts = traffic::charts(context, &name, sample.rates(&name)).await;
+    let charts = traffic::of_topic(context, &name, sample.rates(&name)).await;
     let (count, usage) = (counts.get(&name).and_then(Count::of_topic), sample.usage(&name));
     let [own, all] = [usage.map(|usage| usage.leader_bytes), usage.map(|usage| usage.replica_bytes)];
     let size = if tiers.is_some() { "of local records" } else { "of one replica" };
     let totals = ui::stats(&[
-        ui::stat(
-            "Records",
-            counts::cell(count),
-            count.map_or("no leader reports them", Count::hint),
-            Tone::Neutral,
-        ),
-        ui::stat("Size", ui::or_absent(own.map(ui::size)), size, Tone::Neutral),
-        ui::stat("On disk", ui::or_absent(all.map(ui::size)), "with all replicas", Tone::Neutral),
+        ui::tile("Records", counts::cell(count), count.map_or("no leader reports them", Count::hint)),
+        ui::tile("Size", ui::or_absent(own.map(ui::size)), size),
+        ui::tile("On disk", ui::or_absent(all.map(ui::size)), "with all replicas"),
     ]);
     Ok(page
         .live("mirror", mirror)
         .live("size", html! { (totals) (sample.warning()) })
         .live("tiers", tiers.unwrap_or_default())
         .live("traffic", charts)
-        .live("partitions", html! { (partitions.notice()) (partitions.value) }))
+        .live("partitions", &*partitions))
 }
 
 /// Returns the cards, and the number of partitions that were read for them.
@@ -156,10 +149,8 @@ async fn listed(
         let (key, mut count) = ((topic.name.clone(), one.index), PartitionCount::default());
         (count.log_start, count.high_watermark, count.has_gaps) =
             (*starts.get(&key)?, *ends.get(&key)?, true);
-        count.bytes = sizes
-            .get(&key)
-            .and_then(|replicas| replicas.get(&one.leader))
-            .map_or(UNKNOWN_BYTES, |bytes| *bytes);
+        let size = sizes.get(&key).and_then(|replicas| replicas.get(&one.leader));
+        count.bytes = size.copied().unwrap_or(UNKNOWN_BYTES);
         Some((one.index, count))
     });
     Ok(counts.collect())

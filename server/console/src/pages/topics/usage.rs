@@ -10,15 +10,10 @@ use quorate_client::{
 use quorate_consensus::runtime::Moment;
 use quorate_protocol::status::TOPICS_MAX;
 
-use crate::ui::{self, Tone};
-
-/// All per second.
-#[derive(Clone, Copy)]
-pub(super) struct Rates {
-    pub(super) produced_records: f64,
-    pub(super) produced_bytes: f64,
-    pub(super) fetched_bytes: f64,
-}
+use crate::{
+    pages::traffic::Rates,
+    ui::{self, Tone},
+};
 
 /// The counters of the last tick, which a page keeps in its memory.
 pub(super) type Previous = Option<(Moment, Usage)>;

@@ -4,7 +4,7 @@ use quorate_client::transactions;
 
 use super::cells::detail_url;
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
     command::Command,
     context::Context,
     error::Error,
@@ -12,12 +12,7 @@ use crate::{
     ui::{self, Form, Page, Section, Tone},
 };
 
-pub(super) const ACTION: Action = Action {
-    form: |context, form| Box::pin(page(context, form)),
-    command,
-    confirmation: Some(|params| params.text("id").to_owned()),
-    run: |context| Box::pin(run(context)),
-};
+pub(super) const ACTION: Action = action!(page, command, run, confirm = "id");
 
 const WARNING: &str = "The transaction that is ongoing when you confirm is aborted in all its partitions. Consumers with \
                        read_committed skip its records, and its producer is fenced: it has to start again.";

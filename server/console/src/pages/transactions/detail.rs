@@ -8,7 +8,7 @@ use crate::{
     context::Context,
     error::Error,
     pages::list::List,
-    ui::{self, Page, Section, Tone},
+    ui::{self, Page, Section},
 };
 
 pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
@@ -20,19 +20,13 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let started = html! { @if start_ms >= 0 { "started " (ui::time(start_ms)) } };
     let epoch = format!("epoch {}", transaction.producer_epoch);
     let stats = ui::stats(&[
-        ui::stat(
+        ui::tile(
             "Open for",
             ui::or_absent(open_ms(&transaction, context.clock.wall_ms()).map(duration)),
             started,
-            Tone::Neutral,
         ),
-        ui::stat(
-            "Timeout",
-            duration(transaction.transaction_timeout_ms),
-            "transaction.timeout.ms",
-            Tone::Neutral,
-        ),
-        ui::stat("Producer id", transaction.producer_id.0, epoch, Tone::Neutral),
+        ui::tile("Timeout", duration(transaction.transaction_timeout_ms), "transaction.timeout.ms"),
+        ui::tile("Producer id", transaction.producer_id.0, epoch),
     ]);
 
     let topics = transaction.topics.iter();

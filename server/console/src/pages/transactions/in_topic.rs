@@ -2,7 +2,7 @@
 
 use std::convert::identity;
 
-use maud::{Markup, html};
+use maud::{Markup, Render as _, html};
 use quorate_client::{
     AttemptError, ClusterClient,
     terminal::plural::plural,
@@ -36,7 +36,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let page = topic_heading::page(name, Tab::Transactions);
     let open = Paced::request(context, async |cluster| read(cluster, &params, partition).await).await;
     let open = match open {
-        Ok(Some(open)) => html! { (open.notice()) (open.value) },
+        Ok(Some(open)) => open.render(),
         Ok(None) => return Ok(page.denial(ui::empty("You may not describe these transactions", PERMISSIONS))),
         // The filter stays, to select a partition that has a leader.
         Err(problem) => problem.notice(),

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, convert::identity};
 
-use maud::{Markup, html};
+use maud::{Markup, Render as _, html};
 use quorate_client::{
     AttemptError, ClusterClient, status,
     transactions::{self, ListedTransaction, OPEN_STATES},
@@ -37,7 +37,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     Ok(Page::new(Section::Transactions, "Transactions")
         .fixed(ui::tabs(&tabs))
         .fixed(search::field(&params, "/transactions", "Search transactional ids", &["open"]))
-        .live("ids", html! { @if let Some(ids) = ids { (ids.notice()) (ids.value) } })
+        .live("ids", ids.map(|ids| ids.render()).unwrap_or_default())
         .live("blocked", blocked))
 }
 

@@ -7,12 +7,12 @@ mod detail;
 mod in_topic;
 mod list;
 
-use crate::route::Route;
+use crate::route::{Handler, Route};
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::view("/transactions", |context| Box::pin(list::view(context))),
-    Route::view("/transaction", |context| Box::pin(detail::view(context))),
-    Route::view("/topic/transactions", |context| Box::pin(in_topic::view(context))),
-    Route::action("/transaction/abort", abort::ACTION),
-    Route::action("/topic/abort-hanging", abort_hanging::ACTION),
+    ("/transactions", Handler::View(|context| Box::pin(list::view(context)))),
+    ("/transaction", Handler::View(|context| Box::pin(detail::view(context)))),
+    ("/topic/transactions", Handler::View(|context| Box::pin(in_topic::view(context)))),
+    ("/transaction/abort", Handler::Action(abort::ACTION)),
+    ("/topic/abort-hanging", Handler::Action(abort_hanging::ACTION)),
 ];

@@ -23,11 +23,11 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let Some(list) = Paced::request(context, async |cluster| read(cluster, params).await).await? else {
         return Ok(page.denial(denied(context, "list users", "Describe")));
     };
-    let content = html! { (list.notice()) (list.value) };
+
     Ok(page
         .actions(ui::button("/user/create", "Create user", Tone::Info))
         .fixed(search::field(params, "/users", "Search users", &[]))
-        .live("users", content))
+        .live("users", &*list))
 }
 
 /// Returns the table, and the number of all users.

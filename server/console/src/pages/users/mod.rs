@@ -3,11 +3,11 @@
 mod actions;
 mod list;
 
-use crate::route::Route;
+use crate::route::{Handler, Route};
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::view("/users", |context| Box::pin(list::view(context))),
-    Route::action("/user/create", actions::CREATE),
-    Route::action("/user/password", actions::CHANGE_PASSWORD),
-    Route::action("/user/delete", actions::DELETE),
+    ("/users", Handler::View(|context| Box::pin(list::view(context)))),
+    ("/user/create", Handler::Action(actions::CREATE)),
+    ("/user/password", Handler::Action(actions::CHANGE_PASSWORD)),
+    ("/user/delete", Handler::Action(actions::DELETE)),
 ];
