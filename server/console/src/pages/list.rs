@@ -1,4 +1,4 @@
-//! Sorts, pages and renders the rows of a table. The state is in the URL: `sort=lag` ascends, and `sort=-lag` descends.
+//! Searches, sorts, pages and renders the rows of a table. The state is in the URL: `sort=lag` ascends, and `sort=-lag` descends.
 
 use maud::{Markup, Render, html};
 
@@ -26,6 +26,7 @@ pub(super) struct List<'a, T> {
     columns: Vec<Column<'a, T>>,
     /// The title of the column that the rows are sorted by.
     sorted: Option<(&'static str, Order)>,
+    /// The columns that are added now need a request for their values.
     adds_details: bool,
     is_sorted_by_detail: bool,
 }
@@ -223,9 +224,38 @@ fn name(title: &str) -> String {
     title.trim_start_matches('#').to_lowercase().replace(' ', "-")
 }
 
+/// The parameter `q`, which matches a part of a name in any case.
+pub(super) struct Search<'a> {
+    pub(super) text: &'a str,
+    lowercase: String,
+}
+
+impl<'a> Search<'a> {
+    pub(super) fn new(params: &'a Params) -> Self {
+        let text = params.text("q");
+        Self { text, lowercase: text.trim().to_lowercase() }
+    }
+
+    /// The search field of `path`, which keeps the order of its table and the parameters in `names`.
+    pub(super) fn field(params: &Params, path: &str, label: &str, names: &[&str]) -> Markup {
+        ui::search(path, label, params.text("q"), &kept(params, names))
+    }
+
+    pub(super) fn matches(&self, name: &str) -> bool {
+        self.lowercase.is_empty() || name.to_lowercase().contains(&self.lowercase)
+    }
+
+    /// As [`ui::empty`], unless the search may be the reason.
+    pub(super) fn empty(&self, title: &str, body: impl Render) -> Markup {
+        if self.lowercase.is_empty() {
+            return ui::empty(title, body);
+        }
+        ui::empty("No matches", html! { "No name contains " code { (ui::text(self.text)) } "." })
+    }
+}
+
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     /// Each tenth row has no lag, and the others share theirs with one more.

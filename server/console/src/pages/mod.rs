@@ -16,7 +16,6 @@ mod recent;
 mod records;
 mod replicas;
 mod runbook;
-mod search;
 mod tiers;
 mod topic_heading;
 mod topics;

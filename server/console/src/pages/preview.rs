@@ -15,11 +15,16 @@ use crate::{
 
 const FIELD: &str = "preview";
 
-/// Appends the preview with its form, or the reason why there is none. The error of a submission takes precedence, because it
-/// tells whether the change may have been made.
-pub(super) fn append(mut page: Page, preview: Result<Markup, Error>, form: &Form) -> Page {
-    let error = match preview {
-        Ok(preview) => return page.fixed(preview),
+/// Appends the preview of a plan with its form, or the reason why there is none. The error of a submission takes precedence,
+/// because it tells whether the change may have been made. `plan` is `None` until the URL selects one.
+pub(super) fn append<P>(
+    mut page: Page,
+    plan: Option<Result<P, Error>>,
+    form: &Form,
+    preview: impl FnOnce(P) -> Markup,
+) -> Page {
+    let error = match plan.transpose() {
+        Ok(plan) => return page.fixed(plan.map(preview).unwrap_or_default()),
         Err(error) => error,
     };
     let reason = if error.remedy().is_some() {

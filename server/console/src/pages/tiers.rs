@@ -30,7 +30,6 @@ pub(super) async fn of_cluster(context: &mut Context) -> Markup {
     let mut sum = TierUsage::default();
     nodes.values().for_each(|node| sum.include(&node.usage));
     let age = nodes.values().filter_map(|node| u64::try_from(node.backup_age_ms).ok()).max();
-
     let partitions = format!("with {}", plural(sum.partitions, "partition"));
     let topics = ui::tile("Tiered topics", ui::number(topics), partitions);
     let backup = ui::tile("Backup age", ui::or_absent(age.map(seconds)), "of metadata and offsets");

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::{visit::Visit, worker::Worker};
+use super::visit::{Visit, Worker};
 use crate::{error::Error, params::Params, ui};
 
 /// A record of the default `message.max.bytes` fits, with each byte encoded as three.

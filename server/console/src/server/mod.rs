@@ -16,7 +16,6 @@ mod streams;
 mod submissions;
 mod thread;
 mod visit;
-mod worker;
 
 pub use settings::{Options, Settings};
 pub use thread::Console;

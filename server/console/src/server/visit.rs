@@ -1,17 +1,19 @@
 //! A request with its session. It runs the functions of a page, each with a client of that session.
 
-use std::{collections::BTreeSet, mem, rc::Rc, time::Duration};
+use std::{collections::BTreeSet, mem, rc::Rc, sync::Arc, time::Duration};
 
 use futures_util::future::LocalBoxFuture;
 use quorate_client::{ClusterClient, FailureCause};
 use quorate_consensus::runtime::{Clock, Moment};
-use tokio::task::LocalSet;
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    task::{LocalSet, spawn_blocking},
+};
 
 use super::{
     request::Request,
     session::Session,
     settings::{Options, Settings},
-    worker::Worker,
 };
 use crate::{
     command::Command,
@@ -153,6 +155,25 @@ impl Visit {
                 missing_brokers: BTreeSet::new(),
             }
         }
+    }
+}
+
+/// The other thread on which a large form is processed, with the permits for its bytes and for that thread.
+pub(super) struct Worker(Arc<[OwnedSemaphorePermit; 2]>);
+
+impl Worker {
+    pub(super) fn new(bytes: OwnedSemaphorePermit, thread: OwnedSemaphorePermit) -> Self {
+        Self(Arc::new([bytes, thread]))
+    }
+
+    /// Runs `work` on another thread. It keeps the permits until it ends, also if its request is dropped.
+    async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+        let permits = self.0.clone();
+        let work = spawn_blocking(move || {
+            let _permits = permits;
+            work()
+        });
+        Ok(work.await?)
     }
 }
 

@@ -1,18 +1,17 @@
-//! The configs of the cluster, of brokers and of groups. The pages of topics use the same table and fields.
+//! The configs of the cluster, of brokers, of groups and of topics.
 
-mod alter;
-mod fields;
+mod actions;
 mod owner;
-mod table;
 mod views;
 
+pub(super) use self::owner::broker_link;
 use crate::route::{Handler, Route};
-
-pub(super) use self::{fields::Edit, owner::broker_link, table::with_table};
 
 pub(super) const ROUTES: &[Route] = &[
     ("/cluster/configs", Handler::View(|context| Box::pin(views::cluster(context)))),
     ("/broker", Handler::View(|context| Box::pin(views::broker(context)))),
     ("/group/configs", Handler::View(|context| Box::pin(views::group(context)))),
-    (owner::ALTER_PATH, Handler::Action(alter::ACTION)),
+    ("/topic/configs", Handler::View(|context| Box::pin(views::topic(context)))),
+    (owner::ALTER_PATH, Handler::Action(actions::ALTER)),
+    ("/topic/alter-config", Handler::Action(actions::ALTER_TOPIC)),
 ];

@@ -21,10 +21,6 @@ pub(super) fn state(state: &str) -> Markup {
     ui::badge(tone, state)
 }
 
-pub(super) fn incomplete_list() -> Markup {
-    ui::notice(Tone::Warning, "Groups may be missing: a partition of __consumer_offsets has no leader.")
-}
-
 /// The words for the offsets of a group.
 #[derive(Clone, Copy)]
 pub(super) struct Terms {

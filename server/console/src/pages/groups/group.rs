@@ -6,14 +6,11 @@ use quorate_client::{
     terminal::plural::plural,
 };
 
-use super::{cells, history::History, members, partitions, streams};
+use super::{cells, history::History, members, partitions};
 use crate::{
     context::Context,
     error::Error,
-    pages::{
-        paced::Paced,
-        search::{self, Search},
-    },
+    pages::{list::Search, paced::Paced},
     params::Params,
     ui::{self, Page, Section, Tone},
 };
@@ -55,7 +52,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         .actions(actions)
         .live("summary", html! { (summary) (paced.notice()) })
         .live("charts", charts)
-        .fixed(html! { (ui::tabs(&tabs)) (search::field(params, "/group", label, &["id", "tab"])) })
+        .fixed(html! { (ui::tabs(&tabs)) (Search::field(params, "/group", label, &["id", "tab"])) })
         .live("rows", rows))
 }
 
@@ -73,11 +70,13 @@ fn regions(
         ("members", details) => {
             let found = members::find(report, &search);
             match details.as_ref().filter(|_| !found.is_empty()) {
-                Some(details) => (streams::members(details, found, params), all()),
+                Some(details) => (members::tasks(details, found, params), all()),
                 None => (members::table(report, found, params), all()),
             }
         }
-        ("topology", Some(details)) => (streams::topology(streams::find(details, &search), params), all()),
+        ("topology", Some(details)) => {
+            (members::topology(members::find_subtopologies(details, &search), params), all())
+        }
         _ => {
             let found = partitions::find(detailed, &search, tab == "lagging");
             (partitions::table(detailed, &found, params), found)
@@ -110,7 +109,7 @@ fn summary(detailed: &DetailedReport) -> Markup {
         @if report.has_hidden_topics {
             (ui::notice(Tone::Warning, "The group consumes topics that you may not describe. Their lag is missing."))
         }
-        @if let Some(details) = &detailed.streams { (streams::missing_topics(details)) }
+        @if let Some(details) = &detailed.streams { (members::missing_topics(details)) }
         (ui::stats(&tiles))
     }
 }

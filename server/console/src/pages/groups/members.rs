@@ -1,15 +1,18 @@
-//! The table of a group's members.
+//! The tables of a group's members, and the tasks and the topology of a streams group.
 
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use quorate_client::groups::{Member, Report};
+use quorate_client::groups::{Member, Report, StreamsDetails, Subtopology};
 
 use super::cells::KEPT;
 use crate::{
-    pages::{list::List, search::Search},
+    pages::{
+        list::{List, Search},
+        topic_heading,
+    },
     params::Params,
-    ui,
+    ui::{self, Tone},
 };
 
 /// Limits the height of a row. The table of partitions has the whole assignment.
@@ -39,7 +42,7 @@ pub(super) fn table(report: &Report, members: Vec<&Member>, params: &Params) -> 
 }
 
 /// The number of partitions or tasks.
-pub(super) fn count(assignment: &BTreeMap<String, Vec<i32>>) -> usize {
+fn count(assignment: &BTreeMap<String, Vec<i32>>) -> usize {
     assignment.values().map(Vec::len).sum()
 }
 
@@ -48,7 +51,7 @@ fn assignment(member: &Member) -> Markup {
 }
 
 /// Lists partitions by topic or subtopology.
-pub(super) fn indexes(assignment: &BTreeMap<String, Vec<i32>>) -> Markup {
+fn indexes(assignment: &BTreeMap<String, Vec<i32>>) -> Markup {
     let topics: Vec<_> = assignment.iter().filter(|(_, indexes)| !indexes.is_empty()).collect();
     html! {
         div {
@@ -69,6 +72,68 @@ fn ranges(indexes: &[i32]) -> String {
         single => single.iter().map(i32::to_string).collect(),
     });
     ranges.collect::<Vec<_>>().join(", ")
+}
+
+/// Limits the height of a row or a notice. `quorate group describe` prints all.
+const LISTED_TOPICS_MAX: usize = 10;
+
+pub(super) fn missing_topics(details: &StreamsDetails) -> Markup {
+    if details.missing_topics.is_empty() {
+        return Markup::default();
+    }
+    let topics = topics(&details.missing_topics, ui::text);
+    ui::notice(Tone::Warning, html! { "No task is assigned until these topics exist:" (topics) })
+}
+
+pub(super) fn tasks(details: &StreamsDetails, members: Vec<&Member>, params: &Params) -> Markup {
+    let members = members.into_iter().filter_map(|member| Some((member, details.members.get(&member.id)?)));
+    let list = List::new(params, &KEPT, members)
+        .initial("Member", |(member, _)| member.id.as_str(), ui::text)
+        .column("Client id", |(member, _)| member.client_id.as_str(), ui::text)
+        .column("Host", |(member, _)| member.host.as_str(), ui::text)
+        .column("Process", |(_, own)| own.process_id.as_str(), ui::text)
+        .cell("Active tasks", |(_, own)| indexes(&own.active))
+        .sorted_by(|(_, own)| Some(count(&own.active)))
+        .cell("Standby tasks", |(_, own)| indexes(&own.standby))
+        .sorted_by(|(_, own)| Some(count(&own.standby)));
+    let table = list.table("Members", list.page());
+    html! { (table) (list.links()) p.hint { "A task is a subtopology with a partition of its source topics." } }
+}
+
+pub(super) fn find_subtopologies<'a>(
+    details: &'a StreamsDetails,
+    search: &Search<'_>,
+) -> Vec<&'a Subtopology> {
+    let matches = |part: &&Subtopology| {
+        let mut topics = part.sources.iter().chain(&part.repartition_sinks).chain(&part.changelogs);
+        search.text.is_empty() || topics.any(|topic| search.matches(topic))
+    };
+    details.subtopologies.iter().filter(matches).collect()
+}
+
+pub(super) fn topology(parts: Vec<&Subtopology>, params: &Params) -> Markup {
+    List::new(params, &KEPT, parts)
+        .initial("Subtopology", |part| (part.id.len(), &part.id), |(_, id)| ui::text(id))
+        .cell("Source topics", |part| topics(&part.sources, topic_heading::link))
+        .sorted_by(|part| part.sources.first())
+        .cell("Repartition sinks", |part| topics(&part.repartition_sinks, topic_heading::link))
+        .sorted_by(|part| part.repartition_sinks.first())
+        .cell("Changelogs", |part| topics(&part.changelogs, topic_heading::link))
+        .sorted_by(|part| part.changelogs.first())
+        .paged(
+            "Topology",
+            Search::new(params).empty("No topology", "The first member of the group sends it."),
+        )
+}
+
+fn topics(names: &[String], render: fn(&str) -> Markup) -> Markup {
+    html! {
+        div {
+            @for name in names.iter().take(LISTED_TOPICS_MAX) { div { (render(name)) } }
+            @if names.len() > LISTED_TOPICS_MAX { span.muted { "and " (ui::number(names.len() - LISTED_TOPICS_MAX)) " more" } }
+            @if names.is_empty() { (ui::absent()) }
+        }
+    }
 }
 
 #[cfg(test)]

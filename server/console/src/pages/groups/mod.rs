@@ -1,26 +1,20 @@
 //! Groups of all types: their members and lag, the reset and deletion of their offsets, and their own deletion.
 
+mod actions;
 mod cells;
-mod delete;
-mod delete_offsets;
 mod group;
 mod history;
-mod list;
+mod lists;
 mod members;
-mod of_topic;
 mod partitions;
-mod reset;
-mod selection;
-mod streams;
-mod summary;
 
 use crate::route::{Handler, Route};
 
 pub(super) const ROUTES: &[Route] = &[
-    ("/groups", Handler::View(|context| Box::pin(list::view(context)))),
+    ("/groups", Handler::View(|context| Box::pin(lists::view(context)))),
     ("/group", Handler::View(|context| Box::pin(group::view(context)))),
-    ("/topic/consumers", Handler::View(|context| Box::pin(of_topic::view(context)))),
-    ("/group/delete-offsets", Handler::Action(delete_offsets::ACTION)),
-    ("/group/reset", Handler::Action(reset::ACTION)),
-    ("/group/delete", Handler::Action(delete::ACTION)),
+    ("/topic/consumers", Handler::View(|context| Box::pin(lists::of_topic(context)))),
+    ("/group/delete-offsets", Handler::Action(actions::DELETE_OFFSETS)),
+    ("/group/reset", Handler::Action(actions::RESET)),
+    ("/group/delete", Handler::Action(actions::DELETE)),
 ];

@@ -7,7 +7,10 @@ use quorate_client::groups::{DetailedReport, LogEnd, PartitionLag, Report};
 
 use super::cells::{self, KEPT, Terms};
 use crate::{
-    pages::{list::List, search::Search, topic_heading},
+    pages::{
+        list::{List, Search},
+        topic_heading,
+    },
     params::Params,
     ui::{self, Tone},
 };

@@ -10,10 +10,8 @@ use quorate_client::offsets::{EARLIEST, LATEST};
 use serde_json::json;
 
 use super::{
-    list,
-    problems::Problems,
     query::{Query, url},
-    row,
+    row::{self, Problems},
     scan::{Direction, Scan},
     search::Search,
     selector::Selector,
@@ -75,7 +73,7 @@ pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(),
         let update = json!({
             "rows": sample.rows.0,
             "status": status(skipped).0,
-            "notices": html! { (list::outages(&source)) (notices) }.0,
+            "notices": html! { (source.outages()) (notices) }.0,
             "resume": url("/records/follow", &context.params, &[("cursor", &cursor), ("skipped", &total)]),
         });
         events.send_json("sample", &update).await;

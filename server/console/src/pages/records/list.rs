@@ -5,7 +5,6 @@ use maud::{Markup, html};
 use super::{
     formats,
     query::{BUDGET_MIB_MAX, PARTITIONS_MAX, Query, Start, url},
-    source::Source,
 };
 use crate::{
     context::Context,
@@ -41,16 +40,6 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
     }
     let page = page.asset("records.js").fixed(form(context, last, None));
     Ok(page.fixed(further_partitions(params, &query, last)).fixed(list(params, &query)))
-}
-
-pub(super) fn outages(source: &Source) -> Markup {
-    let numbers: Vec<String> = source.offline.iter().map(i32::to_string).collect();
-    html! {
-        @if source.is_controller_missing { (ui::no_controller()) }
-        @if !numbers.is_empty() {
-            (ui::unavailable(&format!("the records of partitions without a leader that responds: {}", numbers.join(", "))))
-        }
-    }
 }
 
 fn form(context: &Context, last_partition: i32, filter_error: Option<&str>) -> Markup {

@@ -8,8 +8,7 @@ use quorate_protocol::batch::BatchHeader;
 use quorate_schemas::{Conditions, IsolatedDecoder, RecordView, Verdict, View};
 
 use super::{
-    copy::RecordCopy,
-    decode::{self, Decoder},
+    decode::{self, Decoder, RecordCopy},
     formats::Formats,
     row,
     scan::FETCH_BYTES_MAX,

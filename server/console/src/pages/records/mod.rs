@@ -4,29 +4,25 @@
 //! the previous one. The position is a [`cursor::Cursor`] in a URL, so the node keeps nothing between requests.
 
 mod content;
-mod copy;
 mod cursor;
 mod decode;
 mod draft;
-mod edit;
 mod export;
-mod export_form;
 mod filter;
 mod follow;
 mod formats;
 mod json;
 mod list;
 mod lookup;
-mod problems;
 mod produce;
 mod query;
 mod record;
+mod resend;
 mod results;
 mod row;
 mod scan;
 mod search;
 mod selector;
-mod send;
 mod source;
 
 use crate::route::{Handler, Route};
@@ -35,10 +31,10 @@ pub(super) const ROUTES: &[Route] = &[
     ("/records", Handler::View(|context| Box::pin(list::page(context)))),
     ("/records/search", Handler::Stream(|context, events| Box::pin(results::stream(context, events)))),
     ("/records/follow", Handler::Stream(|context, events| Box::pin(follow::stream(context, events)))),
-    ("/records/export", Handler::View(|context| Box::pin(export_form::page(context)))),
+    ("/records/export", Handler::View(|context| Box::pin(export::page(context)))),
     ("/records/download", Handler::File(export::FILE)),
     ("/records/produce", Handler::Action(produce::ACTION)),
     ("/record", Handler::View(|context| Box::pin(record::page(context)))),
-    ("/record/send", Handler::Action(send::ACTION)),
-    ("/record/edit", Handler::Action(edit::ACTION)),
+    ("/record/send", Handler::Action(resend::SEND)),
+    ("/record/edit", Handler::Action(resend::EDIT)),
 ];

@@ -13,8 +13,8 @@ use super::{
     content::{self, Excerpt, Format},
     formats,
     lookup::{self, Address, Found},
-    problems::Problem,
-    query, row,
+    query,
+    row::{self, Problem},
 };
 use crate::{
     context::Context,

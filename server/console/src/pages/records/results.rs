@@ -6,7 +6,6 @@ use maud::{Markup, html};
 use serde_json::json;
 
 use super::{
-    list,
     query::{Query, Start, url},
     row,
     scan::{Direction, Scan},
@@ -58,7 +57,7 @@ pub(super) async fn stream(context: &mut Context, events: &Events) -> Result<(),
         let update = json!({
             "rows": html! { @for row in search.rows() { (row.render(&query.topic, &query.formats)) } }.0,
             "status": status(&query, &search, total, &state).0,
-            "notices": html! { (list::outages(&source)) (problems) (ending(&query, &state)) }.0,
+            "notices": html! { (source.outages()) (problems) (ending(&query, &state)) }.0,
             "footer": footer(context, &query, &search, &source, &state).0,
         });
         events.send_json(if is_last { "end" } else { "progress" }, &update).await;

@@ -11,10 +11,8 @@ use quorate_protocol::batch::Batch;
 use quorate_schemas::{RecordView, Verdict};
 
 use super::{
-    copy::RecordCopy,
-    decode::input,
-    problems::Problems,
-    row::Row,
+    decode::{RecordCopy, input},
+    row::{Problems, Row},
     scan::Scan,
     selector::{CANDIDATES_MAX, Candidate, Selector, Unpacked},
 };

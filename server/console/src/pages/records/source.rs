@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
+use maud::{Markup, html};
 use quorate_client::{
     offsets::{EARLIEST, LATEST},
     records::TopicReader,
@@ -13,7 +14,7 @@ use super::{
     query::{Query, Start},
     search::Search,
 };
-use crate::{context::Context, error::Error};
+use crate::{context::Context, error::Error, ui};
 
 /// The partitions of a query.
 pub(super) struct Source {
@@ -21,7 +22,7 @@ pub(super) struct Source {
     pub(super) online: Vec<i32>,
     /// Without a leader, or with one that does not respond.
     pub(super) offline: Vec<i32>,
-    pub(super) is_controller_missing: bool,
+    is_controller_missing: bool,
 }
 
 impl Source {
@@ -41,6 +42,16 @@ impl Source {
             if is_online { online.push(partition.index) } else { offline.push(partition.index) }
         }
         Ok(Self { reader, online, offline, is_controller_missing })
+    }
+
+    pub(super) fn outages(&self) -> Markup {
+        let numbers: Vec<String> = self.offline.iter().map(i32::to_string).collect();
+        html! {
+            @if self.is_controller_missing { (ui::no_controller()) }
+            @if !numbers.is_empty() {
+                (ui::unavailable(&format!("the records of partitions without a leader that responds: {}", numbers.join(", "))))
+            }
+        }
     }
 
     /// The result of ListOffsets for each partition with a leader.

@@ -31,25 +31,26 @@ const WARNING: &str = "The records of the preview are deleted on all brokers, al
 
 async fn page(context: &mut Context, form: Form) -> Result<Page, Error> {
     let name = context.params.required("name")?.to_owned();
-    let result = match context.params.has("before").then(|| before(&context.params)) {
-        None => Ok(Markup::default()),
-        Some(Err(problem)) => Err(Error::invalid(problem)),
-        Some(Ok(before)) => plan(context, before).await.map(|plan| {
-            if plan.count() == 0 && form.error.is_none() {
-                return ui::empty(
-                    "Nothing to delete",
-                    "The selected partitions have no record before that point.",
-                );
-            }
-            let fields = html! { (ui::notice(Tone::Warning, WARNING)) (ui::hidden("offsets", &plan.save())) };
-            let form = ui::form(&form, "Delete records", &Tab::Partitions.url(&name), fields);
-            html! { (table(&plan, &context.params)) (form) }
-        }),
+    let plan = match context.params.has("before").then(|| before(&context.params)) {
+        None => None,
+        Some(Err(problem)) => Some(Err(Error::invalid(problem))),
+        Some(Ok(before)) => Some(plan(context, before).await),
+    };
+    let show = |plan: RecordDeletion| {
+        if plan.count() == 0 && form.error.is_none() {
+            return ui::empty(
+                "Nothing to delete",
+                "The selected partitions have no record before that point.",
+            );
+        }
+        let fields = html! { (ui::notice(Tone::Warning, WARNING)) (ui::hidden("offsets", &plan.save())) };
+        let form = ui::form(&form, "Delete records", &Tab::Partitions.url(&name), fields);
+        html! { (table(&plan, &context.params)) (form) }
     };
     let page = action_page(&name, "Delete records")
         .lead("Deletes the oldest records of partitions. A preview changes nothing.")
         .fixed(selection(&context.params));
-    Ok(preview::append(page, result, &form))
+    Ok(preview::append(page, plan, &form, show))
 }
 
 fn selection(params: &Params) -> Markup {

@@ -19,9 +19,8 @@ use crate::{
     error::Error,
     pages::{
         access::denied,
-        list::{self, COMPARED_ROWS_MAX, List, SORT, float_key},
+        list::{self, COMPARED_ROWS_MAX, List, SORT, Search, float_key},
         paced::Paced,
-        search::{self, Search},
         tiers, topic_heading,
         traffic::Rates,
     },
@@ -71,7 +70,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     let toggle = ui::button(&ui::url("/topics", &query), label, Tone::Neutral);
     Ok(page
         .actions(html! { (toggle) (ui::button("/topic/create", "Create topic", Tone::Info)) })
-        .fixed(search::field(&params, "/topics", "Search topics", &["internal"]))
+        .fixed(Search::field(&params, "/topics", "Search topics", &["internal"]))
         .live("topics", &*topics))
 }
 

@@ -1,36 +1,78 @@
-//! Creates a user, replaces its password, and deletes it.
+//! SCRAM users. A password is only in the body of a POST: the equivalent commands prompt for it.
 
 use maud::{Markup, html};
-use quorate_client::{acls, names, terminal::plural::plural, users};
+use quorate_client::{AttemptError, ClusterClient, acls, names, terminal::plural::plural, users};
 use quorate_metadata::security::ScramMechanism;
 use quorate_security::{Principal, Secret};
 
+use super::{
+    access::denied,
+    list::{List, Search},
+    paced::Paced,
+};
 use crate::{
-    action::{Action, Done},
+    action::{Action, Done, action},
+    command::Command,
     context::Context,
     error::Error,
     params::Params,
+    route::{Handler, Route},
     ui::{self, Field, Form, Page, Section, Tone},
 };
 
-pub(super) const CREATE: Action = Action {
-    form: |context, form| Box::pin(creation_page(context, form)),
-    command: |params, quorate| {
-        let command = quorate.words("user create").operand(params.get("name").unwrap_or("NAME"));
-        command.option("--mechanism", params.text("mechanism")).to_string()
-    },
-    confirmation: None,
-    run: |context| Box::pin(create(context)),
-};
+pub(super) const ROUTES: &[Route] = &[
+    ("/users", Handler::View(|context| Box::pin(view(context)))),
+    ("/user/create", Handler::Action(CREATE)),
+    ("/user/password", Handler::Action(CHANGE_PASSWORD)),
+    ("/user/delete", Handler::Action(DELETE)),
+];
 
-pub(super) const CHANGE_PASSWORD: Action = Action {
+async fn view(context: &mut Context) -> Result<Page, Error> {
+    let page = Page::new(Section::Users, "Users")
+        .lead("Users with a SCRAM password. Those of certificates, OAuth and JAAS configs are not listed.");
+    let params = &context.params.clone();
+    let Some(list) = Paced::request(context, async |cluster| read(cluster, params).await).await? else {
+        return Ok(page.denial(denied(context, "list users", "Describe")));
+    };
+    Ok(page
+        .actions(ui::button("/user/create", "Create user", Tone::Info))
+        .fixed(Search::field(params, "/users", "Search users", &[]))
+        .live("users", &*list))
+}
+
+/// Returns the table, and the number of all users.
+async fn read(cluster: &mut ClusterClient, params: &Params) -> Result<(Markup, usize), AttemptError> {
+    let users = users::list(cluster).await?;
+    let search = Search::new(params);
+    let badges =
+        |names: Vec<&str>| html! { span { @for name in names { (ui::badge(Tone::Neutral, name)) " " } } };
+    let acls = |name| ui::link(&ui::url("/acls", &[("user", &names::user_argument(name))]), "ACLs");
+    let list = List::new(params, &["q"], users.iter().filter(|(name, _)| search.matches(name)))
+        .initial("User", |&(name, _)| name.as_str(), ui::text)
+        .column("Mechanisms", |(_, all)| Vec::from_iter(all.iter().map(|one| one.name())), badges)
+        .cell("Permissions", |&(name, _)| acls(name))
+        .cell("", |(name, _)| buttons(&names::user_argument(name)));
+    let advice = "Users log in on a listener with SASL. Create one for each application.";
+    Ok((list.paged("Users", search.empty("No users", advice)), users.len()))
+}
+
+fn buttons(name: &str) -> Markup {
+    html! {
+        (ui::button(&ui::url("/user/password", &[("name", name)]), "Change password", Tone::Neutral))
+        (ui::button(&ui::url("/user/delete", &[("name", name)]), "Delete", Tone::Danger))
+    }
+}
+
+const CREATE: Action = action!(creation_page, creation_command, create);
+
+const CHANGE_PASSWORD: Action = Action {
     form: |context, form| Box::pin(change_page(context, form, "Change password", password_fields())),
     command: |params, quorate| quorate.words("user password").operand(params.text("name")).to_string(),
     confirmation: Some(|params| params.text("name").to_owned()),
     run: |context| Box::pin(change_password(context)),
 };
 
-pub(super) const DELETE: Action = Action {
+const DELETE: Action = Action {
     form: |context, form| {
         let remainder = html! { p { "Its ACLs and quotas remain, and apply to a later user of this name." } };
         Box::pin(change_page(context, form, "Delete user", remainder))
@@ -51,6 +93,11 @@ async fn creation_page(Context { params, .. }: &Context, form: Form) -> Result<P
         (password_fields())
     };
     Ok(Page::new(Section::Users, "Create user").fixed(ui::form(&form, "Create user", "/users", fields)))
+}
+
+fn creation_command(params: &Params, quorate: Command) -> String {
+    let command = quorate.words("user create").operand(params.get("name").unwrap_or("NAME"));
+    command.option("--mechanism", params.text("mechanism")).to_string()
 }
 
 async fn change_page(context: &Context, form: Form, title: &str, fields: Markup) -> Result<Page, Error> {
@@ -131,7 +178,6 @@ fn done(notice: String) -> Done {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::Command;
 
     #[test]
     fn no_error_and_no_command_contains_the_password() {

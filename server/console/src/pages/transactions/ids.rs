@@ -1,4 +1,4 @@
-//! The transactional ids, and the partitions that have waited longest for a transaction.
+//! The transactions as their coordinators report them.
 
 use std::{collections::BTreeMap, convert::identity};
 
@@ -9,14 +9,13 @@ use quorate_client::{
 };
 use quorate_protocol::bodies::describe_transactions_response::TransactionState;
 
-use super::cells::{detail_url, duration, open_ms, partition_link, state_badge};
+use super::cells::{abort_button, detail_url, duration, open_ms, partition_link, state_badge};
 use crate::{
     context::Context,
     error::Error,
     pages::{
-        list::{List, ROWS_PER_REQUEST},
+        list::{List, ROWS_PER_REQUEST, Search},
         paced::Paced,
-        search::{self, Search},
     },
     params::Params,
     ui::{self, Page, Section, Tone},
@@ -25,7 +24,8 @@ use crate::{
 /// Each leader reports this many, so a longer list would have gaps.
 const BLOCKED_ROWS_MAX: usize = 20;
 
-pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
+/// The transactional ids, and the partitions that have waited longest for a transaction.
+pub(super) async fn list(context: &mut Context) -> Result<Page, Error> {
     let (params, now_ms) = (context.params.clone(), context.clock.wall_ms());
     let ids = Paced::request(context, async |cluster| read(cluster, &params, now_ms).await).await?;
     let blocked = blocked_partitions(context).await;
@@ -36,7 +36,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
     ];
     Ok(Page::new(Section::Transactions, "Transactions")
         .fixed(ui::tabs(&tabs))
-        .fixed(search::field(&params, "/transactions", "Search transactional ids", &["open"]))
+        .fixed(Search::field(&params, "/transactions", "Search transactional ids", &["open"]))
         .live("ids", ids.map(|ids| ids.render()).unwrap_or_default())
         .live("blocked", blocked))
 }
@@ -111,4 +111,38 @@ async fn blocked_partitions(context: &mut Context) -> Markup {
         .column("#Blocked for", |one| one.age_ms, duration);
     let hint = ui::muted("Consumers with read_committed have waited longest here.");
     ui::card_with("Blocked partitions", hint, list.table("Blocked partitions", list.all()))
+}
+
+/// The ongoing or last transaction of an id.
+pub(super) async fn detail(context: &mut Context) -> Result<Page, Error> {
+    let id = context.params.required("id")?;
+    let transaction =
+        context.cluster.with_retries(async |cluster| transactions::describe(cluster, id).await).await?;
+    let state = transaction.transaction_state.as_str();
+    let start_ms = transaction.transaction_start_time_ms;
+    let started = html! { @if start_ms >= 0 { "started " (ui::time(start_ms)) } };
+    let epoch = format!("epoch {}", transaction.producer_epoch);
+    let stats = ui::stats(&[
+        ui::tile(
+            "Open for",
+            ui::or_absent(open_ms(&transaction, context.clock.wall_ms()).map(duration)),
+            started,
+        ),
+        ui::tile("Timeout", duration(transaction.transaction_timeout_ms), "transaction.timeout.ms"),
+        ui::tile("Producer id", transaction.producer_id.0, epoch),
+    ]);
+
+    let topics = transaction.topics.iter();
+    let partitions =
+        topics.flat_map(|added| added.partitions.iter().map(|index| (added.topic.as_str(), *index)));
+    let empty =
+        ui::empty("No partitions", "An open transaction lists those of the topics that you may describe.");
+    let partitions = List::new(&context.params, &["id"], partitions)
+        .initial("Partition", |partition| *partition, partition_link)
+        .paged("Partitions", empty);
+    Ok(Page::new(Section::Transactions, id)
+        .lead(state_badge(state))
+        .actions(abort_button(id, state))
+        .live("stats", stats)
+        .live("partitions", partitions))
 }

@@ -1,7 +1,7 @@
-//! The form that writes a changed copy of a record. A key, a value or a header that is not changed keeps its bytes.
+//! The forms that write a record again, unchanged or edited.
 
-use maud::html;
-use quorate_client::records::{Header, parse_header};
+use maud::{Markup, html};
+use quorate_client::records::{Header, Outcome, parse_header};
 use quorate_protocol::{
     builder::NewRecord,
     records::{Record, RecordHeader},
@@ -10,8 +10,7 @@ use quorate_schemas::{FieldView, Format, Part, View};
 
 use super::{
     content, draft, formats,
-    lookup::{Address, Found},
-    send,
+    lookup::{self, Address, Found},
 };
 use crate::{
     action::{Action, Done, action},
@@ -19,10 +18,114 @@ use crate::{
     context::Context,
     error::Error,
     params::Params,
-    ui::{self, Form, Page, Tone},
+    ui::{self, Field, Form, Page, Section, Tone},
 };
 
-pub(super) const ACTION: Action = action!(page, command, run);
+/// The form that writes a copy of a record. The bytes do not pass through the browser.
+pub(super) const SEND: Action = action!(send_page, send_command, send);
+
+/// Each takes about 50 bytes of memory, and a record has room for millions.
+const COPIED_HEADERS_MAX: usize = 100_000;
+
+/// The hidden field of a record whose transaction is not committed.
+const UNCOMMITTED: &str = "uncommitted";
+/// The hidden field with the key before an edit.
+const ORIGINAL_KEY: &str = "original-key";
+
+/// The topic and the partition to write to. An empty partition is that of the key.
+fn target(params: &Params) -> (&str, &str) {
+    let topic = params.get("to").map_or(params.text("topic"), str::trim);
+    let is_same_key = !params.has(ORIGINAL_KEY) || params.text(ORIGINAL_KEY) == params.text("key");
+    match params.text("to-partition").trim() {
+        "" if topic == params.text("topic") && is_same_key => (topic, params.text("partition").trim()),
+        partition => (topic, partition),
+    }
+}
+
+fn parse_target(params: &Params) -> Result<(String, Option<i32>), Error> {
+    let (topic, partition) = target(params);
+    let target = Params::of(&[("topic", topic), ("partition", partition)]);
+    Ok((target.required("topic")?.to_owned(), target.number("partition")?))
+}
+
+/// The page of a form that sends a record, with the fields of its target.
+fn form_page(
+    params: &Params,
+    (address, found): (&Address, &Found),
+    (title, form): (&str, &Form),
+    fields: Markup,
+) -> Page {
+    let fields = html! {
+        @if found.outcome != Outcome::Committed {
+            (ui::hidden(UNCOMMITTED, "on"))
+            (ui::notice(Tone::Warning, "The transaction of this record has not been committed. Every consumer will read the new record."))
+        }
+        div.fields {
+            (Field::text("to", "Topic", params.get("to").unwrap_or(&address.topic)).required())
+            (Field::number("to-partition", "Partition", params.text("to-partition"))
+                .hint("Empty for the same partition. With another topic or key, the hash of the key selects it."))
+        }
+        (fields)
+    };
+    Page::new(Section::Topics, title)
+        .crumb(&address.topic, &address.list_url())
+        .crumb(&address.title(), &address.url("/record"))
+        .asset("records.css")
+        .fixed(ui::form(form, "Send", &address.url("/record"), fields))
+}
+
+async fn send_page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
+    let address = Address::parse(&context.params)?;
+    let found = address.require(context).await?;
+    if found.outcome != Outcome::Committed {
+        context.params.merge(Params::of(&[(UNCOMMITTED, "on")]));
+        form.command = send_command(&context.params, context.command());
+    }
+    let record = found.copy.stored().record;
+    let size = |field: Option<&[u8]>| field.map_or_else(|| "null".to_owned(), |bytes| ui::size(bytes.len()));
+    let fields = html! {
+        (Field::checkbox("timestamp", "Keep the timestamp", context.params.has("timestamp"))
+            .hint("Otherwise the copy has the current time."))
+        p {
+            "The copy has exactly the same key (" (size(record.key)) "), value (" (size(record.value)) ") and headers ("
+            (ui::number(record.headers.len())) "). "
+            a href=(address.url("/record/edit")) { "Edit it first" }
+        }
+    };
+    Ok(form_page(&context.params, (&address, &found), ("Send again", &form), fields))
+}
+
+fn send_command(params: &Params, quorate: Command) -> String {
+    let (topic, partition) = target(params);
+    let produce = quorate.clone().words("produce").operand(topic).option("--input", "jsonl");
+    let produce = produce.option("--partition", partition).flag("--repartition", partition.is_empty());
+    let produce = produce
+        .flag("--new-timestamps", !params.has("timestamp"))
+        .flag("--keep-uncommitted", params.has(UNCOMMITTED));
+    format!("{} | {produce}", lookup::consume(params, quorate).flag("--json", true))
+}
+
+async fn send(context: &mut Context) -> Result<Done, Error> {
+    let (address, (topic, partition)) = (Address::parse(&context.params)?, parse_target(&context.params)?);
+    let found = address.require(context).await?;
+    let stored = found.copy.stored();
+    if stored.record.headers.len() > COPIED_HEADERS_MAX {
+        return Err(Error::invalid(format!(
+            "the record has more than {COPIED_HEADERS_MAX} headers: run the command instead"
+        )));
+    }
+    let headers = stored.record.headers.map(|header| (header.name.into(), header.value.map(Vec::from)));
+    let record = NewRecord {
+        timestamp: if context.params.has("timestamp") { stored.timestamp } else { context.clock.wall_ms() },
+        key: stored.record.key.map(Vec::from),
+        value: stored.record.value.map(Vec::from),
+        headers: headers.collect(),
+    };
+    draft::write(context, (&topic, partition), record, &address.formats).await
+}
+
+/// The form that writes a changed copy of a record. A key, a value or a header that is not changed keeps its bytes.
+pub(super) const EDIT: Action = action!(edit_page, edit_command, edit);
 
 /// The page has the text twice, and a browser submits it in up to three times as many bytes.
 const TEXT_BYTES_MAX: usize = 512 << 10;
@@ -174,12 +277,12 @@ fn header_line(RecordHeader { name, value }: RecordHeader<'_>) -> (String, Heade
     (line, (name.into(), value.map(Vec::from)))
 }
 
-async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
+async fn edit_page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
     let address = Address::parse(&context.params)?;
     let original = Original::read(context, &address).await?;
     if !context.params.has(Form::ID_FIELD) {
         context.params.merge(original.fields.clone());
-        form.command = command(&context.params, context.command());
+        form.command = edit_command(&context.params, context.command());
     }
     let is_escaped = |(line, header): &(String, Header)| parse_header(line).as_ref() != Some(header);
     let own = [Part::Key, Part::Value].map(|part| original.fields.text(draft::format_field(part)));
@@ -187,23 +290,22 @@ async fn page(context: &mut Context, mut form: Form) -> Result<Page, Error> {
         @if let Some(problem) = &original.problem {
             (ui::notice(Tone::Warning, html! { "The record is not decoded: " (ui::message(problem)) }))
         }
-        (ui::hidden(send::ORIGINAL_KEY, original.fields.text("key")))
+        (ui::hidden(ORIGINAL_KEY, original.fields.text("key")))
         (draft::fields(context, own))
         @if original.headers.iter().any(is_escaped) {
             (ui::notice(Tone::Info, "Some headers are null or no plain text. The form keeps their bytes while their lines are unchanged. The command does not."))
         }
     };
-    Ok(send::form_page(&context.params, (&address, &original.found), ("Edit and send", &form), fields))
+    Ok(form_page(&context.params, (&address, &original.found), ("Edit and send", &form), fields))
 }
 
-fn command(params: &Params, quorate: Command) -> String {
-    let (topic, partition) = send::target(params);
+fn edit_command(params: &Params, quorate: Command) -> String {
+    let (topic, partition) = target(params);
     draft::command(params, quorate, topic, partition)
 }
 
-async fn run(context: &mut Context) -> Result<Done, Error> {
-    let (address, (topic, partition)) =
-        (Address::parse(&context.params)?, send::parse_target(&context.params)?);
+async fn edit(context: &mut Context) -> Result<Done, Error> {
+    let (address, (topic, partition)) = (Address::parse(&context.params)?, parse_target(&context.params)?);
     let original = Original::read(context, &address).await?;
     let mut headers = draft::headers(&context.params, &original.headers)?;
     let (key, key_format) = original.encode(context, &topic, Part::Key).await?;
@@ -219,6 +321,21 @@ async fn run(context: &mut Context) -> Result<Done, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_keeps_its_partition_only_with_its_topic_and_its_key() {
+        for (fields, expected) in [
+            ("", ("t", Some(3))),
+            ("to=t&original-key=a&key=a", ("t", Some(3))),
+            ("to=t&original-key=a&key=b", ("t", None)),
+            ("to=+u+", ("u", None)),
+            ("to=u&to-partition=1", ("u", Some(1))),
+        ] {
+            let params = Params::parse(format!("topic=t&partition=3&{fields}").as_bytes()).unwrap();
+            let (topic, partition) = parse_target(&params).unwrap();
+            assert_eq!((topic.as_str(), partition), expected, "{fields}");
+        }
+    }
 
     #[test]
     fn bytes_that_a_browser_would_change_are_edited_as_hex() {

@@ -1,4 +1,4 @@
-//! The table of reassignments, with the reasons why some do not complete.
+//! The reassignments in progress, the reasons why some do not complete, and their cancellation.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,21 +15,27 @@ use quorate_client::{
 };
 use quorate_protocol::status::TOPICS_MAX;
 
-use super::progress::Progress;
+use super::{
+    access::denied,
+    list::{List, Search, float_key},
+    paced::Paced,
+    replicas::{broker_ids, isr_key},
+    topic_heading::Tab,
+};
 use crate::{
+    action::{Action, Done, action},
+    command::Command,
     context::Context,
     error::Error,
-    pages::{
-        access::denied,
-        list::{List, float_key},
-        paced::Paced,
-        replicas::{broker_ids, isr_key},
-        search::{self, Search},
-        topic_heading::Tab,
-    },
     params::Params,
-    ui::{self, Page, Section, Tone},
+    route::{Handler, Route},
+    ui::{self, Form, Page, Section, Tone},
 };
+
+pub(super) const ROUTES: &[Route] = &[
+    ("/reassignments", Handler::View(|context| Box::pin(view(context)))),
+    ("/reassignments/cancel", Handler::Action(CANCEL)),
+];
 
 /// One stopped broker holds up many partitions, all with the same remedy.
 const OBSTACLES_MAX: usize = 2;
@@ -68,7 +74,7 @@ impl Details {
     }
 }
 
-pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
+async fn view(context: &mut Context) -> Result<Page, Error> {
     let (params, wait) = (context.params.clone(), context.broker_wait());
     let page = Page::new(Section::Reassignments, "Reassignments");
     let list = Paced::request(context, async |cluster| read(cluster, &params, wait).await).await?;
@@ -77,7 +83,7 @@ pub(super) async fn view(context: &mut Context) -> Result<Page, Error> {
         return Ok(page.live("reassignments", empty(context)));
     }
     Ok(page
-        .fixed(search::field(&params, "/reassignments", "Search by topic", &[]))
+        .fixed(Search::field(&params, "/reassignments", "Search by topic", &[]))
         .live("reassignments", &*list))
 }
 
@@ -153,4 +159,91 @@ async fn describe(
 
 fn copied(progress: Progress) -> Markup {
     html! { (ui::size(progress.copied_bytes)) " of " (ui::size(progress.total_bytes)) }
+}
+
+/// A reassignment that is listed has not completed, even if the sizes are equal.
+const FRACTION_MAX: f64 = 0.99;
+
+/// An estimate from the sizes of the replicas, summed over the new ones.
+struct Progress {
+    copied_bytes: u64,
+    total_bytes: u64,
+}
+
+impl Progress {
+    /// `None` without the size of the leader's log.
+    fn of(one: &Move, partition: &PartitionDescription, sizes: &BTreeMap<i32, u64>) -> Option<Self> {
+        let log_bytes = *sizes.get(&partition.leader)?;
+        // Each replica compacts and deletes its segments on its own, so a complete one may have another size.
+        let copied = |node| match sizes.get(node) {
+            _ if partition.isr.contains(node) => log_bytes,
+            size => size.map_or(0, |size| log_bytes.min(*size)),
+        };
+        Some(Self {
+            copied_bytes: one.adding().map(copied).sum(),
+            total_bytes: log_bytes * one.adding().count() as u64,
+        })
+    }
+
+    fn fraction(&self) -> f64 {
+        (self.copied_bytes as f64 / self.total_bytes.max(1) as f64).min(FRACTION_MAX)
+    }
+}
+
+const CANCEL: Action =
+    Action { confirmation: Some(|_| "all".to_owned()), ..action!(cancel_page, cancel_command, cancel) };
+
+const CANCEL_WARNING: &str = "All moves between brokers end, also those of other tools, and their unfinished copies are deleted. \
+                              The throttle is removed. Partitions that have completed their move stay where they are.";
+
+async fn cancel_page(_: &Context, form: Form) -> Result<Page, Error> {
+    let form = ui::form(&form, "Stop all moves", "/reassignments", ui::notice(Tone::Warning, CANCEL_WARNING));
+    Ok(Page::new(Section::Reassignments, "Cancel reassignments").fixed(form))
+}
+
+fn cancel_command(_: &Params, quorate: Command) -> String {
+    quorate.words("rebalance --cancel").to_string()
+}
+
+async fn cancel(context: &mut Context) -> Result<Done, Error> {
+    let cluster = &mut context.cluster;
+    let moves = cluster.with_retries(reassign::ongoing).await?;
+    reassign::try_cancel(cluster, &moves).await?;
+    let notice = format!("Cancelled {}", plural(moves.len(), "reassignment"));
+    let incomplete = |error: quorate_client::Error| {
+        error.map(|problem| format!("{notice}, but a throttle may remain: {problem}"))
+    };
+    reassign::try_remove_throttle(cluster).await.map_err(incomplete)?;
+    cluster.with_retries(reassign::require_all_topics).await.map_err(incomplete)?;
+    Ok(Done { location: "/reassignments".to_owned(), notice: notice + "." })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fraction(isr: &[i32], sizes: &[(i32, u64)]) -> Option<f64> {
+        let one = Move { topic: "t".to_owned(), index: 0, from: vec![1, 2], to: vec![2, 3, 4] };
+        let (replicas, isr, offline) = (vec![2, 3, 4, 1], isr.to_vec(), Vec::new());
+        let partition = PartitionDescription {
+            index: 0,
+            leader: 1,
+            lacks_listener: false,
+            epoch: 0,
+            replicas,
+            isr,
+            offline,
+        };
+        Progress::of(&one, &partition, &sizes.iter().copied().collect()).map(|progress| progress.fraction())
+    }
+
+    #[test]
+    fn only_new_replicas_count_and_each_at_most_as_the_leader() {
+        assert_eq!(fraction(&[1, 2], &[(1, 100), (2, 100), (3, 50)]), Some(0.25));
+        assert_eq!(fraction(&[1, 2], &[(1, 100), (3, 500)]), Some(0.5));
+        assert_eq!(fraction(&[1, 3], &[(1, 100), (3, 10), (4, 50)]), Some(0.75));
+        assert_eq!(fraction(&[1], &[(1, 100), (3, 100), (4, 100)]), Some(FRACTION_MAX));
+        assert_eq!(fraction(&[1], &[(1, 0)]), Some(0.0));
+        assert_eq!(fraction(&[1], &[(3, 50)]), None);
+    }
 }
