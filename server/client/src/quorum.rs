@@ -23,6 +23,7 @@ use crate::{
         describe_quorum::{
             describe_request, is_denied, is_missing, metadata_partition, tagged_report, tagged_text, warnings,
         },
+        endpoint,
     },
 };
 
@@ -168,12 +169,12 @@ impl QuorumStatus {
         let partition = metadata_partition(quorum)?;
         let listed = quorum.nodes.iter().filter_map(|node| {
             let listener = node.listeners.first()?;
-            Some((node.node_id.0, format!("{}:{}", listener.host.as_str(), listener.port)))
+            Some((node.node_id.0, endpoint(&listener.host, listener.port.into())))
         });
         let listed: BTreeMap<i32, String> = listed.collect();
-        let endpoint = |node: i32| {
+        let endpoint_of = |node: i32| {
             let broker = brokers.brokers.iter().find(|broker| broker.node_id.0 == node);
-            let broker = broker.map(|broker| format!("{}:{}", broker.host.as_str(), broker.port));
+            let broker = broker.map(|broker| endpoint(&broker.host, broker.port));
             listed.get(&node).cloned().or(broker)
         };
         let voter_role = |node| if node == partition.leader_id.0 { Role::Leader } else { Role::Voter };
@@ -181,7 +182,7 @@ impl QuorumStatus {
         let member = |role: Role, replica: &ReplicaState| Member {
             node: replica.replica_id.0,
             role,
-            endpoint: endpoint(replica.replica_id.0),
+            endpoint: endpoint_of(replica.replica_id.0),
             lag: (replica.log_end_offset >= 0)
                 .then(|| (partition.high_watermark - replica.log_end_offset).max(0)),
             last_contact_ms: (replica.last_fetch_timestamp >= 0)
@@ -206,7 +207,7 @@ fn advice(members: &[Member], is_changing: bool) -> Vec<String> {
     let voters = members.iter().filter(|member| member.role.has_vote()).count();
     let missing = members.iter().filter(|member| member.role == Role::Voter && member.is_missing);
     let (count, mut advice) = (missing.clone().count(), Vec::new());
-    if count > 0 && (voters - count - 1) * 2 <= voters {
+    if count > 0 && voters.saturating_sub(count + 1) * 2 <= voters {
         advice.push(format!(
             "{count} of {voters} voters do not respond: restore them soon, as the metadata cannot change after the failure \
              of one more"
@@ -229,4 +230,28 @@ fn advice(members: &[Member], is_changing: bool) -> Vec<String> {
         )
     }));
     advice
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ipv6_address_has_one_pair_of_brackets() {
+        assert_eq!(["::1", "[::1]"].map(|host| endpoint(host, 9093)), ["[::1]:9093"; 2]);
+    }
+
+    #[test]
+    fn all_voters_may_be_missing_while_the_leader_removes_itself() {
+        let voter = Member {
+            node: 2,
+            role: Role::Voter,
+            endpoint: None,
+            lag: None,
+            last_contact_ms: None,
+            problem: None,
+            is_missing: true,
+        };
+        assert!(advice(&[voter], true)[0].starts_with("1 of 1 voters do not respond"));
+    }
 }

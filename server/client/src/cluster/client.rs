@@ -358,7 +358,8 @@ impl ClusterClient {
     }
 }
 
-/// Formats `host:port`, with brackets around an IPv6 address.
+/// Formats `host:port`, with brackets around an IPv6 address. In a response to DescribeQuorum it may have them already.
 pub(crate) fn endpoint(host: &str, port: i32) -> String {
+    let host = host.trim_matches(['[', ']']);
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
