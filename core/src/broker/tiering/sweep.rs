@@ -87,5 +87,11 @@ mod tests {
         for (case, segment, expected) in cases {
             assert_eq!(log.supersedes(&segment.name(ObjectKind::Log)), expected, "{case}");
         }
+        let expired = log.with_log_start(Offset(30));
+        assert!(expired.supersedes(&segment(20, 2, 2).name(ObjectKind::Log)), "failed, and expired since");
+        assert!(
+            !expired.supersedes(&segment(20, 2, 2).name(ObjectKind::Page)),
+            "the next upload may write it"
+        );
     }
 }

@@ -115,8 +115,10 @@ impl RemoteLog {
     pub fn supersedes(&self, name: &ObjectName) -> bool {
         // Earlier writers are fenced, and the manifest's own has given up the attempts before its last committed one.
         let is_settled = (name.writer, name.attempt) < (self.revision().writer, self.settled_attempts());
+        // A segment is committed only at the end, which an expiry also raises. A page begins below the end.
+        let is_own_segment = name.writer == self.revision().writer && name.kind != ObjectKind::Page;
         let is_covered = name.writer > self.head.kept_writers && name.base < self.end();
-        is_settled && is_covered && !self.references(name)
+        (is_settled || is_own_segment) && is_covered && !self.references(name)
     }
 
     /// The [`Ownership::takeover`](crate::ownership::Ownership::takeover) that a leader has applied to the manifest.
