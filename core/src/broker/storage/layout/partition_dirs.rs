@@ -149,7 +149,7 @@ impl PartitionDirs {
     /// IO errors; [`io::ErrorKind::InvalidData`], with the remedy, for a directory that an operator has to check.
     pub(crate) fn find(&self, name: &PartitionName, partition: PartitionId) -> io::Result<Found> {
         let mut own: Option<(&Arc<LogDirectory>, PathBuf)> = None;
-        let mut others = Vec::new();
+        let (mut others, mut torn) = (Vec::new(), Vec::new());
         for (directory, path) in self.existing(name)? {
             let found = read_topic_id(self.disk(), &path);
             let found = found.map_err(|error| with_path(&path.join(PARTITION_METADATA), error))?;
@@ -172,10 +172,15 @@ impl PartitionDirs {
                     path.display(),
                     id = partition.topic
                 )));
+            } else {
+                torn.push((directory, path));
             }
         }
         if let Some((directory, _)) = own {
-            others.iter().try_for_each(|(directory, path)| self.set_aside(directory, path, name))?;
+            others
+                .iter()
+                .chain(&torn)
+                .try_for_each(|(directory, path)| self.set_aside(directory, path, name))?;
             return Ok(Found::In(directory.clone()));
         }
         let lists_it = |directory: &&Arc<LogDirectory>| {

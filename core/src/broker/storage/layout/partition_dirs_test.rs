@@ -152,6 +152,15 @@ async fn a_partition_in_two_directories_is_rejected() {
 }
 
 #[tokio::test]
+async fn an_interrupted_creation_beside_the_log_is_set_aside() {
+    let (disk, runtime) = disk();
+    create(&open(&runtime, &["/a"], PageCache::Kept), 0);
+    disk.mount("/b/orders-0".as_ref()).unwrap();
+    assert_eq!(find(&open(&runtime, &["/a", "/b"], PageCache::Lost), 7).unwrap(), Some("/a".into()));
+    assert!(!disk.exists("/b/orders-0".as_ref()).unwrap());
+}
+
+#[tokio::test]
 async fn records_without_a_topic_id_are_never_deleted() {
     let (disk, runtime) = disk();
     let (dirs, name, mut deleted) =
