@@ -54,6 +54,8 @@ pub(super) struct Chains {
     pub(super) writers: BTreeMap<LeaderEpoch, Side>,
     /// The highest log start offset of a replica that is no copy.
     pub(super) log_start: Offset,
+    /// An injected error has hidden the new batches of a replica from this observation.
+    is_incomplete: bool,
 }
 
 pub(super) struct Written {
@@ -89,6 +91,7 @@ struct Subject<'a> {
 /// Checks what the replicas have appended since the last call.
 pub(super) fn follow(State { clusters, observed, .. }: &mut State) -> Result<(), Violation> {
     let (observed, mut subjects) = (&mut observed.history, Vec::new());
+    observed.chains.values_mut().for_each(|chains| chains.is_incomplete = false);
     for side in Side::BOTH {
         let image = &*clusters.of(side).image;
         observed.follow_image(side, image);
@@ -132,7 +135,14 @@ impl Observed {
         let (now, identity) = (replica.progress(), Arc::downgrade(replica));
         let cursor = self.cursors.entry((subject.node, id)).or_default();
         let is_same = cursor.replica.ptr_eq(&identity);
-        if (is_same && cursor.progress == now) || now.is_out_of_service || replica.is_removed() {
+        if (is_same && cursor.progress == now && cursor.end >= now.log_end) || replica.is_removed() {
+            return Ok(());
+        }
+        let is_following = self.following.contains(&(subject.side, id.topic));
+        let chains = self.chains.entry((replica.topic.clone(), id.index)).or_default();
+        if now.is_out_of_service {
+            // Its last response may have had a higher log start offset than the last observation.
+            chains.log_start = chains.log_start.max(if is_following { Offset(0) } else { now.log_start });
             return Ok(());
         }
         let name = format!("{}-{} on node {}", replica.topic, id.index, subject.node);
@@ -144,7 +154,6 @@ impl Observed {
         {
             *cursor = Cursor { replica: identity, progress: now, end: now.log_start, last: None };
         }
-        let is_following = self.following.contains(&(subject.side, id.topic));
         let has_led = is_same && last.leads && now.leads && last.leader_epoch == now.leader_epoch;
         ensure!(
             53,
@@ -157,8 +166,8 @@ impl Observed {
         }
         *high_watermark = now.high_watermark.max(*high_watermark);
 
-        let chains = self.chains.entry((replica.topic.clone(), id.index)).or_default();
         let bytes = replica.with_log(|log, _| read_from(log, cursor.end.max(log.local_start())));
+        chains.is_incomplete |= bytes.is_none();
         let is_compacted = replica.settings().compacted;
         for batch in Batches::of(&bytes.unwrap_or_default()).map_while(Result::ok) {
             let header = batch.header();
@@ -171,7 +180,8 @@ impl Observed {
                     !is_following || Some(&header.leader_epoch) <= self.own_epochs.get(&(subject.side, id));
                 // A move to another log directory closes the source's leader before this check has seen its last batches.
                 let original = subject.source.partition_id(&replica.topic, id.index);
-                if !is_own && original.is_some_and(|id| subject.source.leader(id).is_none()) {
+                let is_closed = original.is_some_and(|id| subject.source.leader(id).is_none());
+                if !is_own && (is_closed || chains.is_incomplete) {
                     break;
                 }
                 // A marker changes what `read_committed` returns.
