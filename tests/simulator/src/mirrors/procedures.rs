@@ -90,12 +90,7 @@ pub(super) async fn run(shared: &Shared, site: Site, procedure: Procedure) -> Re
         session.accepted.extend([DifferenceKind::Access]);
     }
     match procedure {
-        Procedure::Create => {
-            session.allows_everyone = site.sites.is_held.then_some(!site.sites.copies_access);
-            let mut changes = create::Changes::default();
-            changes.copies_access = Some(site.sites.copies_access);
-            Box::pin(create::run(session, &changes)).await
-        }
+        Procedure::Create => create_mirror(session, &site.sites).await,
         Procedure::Promote => {
             let mut options = promote::Options::default();
             options.wait_timeout = WAIT_TIMEOUT;
@@ -110,7 +105,12 @@ pub(super) async fn run(shared: &Shared, site: Site, procedure: Procedure) -> Re
             if topics.is_empty() {
                 return Ok(());
             }
-            Box::pin(resync::run(session, &topics, WAIT_TIMEOUT)).await
+            let resynced = Box::pin(resync::run(session, &topics, WAIT_TIMEOUT)).await;
+            // The operator follows the message: a held version has not stored the default of the source.
+            if site.sites.is_held && resynced.as_ref().is_err_and(|error| error.contains("repeat 'create'")) {
+                create_mirror(session, &site.sites).await?;
+            }
+            resynced
         }
         Procedure::Return => {
             let mut options = way_back::Options::default();
@@ -122,4 +122,11 @@ pub(super) async fn run(shared: &Shared, site: Site, procedure: Procedure) -> Re
             Box::pin(mirror::alter(session.cluster, "../east", MirrorAction::Put(spec))).await.map(drop)
         }
     }
+}
+
+async fn create_mirror(session: &mut Session<'_>, sites: &Sites) -> Result<(), String> {
+    session.allows_everyone = sites.is_held.then_some(!sites.copies_access);
+    let mut changes = create::Changes::default();
+    changes.copies_access = Some(sites.copies_access);
+    Box::pin(create::run(session, &changes)).await
 }
