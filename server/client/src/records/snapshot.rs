@@ -22,7 +22,7 @@ use crate::{
 /// Limits the rounds, and the wait for a marker that a leader has not yet replicated.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const BACKOFF: Duration = Duration::from_millis(2);
-/// A transaction whose id the client may not describe counts as ongoing once it has been open for so long.
+/// The wait for the first marker of a transaction whose id the client may not describe.
 const COMMIT_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// A transactional producer in a partition.
@@ -76,9 +76,9 @@ impl Snapshot {
             still_since.retain(|producer, (own, _)| after.get(producer) == Some(own));
             for (producer, positions) in after.into_iter().filter(|(id, own)| before.get(id) == Some(own)) {
                 let (_, since) = still_since.entry(producer).or_insert((positions.clone(), clock.now()));
-                let is_old = clock.now().since(*since) >= COMMIT_TIME_MAX;
+                let is_undivided = is_undivided(&positions, clock.now().since(*since));
                 let is_ongoing =
-                    ongoing.as_ref().is_some_and(|listed| *listed.get(&producer).unwrap_or(&is_old));
+                    ongoing.as_ref().is_some_and(|listed| *listed.get(&producer).unwrap_or(&is_undivided));
                 if is_ongoing || !may_commit(&positions) {
                     snapshot.cuts.insert(producer, Cut { ends: ends.clone(), positions });
                 }
@@ -96,7 +96,8 @@ impl Snapshot {
     pub fn problem(&self, batches: &[(Batch<'_>, Outcome)]) -> Option<&'static str> {
         if self.has_timed_out {
             return Some(
-                "a transaction is still being committed, so the export could have a part of it; try again",
+                "a transaction is still being committed, or you lack Describe on its transactional id, so the export could have a \
+                 part of it; try again",
             );
         }
         (!self.is_whole && batches.iter().any(|(batch, _)| batch.header().attributes.is_transactional()))
@@ -148,6 +149,11 @@ impl Snapshot {
 fn needs_coordinator(positions: &BTreeMap<i32, Position>, first_ends: &BTreeMap<i32, i64>) -> bool {
     let is_new = |(partition, at): (_, &_)| matches!((at, first_ends.get(partition)), (Position::Open { first_offset }, Some(end)) if first_offset >= end);
     positions.values().any(|at| matches!(at, Position::Open { .. })) && !positions.iter().all(is_new)
+}
+
+/// Decides without the coordinator. Any marker of the producer may belong to its open transaction, however long that has stood still.
+fn is_undivided(positions: &BTreeMap<i32, Position>, unchanged_for: Duration) -> bool {
+    unchanged_for >= COMMIT_TIME_MAX && positions.values().all(|at| matches!(at, Position::Open { .. }))
 }
 
 async fn positions(
@@ -223,6 +229,8 @@ mod tests {
         let needs = |one, other| needs_coordinator(&[(0, one), (1, other)].into(), &[(0, 5), (1, 5)].into());
         assert!(!needs(open(5), open(6)) && !needs(ended, ended));
         assert!(needs(open(4), open(6)) && needs(open(5), ended));
+        let is_whole = |other| is_undivided(&[(0, open(4)), (1, other)].into(), TIMEOUT);
+        assert!(is_whole(open(4)) && !is_whole(ended));
     }
 
     #[test]
