@@ -9,6 +9,7 @@ use std::{
 use quorate_consensus::{
     Epoch, LogIndex, NodeId,
     ids::{LeaderEpoch, Offset, PartitionId},
+    runtime::Moment,
 };
 use quorate_core::metadata::{
     ApplyResult, Image,
@@ -24,6 +25,7 @@ use super::{
     Violation,
     logs::{Log, MetadataLogs},
     losses::Losses,
+    topics,
 };
 
 /// All images since the start.
@@ -62,18 +64,27 @@ impl ExpectedMetadata {
         &self.unclean
     }
 
-    /// Records that a copy has continued beyond its end, because its source has deleted the records below `start`.
-    pub(super) fn permit_skip(&mut self, id: PartitionId, start: Offset) {
-        if self.skips.insert((id, start)) {
-            self.losses.permit(id, LeaderEpoch::NONE, Some(Offset(0)));
+    /// Records that a copy has continued beyond its `end`, because its source has deleted the next records.
+    pub(super) fn permit_skip(&mut self, id: PartitionId, end: Offset) {
+        if self.skips.insert((id, end)) {
+            self.losses.permit(id, LeaderEpoch::NONE, end);
         }
+    }
+
+    /// Returns whether a topic may have lost a record that a request of this time has written.
+    pub(super) fn may_have_lost(&self, topic: &topics::Topic, sent: Moment) -> bool {
+        self.newest().topic(topic.name).is_some_and(|topic| {
+            let mut ids =
+                (0..).take(topic.partitions.len()).map(|index| PartitionId { topic: topic.id, index });
+            ids.any(|id| self.losses.of(id).may_include(sent))
+        })
     }
 
     /// Records that all disks are lost.
     pub(super) fn lose_records(&mut self) {
         for (id, partition) in partitions(&self.newest()) {
             self.unclean.insert(id);
-            self.losses.permit(id, partition.leader_epoch, Some(Offset(0)));
+            self.losses.permit(id, partition.leader_epoch, Offset(0));
         }
     }
 
@@ -157,7 +168,9 @@ impl ExpectedMetadata {
             if is_unclean || is_resync(next, id) {
                 // The leader epochs in a copy are those of its source, and do not show where it was truncated.
                 let is_copy = next.mirrors.state(id.topic).is_some_and(|state| state.is_copy());
-                self.losses.permit(id, partition.leader_epoch, is_copy.then_some(Offset(0)));
+                let end = if is_copy { self.losses.log_end(id, partition.leader) } else { Offset(i64::MAX) };
+                let cut = next.mirrors.partition(id).and_then(|partition| partition.truncate_to);
+                self.losses.permit(id, partition.leader_epoch, end.min(cut.map_or(end, Offset)));
             }
         }
         self.decided.extend(next.barrier().cloned());

@@ -1,9 +1,9 @@
-//! The offsets that partitions were permitted to lose. Only those are excused from the invariants of records.
+//! The offsets that partitions were permitted to lose. Only those, and what follows from them, are excused from the invariants.
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use quorate_consensus::{
-    ids::{LeaderEpoch, Offset, PartitionId},
+    ids::{LeaderEpoch, NodeId, Offset, PartitionId},
     runtime::Moment,
 };
 use quorate_core::log::LeaderEpochCache;
@@ -12,18 +12,33 @@ use quorate_core::log::LeaderEpochCache;
 const RESPONSE_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
-pub(crate) struct Losses {
-    losses: BTreeMap<PartitionId, Vec<Loss>>,
-    /// The leader epochs in the log of each partition's last leader.
-    histories: BTreeMap<PartitionId, LeaderEpochCache>,
+pub(crate) struct Losses(BTreeMap<PartitionId, Past>);
+
+#[derive(Default)]
+struct Past {
+    lost: Lost,
+    /// The leader epochs in the log of the last leader.
+    epochs: Option<LeaderEpochCache>,
+    /// The last stable offset at each high watermark.
+    stable: BTreeMap<Offset, Offset>,
+    log_ends: BTreeMap<NodeId, Offset>,
 }
 
+/// The losses of one partition.
+#[derive(Clone, Default)]
+pub(crate) struct Lost(Vec<Loss>);
+
 /// An unclean election, a restore, or a mirror that has continued at another offset.
+#[derive(Clone, Default)]
 struct Loss {
     /// The first leader epoch after it.
     epoch: LeaderEpoch,
+    /// An upper bound of `start`.
+    limit: Offset,
     /// The offset from which the new leader's log differs. `None` until that leader serves.
     start: Option<Offset>,
+    /// The transactions below this offset have their markers below `start`.
+    stable: Offset,
     /// The high watermark of the deposed leaders.
     end: Offset,
     /// The last time at which one of those may have served.
@@ -32,17 +47,42 @@ struct Loss {
     is_final: bool,
 }
 
-/// The lost offsets of one partition, for checks that run between two observations.
-#[derive(Clone, Default)]
-pub(crate) struct Lost(Vec<Range<Offset>>);
+impl Loss {
+    fn offsets(&self) -> Range<Offset> {
+        self.start.unwrap_or_default()..self.end
+    }
+}
 
 impl Lost {
+    /// A loss that may still grow has no end.
     pub(crate) fn overlaps(&self, offsets: Range<i64>) -> bool {
-        self.0.iter().any(|lost| lost.start.0.max(offsets.start) < lost.end.0.min(offsets.end))
+        self.0.iter().any(|loss| {
+            let end = if loss.is_final { loss.end.0 } else { i64::MAX };
+            loss.offsets().start.0.max(offsets.start) < end.min(offsets.end)
+        })
     }
 
     pub(crate) fn contains(&self, offset: i64) -> bool {
         self.overlaps(offset..offset + 1)
+    }
+
+    /// Returns whether a record is lost, or the marker of its transaction may be.
+    pub(crate) fn is_unstable(&self, offset: i64) -> bool {
+        self.0.iter().any(|loss| !loss.offsets().is_empty() && (loss.stable.0..loss.end.0).contains(&offset))
+    }
+
+    /// Returns whether a request of this time may have written a lost record. Clients do not learn the offsets of those in
+    /// the log of a coordinator.
+    pub(crate) fn may_include(&self, sent: Moment) -> bool {
+        self.0.iter().any(|loss| {
+            let closed = loss.deposed_at.filter(|_| loss.is_final);
+            !loss.offsets().is_empty() && closed.is_none_or(|closed| sent <= closed.plus(RESPONSE_DELAY))
+        })
+    }
+
+    /// Returns whether an unclean election may have revived a record that was not committed before.
+    pub(crate) fn may_revive(&self, epoch: LeaderEpoch) -> bool {
+        self.0.iter().any(|loss| epoch < loss.epoch)
     }
 }
 
@@ -50,33 +90,45 @@ impl Lost {
 pub(crate) struct Sighting {
     /// The leader epochs in the log of its current leader, and the end of that log.
     pub(crate) leader: Option<(LeaderEpochCache, Offset)>,
+    /// The high watermark and the last stable offset of that leader.
+    pub(crate) stable: Option<(Offset, Offset)>,
     /// The least epoch in which a replica leads.
     pub(crate) oldest_epoch: Option<LeaderEpoch>,
     pub(crate) high_watermark: Offset,
+    pub(crate) log_ends: BTreeMap<NodeId, Offset>,
 }
 
 impl Losses {
-    pub(crate) fn permit(&mut self, id: PartitionId, epoch: LeaderEpoch, start: Option<Offset>) {
-        self.losses.entry(id).or_default().push(Loss {
+    /// Permits a loss that starts where the log of the next leader differs, or at `limit` if that is lower.
+    pub(crate) fn permit(&mut self, id: PartitionId, epoch: LeaderEpoch, limit: Offset) {
+        self.0.entry(id).or_default().lost.0.push(Loss {
             epoch,
-            start,
+            limit,
             end: Offset(i64::MAX),
-            deposed_at: None,
-            is_final: false,
+            ..Loss::default()
         });
+    }
+
+    /// Returns the end of a replica at the last check.
+    pub(crate) fn log_end(&self, id: PartitionId, node: NodeId) -> Offset {
+        self.0.get(&id).and_then(|past| past.log_ends.get(&node)).copied().unwrap_or_default()
     }
 
     /// Narrows the losses of a partition to their offsets.
     pub(crate) fn observe(&mut self, id: PartitionId, seen: Sighting, now: Moment) {
-        for loss in self.losses.get_mut(&id).into_iter().flatten() {
+        let past = self.0.entry(id).or_default();
+        for loss in &mut past.lost.0 {
             if let Some((epochs, log_end)) = seen.leader.as_ref().filter(|_| loss.start.is_none()) {
-                let old = self.histories.get(&id).unwrap_or(epochs);
+                let old = past.epochs.as_ref().unwrap_or(epochs);
                 let differs = |offset: &Offset| {
                     let (own, other) = (epochs.epoch_for_offset(*offset), old.epoch_for_offset(*offset));
                     own >= Some(loss.epoch) || (own.is_some() && other.is_some() && own != other)
                 };
                 let starts = epochs.entries().iter().chain(old.entries()).map(|entry| entry.start);
-                loss.start = starts.filter(differs).chain([*log_end]).min();
+                let start = starts.filter(differs).fold(loss.limit.min(*log_end), Offset::min);
+                past.stable.retain(|high_watermark, _| *high_watermark <= start);
+                loss.stable = past.stable.values().next_back().copied().unwrap_or_default();
+                loss.start = Some(start);
             }
             if loss.start.is_none() || seen.oldest_epoch.is_some_and(|oldest| oldest < loss.epoch) {
                 loss.deposed_at = None;
@@ -86,34 +138,24 @@ impl Losses {
                 loss.end = seen.high_watermark;
             }
         }
-        self.histories.extend(seen.leader.map(|(epochs, _)| (id, epochs)));
+        past.epochs = seen.leader.map(|(epochs, _)| epochs).or(past.epochs.take());
+        past.stable.extend(seen.stable);
+        past.log_ends = seen.log_ends;
     }
 
     pub(crate) fn contains(&self, id: PartitionId, offset: i64) -> bool {
-        self.ranges(id).any(|lost| lost.contains(&Offset(offset)))
+        self.of(id).0.iter().any(|loss| loss.offsets().contains(&Offset(offset)))
     }
 
     /// Returns the end of the records below `end` that are not lost.
     pub(crate) fn surviving_end(&self, id: PartitionId, end: Offset) -> Offset {
-        let lost = self.ranges(id).find(|lost| lost.start < end && end <= lost.end);
+        let lost = self.of(id).0.iter().map(Loss::offsets).find(|lost| lost.start < end && end <= lost.end);
         lost.map_or(end, |lost| self.surviving_end(id, lost.start))
     }
 
-    /// Returns whether a partition has lost any record. That excuses the state which follows from all its records: that of
-    /// producers, of keys, and of a coordinator.
-    pub(crate) fn has_any(&self, id: PartitionId) -> bool {
-        self.ranges(id).any(|lost| !lost.is_empty())
-    }
-
-    /// A loss that may still grow has no end.
-    pub(crate) fn of(&self, id: PartitionId) -> Lost {
-        let end = |loss: &Loss| if loss.is_final { loss.end } else { Offset(i64::MAX) };
-        let losses = self.losses.get(&id).into_iter().flatten();
-        Lost(losses.map(|loss| loss.start.unwrap_or_default()..end(loss)).collect())
-    }
-
-    fn ranges(&self, id: PartitionId) -> impl Iterator<Item = Range<Offset>> {
-        self.losses.get(&id).into_iter().flatten().map(|loss| loss.start.unwrap_or_default()..loss.end)
+    pub(crate) fn of(&self, id: PartitionId) -> &Lost {
+        static NONE: Lost = Lost(Vec::new());
+        self.0.get(&id).map_or(&NONE, |past| &past.lost)
     }
 }
 
@@ -125,27 +167,32 @@ mod tests {
     fn a_loss_reaches_from_the_divergence_to_the_high_watermark_of_the_deposed_leader() {
         let (mut losses, id) =
             (Losses::default(), PartitionId { topic: crate::tiering::UNKNOWN_TOPIC, index: 0 });
+        let at = |end: i64| Moment::default().plus(Duration::from_secs(end.unsigned_abs()));
         let observe = |losses: &mut Losses, entries: &[(i32, i64)], oldest, end: i64| {
             let mut epochs = LeaderEpochCache::default();
             entries.iter().for_each(|(epoch, start)| _ = epochs.assign(LeaderEpoch(*epoch), Offset(*start)));
             let seen = Sighting {
                 leader: Some((epochs, Offset(end))),
+                stable: Some((Offset(end), Offset(end - 1))),
                 oldest_epoch: Some(LeaderEpoch(oldest)),
                 high_watermark: Offset(end),
+                log_ends: BTreeMap::new(),
             };
-            losses.observe(id, seen, Moment::default().plus(Duration::from_secs(end.unsigned_abs())));
+            losses.observe(id, seen, at(end));
         };
+        observe(&mut losses, &[(0, 0)], 0, 3);
         observe(&mut losses, &[(0, 0), (1, 4)], 1, 7);
-        losses.permit(id, LeaderEpoch(2), None);
+        losses.permit(id, LeaderEpoch(2), Offset(i64::MAX));
         for (oldest, end) in [(1, 8), (1, 9), (2, 20)] {
             assert!(losses.of(id).contains(25), "a response of the deposed leader may still arrive");
+            assert!(losses.of(id).may_include(at(25)));
             observe(&mut losses, &[(0, 0), (2, 6)], oldest, end);
         }
         assert_eq!(Vec::from_iter((0..30).filter(|offset| losses.contains(id, *offset))), [4, 5, 6, 7, 8]);
         assert_eq!([3, 9, 10].map(|end| losses.surviving_end(id, Offset(end)).0), [3, 4, 10]);
-        assert_eq!(
-            [0..4, 8..12, 20..30].map(|offsets| losses.of(id).overlaps(offsets)),
-            [false, true, false]
-        );
+        let lost = losses.of(id);
+        assert_eq!([0..4, 8..12, 20..30].map(|offsets| lost.overlaps(offsets)), [false, true, false]);
+        assert_eq!([1, 2, 8, 9].map(|offset| lost.is_unstable(offset)), [false, true, true, false]);
+        assert_eq!([9, 10].map(|time| lost.may_include(at(time))), [true, false]);
     }
 }

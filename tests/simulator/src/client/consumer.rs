@@ -121,7 +121,7 @@ impl Consumer {
                 "a leader rejects offset {} of {id} as out of range, though a consumer has read up to it",
                 self.next
             );
-            history.suspect_at((id, epoch), Some(self.next.0 - 1), 1, what);
+            history.suspect((id, epoch), super::Cause::At(self.next.0 - 1), 1, what);
         }
         self.next = Offset(start);
     }

@@ -3,16 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_checker::{Outcome, ProduceResult, Transaction};
-use quorate_consensus::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ProducerId, TopicId};
+use quorate_consensus::{
+    ids::{LeaderEpoch, NodeId, Offset, PartitionId, ProducerId, TopicId},
+    runtime::Moment,
+};
 
-use super::{share::ShareHistory, streams::Holding, tiering::TieringHistory};
+use super::{Identity, share::ShareHistory, streams::Holding, tiering::TieringHistory};
 use crate::{
     Violation,
     invariants::asserts,
     topics::{self, Topic},
 };
 
-const LATEST: LeaderEpoch = LeaderEpoch(i32::MAX);
+/// For a violation that counts whichever leader has served the request.
+pub(super) const LATEST: LeaderEpoch = LeaderEpoch(i32::MAX);
 
 #[derive(Default)]
 pub(crate) struct History {
@@ -25,9 +29,10 @@ pub(crate) struct History {
     /// Offset below which a leader has deleted the records.
     pub(crate) deleted: BTreeMap<PartitionId, i64>,
     pub(crate) violation: Option<Violation>,
-    /// Violations that are real only if the broker was the current leader, and the partition has lost no records by an
-    /// unclean election.
+    /// Violations that are real only if the broker was the current leader, and no permitted loss explains them.
     pub(crate) suspected: Vec<SuspectedViolation>,
+    /// The time before which nothing was written for a producer id and epoch.
+    pub(super) producers: BTreeMap<Identity, Moment>,
     /// Clients send no more records.
     pub(crate) finishing: bool,
     /// A run with a mirror has no faults for now.
@@ -42,10 +47,10 @@ pub(crate) struct History {
     /// Batches without an outcome.
     pub(crate) in_flight: u64,
     pub(crate) creating: bool,
-    /// Owner of each partition of the group, by generation.
-    pub(crate) owners: BTreeMap<(i32, i32), String>,
-    /// Highest acknowledged commit of each partition of the group.
-    pub(crate) committed: BTreeMap<i32, i64>,
+    /// Owner of each partition of the group, by generation, and the time of its request.
+    pub(crate) owners: BTreeMap<(i32, i32), (String, Moment)>,
+    /// Highest acknowledged commit of each partition of the group, and the time of its request.
+    pub(crate) committed: BTreeMap<i32, (i64, Moment)>,
     /// Number of acknowledged commits.
     pub(crate) commits: u64,
     /// Position of each consumer.
@@ -78,6 +83,8 @@ pub(crate) struct TransactionHistory {
     pub(crate) running: BTreeSet<String>,
     /// Transactions for which their producers send no more requests.
     pub(crate) ended: Vec<Transaction>,
+    /// The beginning of each transaction, by its name.
+    pub(crate) began: BTreeMap<String, Moment>,
     /// The partition of each value.
     pub(crate) sent: BTreeMap<String, (Topic, PartitionId)>,
     /// The epoch in the last successful response to each producer.
@@ -111,9 +118,17 @@ pub(crate) struct SuspectedViolation {
     pub(crate) id: PartitionId,
     /// Leader epoch in the client's metadata.
     pub(crate) epoch: LeaderEpoch,
-    /// The record whose loss would explain it; `None` for any.
-    pub(crate) offset: Option<i64>,
+    pub(crate) cause: Cause,
     pub(crate) violation: Violation,
+}
+
+/// The records whose loss would explain a violation.
+#[derive(Clone, Copy)]
+pub(crate) enum Cause {
+    At(i64),
+    /// Those that a request of this time has written.
+    Sent(Moment),
+    Of(Identity),
 }
 
 impl History {
@@ -123,15 +138,17 @@ impl History {
         }
     }
 
-    /// Reports a violation for [`History::suspected`].
-    pub(crate) fn suspect(&mut self, leader: (PartitionId, LeaderEpoch), invariant: u32, what: String) {
-        self.suspect_at(leader, None, invariant, what);
+    /// Returns the time before which nothing was written for a producer. An epoch that no client has had follows one that it has.
+    pub(crate) fn began(&self, producer: Identity) -> Moment {
+        let known = self.producers.range((producer.0, i16::MIN)..=producer).next_back();
+        known.map(|(_, began)| *began).unwrap_or_default()
     }
 
-    pub(crate) fn suspect_at(
+    /// Reports a violation for [`History::suspected`].
+    pub(crate) fn suspect(
         &mut self,
         (id, epoch): (PartitionId, LeaderEpoch),
-        offset: Option<i64>,
+        cause: Cause,
         invariant: u32,
         what: String,
     ) {
@@ -139,7 +156,7 @@ impl History {
             self.suspected.push(SuspectedViolation {
                 id,
                 epoch,
-                offset,
+                cause,
                 violation: Violation::new(invariant, what),
             });
         }
@@ -169,9 +186,9 @@ impl History {
         let first = self.reads.entry((id, offset)).or_insert_with(|| value.clone()).clone();
         if first != value {
             // The record was visible before, so that even an old leader must not return another.
-            self.suspect_at(
+            self.suspect(
                 (id, LATEST),
-                Some(offset),
+                Cause::At(offset),
                 7,
                 format!("offset {offset} of {id} is '{value}', and was '{first}'"),
             );

@@ -20,7 +20,7 @@ mod transactional;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-pub(super) use history::{History, SuspectedViolation};
+pub(super) use history::{Cause, History, SuspectedViolation};
 use parking_lot::Mutex;
 use quorate_consensus::{
     ids::{LeaderEpoch, ProducerId, TopicId},
@@ -63,7 +63,7 @@ const TRANSACTIONAL_PRODUCERS: [TransactionVersion; 3] =
     [TransactionVersion::V0, TransactionVersion::V2, TransactionVersion::V2];
 
 /// Producer id and epoch.
-type Identity = (ProducerId, i16);
+pub(crate) type Identity = (ProducerId, i16);
 
 pub(super) type SharedHistory = Arc<Mutex<History>>;
 

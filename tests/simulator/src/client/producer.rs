@@ -139,6 +139,7 @@ impl Producer {
         self.sent += count;
         self.sequences.insert(id, sequence + i32::try_from(count).unwrap_or(0));
         let invoked = self.client.clock.now();
+        self.history.lock().producers.entry(identity).or_insert(invoked);
         let batch =
             ProducedBatch { topic, id, identity, sequence, values, bytes: Vec::new(), numbers, invoked };
         ProducedBatch { bytes: self.batch(&topic, &batch.values, identity, sequence), ..batch }
@@ -273,7 +274,7 @@ impl Producer {
                     "the next batch of producer {:?} to {}, with sequence {}, is rejected with {error}: {:?}",
                     batch.identity, batch.id, batch.sequence, batch.values
                 );
-                self.history.lock().suspect((batch.id, epoch), 27, what);
+                self.history.lock().suspect((batch.id, epoch), super::Cause::Of(batch.identity), 27, what);
                 // A leader that has been replaced, and has no newer metadata, may lack batches.
                 let may_be_stale = self.client.clock.now().since(batch.invoked) < STALE_LEADER_TIMEOUT;
                 let reason = error.to_string();
@@ -329,7 +330,7 @@ impl Producer {
                 "a batch of epoch {} of producer {} is accepted after one of a higher epoch",
                 identity.1, identity.0
             );
-            self.history.lock().suspect((id, *epoch), 28, what);
+            self.history.lock().suspect((id, *epoch), super::Cause::Sent(acked.invoked), 28, what);
         }
     }
 

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     cluster::SimulatedCluster,
+    losses::Lost,
     topics::{DELETE_RETENTION, LATEST},
 };
 
@@ -34,6 +35,7 @@ pub(super) struct Observed {
 #[derive(Clone, Copy, Debug)]
 struct Newest {
     offset: i64,
+    commit: Offset,
     has_value: bool,
     found_at: Moment,
 }
@@ -64,9 +66,7 @@ pub(super) fn check(
     for (_, scan) in scans {
         observed.add_visible(id, scan, now);
     }
-    if cluster.expected.losses.has_any(id) {
-        return Ok(());
-    }
+    let lost = cluster.expected.losses.of(id);
     // The log cleaner uses the wall clock.
     let is_clock_steady = !cluster.faults.iter().any(|(_, fault)| fault.contains("wall clock"));
     // A copied tombstone may have begun to age in the source.
@@ -75,7 +75,7 @@ pub(super) fn check(
         let Some(keyed) = &scan.keyed else { continue };
         let last: BTreeMap<&String, i64> = keyed.iter().map(|record| (&record.key, record.offset)).collect();
         let newest = cluster.checker.compaction.newest.iter().filter(|((of, _), _)| *of == id);
-        for ((_, key), newest) in newest {
+        for ((_, key), newest) in newest.filter(|(_, one)| !lost.overlaps(one.offset..one.commit.0 + 1)) {
             let found = last.get(key).copied();
             let age = now.since(newest.found_at);
             let is_expired = !newest.has_value && (!knows_ages || age + SCAN_DELAY >= DELETE_RETENTION);
@@ -89,15 +89,16 @@ pub(super) fn check(
                 "{id} on node {node}: the last record of {key} is at offset {found:?}, but {newest:?} was visible"
             );
         }
-        check_producers(id, *node, scan)?;
+        check_producers(id, *node, scan, lost)?;
     }
     Ok(())
 }
 
-/// The log has the batch with the last sequence number of each producer.
-fn check_producers(id: PartitionId, node: NodeId, scan: &LogScan) -> Result<(), Violation> {
+/// The log has the batch with the last sequence number of each producer, unless a later one is lost.
+fn check_producers(id: PartitionId, node: NodeId, scan: &LogScan, lost: &Lost) -> Result<(), Violation> {
     let has_batch = |last: Offset| scan.batches.iter().any(|batch| batch.last_offset() == last);
-    let missing = scan.last_offsets.iter().find(|(_, last)| !has_batch(*last));
+    let missing =
+        scan.last_offsets.iter().find(|(_, last)| !has_batch(*last) && !lost.overlaps(last.0..i64::MAX));
     ensure!(
         34,
         missing.is_none(),
@@ -108,10 +109,10 @@ fn check_producers(id: PartitionId, node: NodeId, scan: &LogScan) -> Result<(), 
 
 impl Observed {
     fn add_visible(&mut self, id: PartitionId, scan: &LogScan, now: Moment) {
-        for KeyedRecord { key, offset, has_value, .. } in
+        for KeyedRecord { key, offset, commit, has_value, .. } in
             scan.keyed.iter().flatten().filter(|record| record.is_visible)
         {
-            let record = Newest { offset: *offset, has_value: *has_value, found_at: now };
+            let record = Newest { offset: *offset, commit: *commit, has_value: *has_value, found_at: now };
             let newest = self.newest.entry((id, key.clone())).or_insert(record);
             if newest.offset < record.offset {
                 *newest = record;

@@ -1,14 +1,14 @@
 //! Invariants of replication and consensus, one file per group.
 //!
-//! An unclean election that the topic permits excuses the offsets that it has [lost](crate::losses). A loss in
-//! `__transaction_state` also excuses the atomicity of transactions, but they must still end.
+//! An unclean election that the topic permits excuses the offsets that it has [lost](crate::losses). In the log of a
+//! coordinator, those are the records of the requests before it: later transactions, commits and deliveries are checked again.
 //!
 //! The history may fork in a run of [`Scenario::TiredOperator`](crate::Scenario), which asserts only 47 to 49, 51 and 52 after its first fault.
 //!
 //! Only runs with a [`Migration`](crate::Migration) assert 53 to 60. They do not assert 25 and 32, because their logs have the
 //! batches of another cluster. A partition that a mirror has truncated or restarted counts as one with an unclean election.
 //!
-//! Only runs with share groups assert 62 to 68, and not after an unclean election in the log of one of their coordinators.
+//! Only runs with share groups assert 62 to 68.
 //!
 //! Only runs with tiered storage assert 69 to 75. They hold also after unclean elections. The others apply to the local logs there.
 //!
@@ -116,7 +116,11 @@ pub(super) mod transactions;
 
 use std::{cell::Cell, fmt, ops::RangeInclusive};
 
-use super::{Choice, client::SuspectedViolation, cluster::SimulatedCluster};
+use super::{
+    Choice,
+    client::{Cause, SuspectedViolation},
+    cluster::SimulatedCluster,
+};
 
 /// The invariants that only runs with a mirror can violate.
 pub(super) const OF_MIRRORS: RangeInclusive<u32> = 53..=60;
@@ -243,10 +247,12 @@ fn is_confirmed(cluster: &SimulatedCluster, suspected: &SuspectedViolation) -> b
     let present =
         image.partition(suspected.id).is_some_and(|partition| suspected.epoch >= partition.leader_epoch);
     let losses = &cluster.expected.losses;
-    present
-        && !suspected
-            .offset
-            .map_or_else(|| losses.has_any(suspected.id), |offset| losses.contains(suspected.id, offset))
+    let is_explained = match suspected.cause {
+        Cause::At(offset) => losses.contains(suspected.id, offset),
+        Cause::Sent(sent) => losses.of(suspected.id).may_include(sent),
+        Cause::Of(producer) => losses.of(suspected.id).may_include(cluster.history.lock().began(producer)),
+    };
+    present && !is_explained
 }
 
 /// Returns whether a replica's log is readable from start to end.

@@ -132,9 +132,10 @@ fn check_replica(cluster: &mut SimulatedCluster, one: &RunningReplica) -> Result
     let end = now.log_end.max(one.replica.progress().log_end);
     let known = latest.is_none_or(|latest| latest.start <= end);
     ensure!(9, known, "{name}: epoch {latest:?} begins after the log end {end}");
-    // After a restart or an unclean election, the high watermark may be lower than at the last cleaning.
-    if one.process_number == 1 && !cluster.expected.losses.has_any(id) {
+    // After a restart, the high watermark may be lower than at the last cleaning.
+    if one.process_number == 1 {
         let cleaned = one.replica.with_log(|log, _| log.first_dirty_offset());
+        let cleaned = cluster.expected.losses.surviving_end(id, cleaned);
         ensure!(34, cleaned <= now.high_watermark, "{name} is cleaned up to {cleaned}, beyond {now:?}");
     }
     // Outside of ISR and ELR, a replica need not withdraw. So it may find its damage and be truncated between two checks.
@@ -209,8 +210,8 @@ fn check_leadership(
 
 /// Raises the high watermarks to those of the leaders and the clients, and finds the offsets of permitted losses.
 pub(super) fn observe(cluster: &mut SimulatedCluster) {
-    let (mut leaders, image, history) = (running(cluster), cluster.expected.newest(), cluster.history.lock());
-    leaders.retain(|one| one.progress.leads);
+    let (running, image, history) = (running(cluster), cluster.expected.newest(), cluster.history.lock());
+    let leaders = Vec::from_iter(running.iter().filter(|one| one.progress.leads));
     let led = leaders.iter().map(|one| (one.replica.partition, one.progress.high_watermark));
     for (id, end) in led.chain(history.visible.iter().map(|(id, end)| (*id, Offset(*end)))) {
         let known = cluster.checker.records.max_high_watermark.entry(id).or_default();
@@ -218,7 +219,10 @@ pub(super) fn observe(cluster: &mut SimulatedCluster) {
     }
     for (id, partition) in partitions(&image) {
         let leader = leaders.iter().find(|one| leads(one, id, partition));
+        let replicas = running.iter().filter(|one| one.replica.partition == id && one.usable);
         let seen = Sighting {
+            stable: leader.map(|one| (one.progress.high_watermark, one.progress.last_stable)),
+            log_ends: replicas.map(|one| (one.node, one.progress.log_end)).collect(),
             leader: leader.map(|one| one.replica.with_log(|log, _| (log.epochs().clone(), log.end_offset()))),
             oldest_epoch: leaders
                 .iter()
@@ -364,10 +368,11 @@ pub(super) fn scan(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
             kept_end(cluster, id, committed)
         })?;
         // The source of a copy may have lost records.
-        let from_first = cluster.expected.newest().mirrors.state(id.topic).is_none()
-            && !cluster.expected.losses.has_any(id)
-            && scan.start == Offset(0);
-        scan.check_sequences(&format!("{id} on node {}", one.node), from_first)?;
+        let from_first =
+            cluster.expected.newest().mirrors.state(id.topic).is_none() && scan.start == Offset(0);
+        let is_lost =
+            |producer| cluster.expected.losses.of(id).may_include(cluster.history.lock().began(producer));
+        scan.check_sequences(&format!("{id} on node {}", one.node), from_first, &is_lost)?;
         scans.entry(id).or_default().push((one.node, scan));
     }
     transactions::check_coordinator(cluster, &scans)?;

@@ -14,7 +14,10 @@ use quorate_core::{
 };
 
 use super::{HAS_MIRRORS, Violation, ensure, transaction_scan::TransactionScan};
-use crate::topics::{self, TRANSACTIONS};
+use crate::{
+    client::Identity,
+    topics::{self, TRANSACTIONS},
+};
 
 /// Offset, leader epoch and value of a record.
 pub(super) type Recorded = (i64, LeaderEpoch, String);
@@ -42,6 +45,8 @@ pub(super) struct KeyedRecord {
     pub(super) key: String,
     pub(super) offset: i64,
     pub(super) has_value: bool,
+    /// The offset whose replication makes the record visible.
+    pub(super) commit: Offset,
     /// The record, and the commit marker of its transaction, are below the high watermark.
     pub(super) is_visible: bool,
 }
@@ -137,7 +142,13 @@ impl LogScan {
             {
                 let key = String::from_utf8_lossy(record.key.unwrap_or_default()).into_owned();
                 let is_visible = commit < self.progress.high_watermark;
-                keyed.push(KeyedRecord { key, offset, has_value: record.value.is_some(), is_visible });
+                keyed.push(KeyedRecord {
+                    key,
+                    offset,
+                    has_value: record.value.is_some(),
+                    commit,
+                    is_visible,
+                });
             }
             if *replica.topic == *TRANSACTIONS.name && offset < self.progress.high_watermark.0 {
                 self.stored_epochs.extend(record.value.and_then(stored_epoch));
@@ -191,8 +202,13 @@ impl LogScan {
     }
 
     /// Checks that batches of each producer are in sequence, and that producer epochs never decrease. `from_first` is
-    /// false if earlier batches may be deleted or lost.
-    pub(super) fn check_sequences(&self, name: &str, mut from_first: bool) -> Result<(), Violation> {
+    /// false if earlier batches may be deleted, and `is_lost` true for a producer whose first ones may be lost.
+    pub(super) fn check_sequences(
+        &self,
+        name: &str,
+        mut from_first: bool,
+        is_lost: &dyn Fn(Identity) -> bool,
+    ) -> Result<(), Violation> {
         let mut last = BTreeMap::new();
         let mut epochs = BTreeMap::new();
         let mut leader_epoch = self.batches.first().map_or(0, |batch| batch.leader_epoch.0);
@@ -216,8 +232,8 @@ impl LogScan {
                 continue;
             }
             // A replaced leader lacks batches, and accepts any sequence number of an unknown producer. That is never committed.
-            let is_committed = base < self.progress.high_watermark;
-            let expected = last.get(&producer).copied().or((from_first && is_committed).then_some(0));
+            let is_first = || from_first && base < self.progress.high_watermark && !is_lost(producer);
+            let expected = last.get(&producer).copied().or_else(|| is_first().then_some(0));
             let expected = expected.filter(|_| self.keyed.is_none());
             ensure!(
                 27,

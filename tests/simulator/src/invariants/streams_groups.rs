@@ -16,7 +16,7 @@ pub(super) struct Observed(BTreeMap<u64, Holding>);
 pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     let holdings = std::mem::take(&mut cluster.history.lock().holdings);
     let image = cluster.expected.newest();
-    for mut holding in holdings.into_iter().filter(|_| is_intact(cluster)).collect::<Vec<_>>() {
+    for mut holding in holdings {
         let members = &mut cluster.checker.streams.0;
         let before = members.remove(&holding.member).unwrap_or_default();
         // A deposed coordinator renews no session, and its assignments may be outdated.
@@ -26,7 +26,10 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
             (holding.until, holding.is_settled) = (before.until, holding.is_settled && before.is_settled);
         }
         ensure!(68, holding.active.is_disjoint(&holding.standby), "{holding:?} has a task in two roles");
-        for other in members.values().filter(|other| holding.at < other.until.min(holding.until)) {
+        let is_known = |other: &&Holding| !cluster.expected.may_have_lost(&OFFSETS, other.at);
+        for other in
+            members.values().filter(|other| holding.at < other.until.min(holding.until)).filter(is_known)
+        {
             ensure!(
                 68,
                 holding.active.is_disjoint(&other.active),
@@ -45,7 +48,7 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
 
 /// Describes a group in which a member is missing, or a task has not one owner and one standby.
 pub(super) fn not_converged(cluster: &SimulatedCluster) -> Option<Violation> {
-    if cluster.shared.share_groups.is_empty() || !is_intact(cluster) {
+    if cluster.shared.share_groups.is_empty() {
         return None;
     }
     let (members, now) = (&cluster.checker.streams.0, cluster.shared.clock.now());
@@ -56,8 +59,4 @@ pub(super) fn not_converged(cluster: &SimulatedCluster) -> Option<Violation> {
         && is_complete(settled.iter().flat_map(|one| one.active.clone()).collect())
         && is_complete(settled.iter().flat_map(|one| one.standby.clone()).collect());
     (!has_converged).then(|| Violation::new(68, format!("the streams group has the members {members:?}")))
-}
-
-fn is_intact(cluster: &SimulatedCluster) -> bool {
-    super::transactions::intact_partition(cluster, &OFFSETS).is_some()
 }

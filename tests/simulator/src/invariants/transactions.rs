@@ -10,7 +10,7 @@ use super::{Violation, ensure, records::RunningReplica, scan::LogScan};
 use crate::{
     cluster::SimulatedCluster,
     node::TRANSACTION_AGE_MAX,
-    topics::{AGAIN, BRIEF, LATEST, LEDGER, OFFSETS, RESTORED, TRANSACTIONS, TRIMMED, Topic},
+    topics::{AGAIN, BRIEF, LATEST, OFFSETS, RESTORED, TRANSACTIONS, TRIMMED, Topic},
 };
 
 /// Every producer epoch in a response or in a partition is in a committed record of the coordinator. In version 2,
@@ -20,7 +20,8 @@ pub(super) fn check_coordinator(
     scans: &BTreeMap<PartitionId, Vec<(NodeId, LogScan)>>,
 ) -> Result<(), Violation> {
     let (image, history) = (cluster.expected.newest(), cluster.history.lock());
-    let Some(id) = intact_partition(cluster, &TRANSACTIONS) else { return Ok(()) };
+    let Some(topic) = image.topic(TRANSACTIONS.name) else { return Ok(()) };
+    let id = PartitionId { topic: topic.id, index: 0 };
     // A new leader's high watermark may be below that of the previous one until it reaches the start of the epoch.
     let has_high_watermark = |LogScan { progress, epochs, .. }: &LogScan| {
         progress.leads
@@ -33,7 +34,8 @@ pub(super) fn check_coordinator(
             let stored = log.stored_epochs.get(producer);
             ensure!(
                 32,
-                stored >= Some(epoch),
+                stored >= Some(epoch)
+                    || cluster.expected.losses.of(id).may_include(history.began((*producer, *epoch))),
                 "epoch {epoch} of producer {producer} is in use, but the coordinator on node {node} has committed {stored:?}"
             );
         }
@@ -41,16 +43,17 @@ pub(super) fn check_coordinator(
     Ok(())
 }
 
-/// Coordinators end all transactions. Only after a loss of records may a leader have to abort one itself.
+/// Coordinators end all transactions. Only after a loss of its records may a leader have to abort one itself.
 pub(super) fn check_age(cluster: &SimulatedCluster, leader: &RunningReplica) -> Result<(), Violation> {
     let (topic, id) = (&leader.replica.topic, leader.replica.partition);
     let hanging = leader.replica.oldest_open_transaction().filter(|open| open.age >= TRANSACTION_AGE_MAX);
+    let Some(hanging) = hanging else { return Ok(()) };
+    let began = cluster.history.lock().began((hanging.producer, hanging.producer_epoch));
     ensure!(
         30,
-        hanging.is_none()
-            || cluster.expected.losses.has_any(id)
+        cluster.expected.losses.of(id).may_include(began)
             || cluster.expected.newest().mirrors.state(id.topic).is_some_and(|state| state.is_copy())
-            || intact_partition(cluster, &TRANSACTIONS).is_none(),
+            || cluster.expected.may_have_lost(&TRANSACTIONS, began),
         "{topic}-{} has the hanging transaction {hanging:?}",
         id.index
     );
@@ -60,34 +63,39 @@ pub(super) fn check_age(cluster: &SimulatedCluster, leader: &RunningReplica) -> 
 /// Compares the outcomes of all transactions with the records and offsets that clients have read.
 pub(crate) fn check_history(cluster: &SimulatedCluster) -> Result<(), Violation> {
     let history = &cluster.history.lock().transactions;
-    if intact_partition(cluster, &TRANSACTIONS).is_none() {
-        return Ok(());
-    }
-    ensure!(
-        28,
-        history.zombie_commits.is_empty(),
-        "fenced producers have committed {:?}",
-        history.zombie_commits
-    );
-    let is_intact = |id: &PartitionId| !cluster.expected.losses.has_any(*id);
+    let (expected, began) =
+        (&cluster.expected, |name: &String| history.began.get(name).copied().unwrap_or_default());
+    let is_lost = |name: &String| expected.may_have_lost(&TRANSACTIONS, began(name));
+    let zombie = history.zombie_commits.iter().find(|name| !is_lost(name));
+    ensure!(28, zombie.is_none(), "a fenced producer has committed {zombie:?}");
+    let (lost, mut transactions): (Vec<_>, Vec<_>) =
+        history.ended.iter().cloned().partition(|one| is_lost(&one.name));
+    let lost: BTreeSet<&String> = lost.iter().flat_map(|one| &one.writes).collect();
     let observation = |(id, offset, value): &(PartitionId, i64, String)| Observation {
         topic: id.topic.to_string(),
         partition: id.index,
         offset: *offset,
         value: value.clone(),
     };
-    let observations: Vec<_> =
-        history.observed.iter().filter(|(id, ..)| is_intact(id)).map(observation).collect();
+    let (excused, stable): (Vec<_>, Vec<_>) = history.observed.iter().partition(|(id, offset, value)| {
+        lost.contains(value) || expected.losses.of(*id).is_unstable(*offset)
+    });
+    let excused: BTreeSet<&String> = excused.into_iter().map(|(.., value)| value).collect();
+    let observations: Vec<_> = stable.into_iter().map(observation).collect();
     let observed: BTreeSet<&String> = observations.iter().map(|one| &one.value).collect();
-    // These topics may delete a record before a consumer reads it.
-    let is_kept = |(topic, id): &(Topic, PartitionId)| {
-        ![AGAIN, BRIEF, LATEST, RESTORED, TRIMMED].contains(topic) && is_intact(id)
-    };
-    let has_offsets = [OFFSETS, LEDGER].iter().all(|topic| intact_partition(cluster, topic).is_some());
-
-    let mut transactions = history.ended.clone();
     for one in &mut transactions {
-        one.writes.retain(|value| observed.contains(value) || history.sent.get(value).is_some_and(is_kept));
+        let began = began(&one.name);
+        // These topics may delete a record before a consumer reads it.
+        let is_kept = |(topic, id): &(Topic, PartitionId)| {
+            ![AGAIN, BRIEF, LATEST, RESTORED, TRIMMED].contains(topic)
+                && !expected.losses.of(*id).may_include(began)
+        };
+        one.writes.retain(|value| {
+            observed.contains(value)
+                || (!excused.contains(value) && history.sent.get(value).is_some_and(is_kept))
+        });
+        one.reads.retain(|value| !excused.contains(value));
+        let has_offsets = !expected.may_have_lost(&OFFSETS, began);
         if !has_offsets {
             one.group = None;
         } else if history.published.contains(&one.name) {
@@ -115,10 +123,4 @@ pub(crate) fn check_history(cluster: &SimulatedCluster) -> Result<(), Violation>
         ensure!(invariant, false, "{anomaly:?}");
     }
     Ok(())
-}
-
-/// Returns partition 0 of a topic, unless an unclean election may have lost records of it.
-pub(super) fn intact_partition(cluster: &SimulatedCluster, topic: &Topic) -> Option<PartitionId> {
-    let id = PartitionId { topic: cluster.expected.newest().topic(topic.name)?.id, index: 0 };
-    (!cluster.expected.losses.has_any(id)).then_some(id)
 }

@@ -32,8 +32,10 @@ impl GroupMember {
             self.member = text(self.client.rng.uuid().to_string());
             (self.generation, self.positions) = (0, Vec::new());
         }
+        let sent = self.client.clock.now();
         let assigned = self.heartbeat(coordinator).await?;
-        let is_committed = self.commit_assigned(coordinator, &assigned).await.is_some();
+        let is_committed = self.record_ownership(&assigned, sent).await.is_some()
+            && self.commit_assigned(coordinator, &assigned).await.is_some();
         // A commit without a response may arrive after the next one, so the member sends none.
         if !is_committed || self.client.rng.below(HEARTBEATS_PER_MEMBER) == 0 {
             if self.client.rng.below(2) == 0 {
@@ -46,7 +48,6 @@ impl GroupMember {
     }
 
     async fn commit_assigned(&mut self, coordinator: &Client, assigned: &[i32]) -> Option<()> {
-        self.record_ownership(assigned).await?;
         self.positions.retain(|(partition, _)| assigned.contains(partition));
         for &partition in assigned {
             if self.positions.iter().all(|(owned, _)| *owned != partition) {

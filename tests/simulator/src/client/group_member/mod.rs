@@ -5,7 +5,7 @@ mod consumer_protocol;
 
 use std::time::Duration;
 
-use quorate_consensus::ids::{LeaderEpoch, PartitionId};
+use quorate_consensus::{ids::PartitionId, runtime::Moment};
 use quorate_core::protocol::{
     bodies::{
         HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, StrBytes, SyncGroupRequest,
@@ -19,16 +19,13 @@ use quorate_core::protocol::{
     topics::TopicRef,
 };
 
-use super::{ClusterClient, REQUEST_TIMEOUT, SharedHistory};
+use super::{Cause, ClusterClient, REQUEST_TIMEOUT, SharedHistory, history::LATEST};
 use crate::topics::{OFFSETS, ORDERS};
 
 const GROUP: &str = "group";
 const SESSION_TIMEOUT_MS: i32 = 1_000;
 /// JoinGroup waits for the other members.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(4);
-
-/// Any leader epoch: violations count unless the partition has lost records in an unclean election.
-const LATEST: LeaderEpoch = LeaderEpoch(i32::MAX);
 
 pub(super) struct GroupMember {
     name: String,
@@ -138,33 +135,34 @@ impl GroupMember {
             .with_protocol_type(joined.protocol_type.clone())
             .with_protocol_name(joined.protocol_name.clone())
             .with_assignments(assignments.collect());
+        let sent = self.client.clock.now();
         let response = coordinator.call(&request, JOIN_TIMEOUT).await.ok()?;
         self.accept(ErrorCode(response.error_code))?;
         let owned: Vec<i32> = response.assignment.iter().map(|partition| i32::from(*partition)).collect();
-        self.record_ownership(&owned).await?;
+        self.record_ownership(&owned, sent).await?;
         Some(owned)
     }
 
-    async fn record_ownership(&mut self, owned: &[i32]) -> Option<()> {
+    async fn record_ownership(&mut self, owned: &[i32], sent: Moment) -> Option<()> {
         let offsets = self.offsets_partition().await?;
         let mut history = self.history.lock();
         for partition in owned {
-            let owner =
-                history.owners.entry((self.generation, *partition)).or_insert_with(|| self.name.clone());
-            if *owner != self.name {
-                let (generation, owner) = (self.generation, owner.clone());
+            let (generation, own) = (self.generation, (self.name.clone(), sent));
+            let (owner, since) = history.owners.entry((generation, *partition)).or_insert(own).clone();
+            if owner != self.name {
                 let what = format!(
                     "partition {partition} has the owners {owner} and {} in generation {generation}",
                     self.name
                 );
-                history.suspect((offsets, LATEST), 33, what);
+                history.suspect((offsets, LATEST), Cause::Sent(since.min(sent)), 33, what);
             }
         }
         Some(())
     }
 
     async fn fetch(&mut self, coordinator: &Client, partition: i32) -> Option<i64> {
-        let acknowledged = self.history.lock().committed.get(&partition).copied().unwrap_or(-1);
+        let (acknowledged, sent) =
+            self.history.lock().committed.get(&partition).copied().unwrap_or((-1, Moment(0)));
         let offsets = self.offsets_partition().await?;
         let group = OffsetFetchGroup {
             group: text(GROUP),
@@ -182,7 +180,7 @@ impl GroupMember {
                 "the committed offset of partition {partition} is {}, after {acknowledged} was acknowledged",
                 fetched.offset
             );
-            self.history.lock().suspect((offsets, LATEST), 33, what);
+            self.history.lock().suspect((offsets, LATEST), Cause::Sent(sent), 33, what);
         }
         Some(fetched.offset)
     }
@@ -201,12 +199,13 @@ impl GroupMember {
             retention_ms: -1,
             topics: vec![(TopicRef::Id(topic), vec![commit])],
         };
+        let sent = self.client.clock.now();
         let response = coordinator.commit_offsets(&request, REQUEST_TIMEOUT).await.ok()?;
         let (_, error) = response.topics.first()?.1.first()?;
         self.accept(*error)?;
         let mut history = self.history.lock();
-        let committed = history.committed.entry(partition).or_insert(-1);
-        *committed = offset.max(*committed);
+        let committed = history.committed.entry(partition).or_insert((offset, sent));
+        *committed = (offset, sent).max(*committed);
         history.commits += 1;
         Some(())
     }

@@ -51,7 +51,7 @@ impl Committer {
             let epochs = leader.with_log(|log, _| log.epochs().entries().to_vec());
             let last = epochs.iter().rfind(|entry| entry.start.0 < offset);
             let epoch = last.filter(|_| !offsets::are_consumers_stopped(&state, side))?.epoch;
-            (state.observed.offsets.begin(side, offset), offset, epoch.0)
+            (state.observed.offsets.begin(side, offset, self.client.clock.now()), offset, epoch.0)
         };
         let metadata = Some(text(number.to_string()));
         commit(&coordinator, self.group, OffsetCommitPartition { index, offset, leader_epoch, metadata })
@@ -92,7 +92,8 @@ async fn fetch(client: &mut ClusterClient, site: &Site) -> Option<()> {
             state.observed.report(result);
         }
     }
-    if response.groups.iter().all(|group| group.error.is_none()) && floors == state.observed.offsets.floors()
+    if response.groups.iter().all(|group| group.error.is_none())
+        && offsets::are_equal(&floors, &state.observed.offsets.floors())
     {
         state.observed.offsets.inspections.insert(site.side);
     }

@@ -79,6 +79,12 @@ impl TransactionalProducer {
             }
             let is_last = self.sender.history.lock().finishing;
             let (name, outcome) = (self.unique_name(), Outcome::Aborted);
+            self.sender
+                .history
+                .lock()
+                .transactions
+                .began
+                .insert(name.clone(), self.sender.client.clock.now());
             let mut transaction =
                 Transaction { name, outcome, reads: Vec::new(), writes: Vec::new(), group: None };
             let may_continue = self.transact(&mut transaction).await.is_some();

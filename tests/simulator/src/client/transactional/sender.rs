@@ -11,7 +11,7 @@ use quorate_core::protocol::{
 
 use super::request::{Request, Session};
 use crate::{
-    client::{ClusterClient, Identity, REQUEST_TIMEOUT, SharedHistory},
+    client::{Cause, ClusterClient, Identity, REQUEST_TIMEOUT, SharedHistory},
     topics::{LEDGER, OFFSETS, TRANSACTIONS, Topic},
 };
 
@@ -40,12 +40,14 @@ impl Sender {
         if self.client.rng.below(100) < duplicate_percentage(session, request) {
             self.send_late(session, request).await;
         }
-        let deadline = self.client.clock.now().plus(RETRY_TIMEOUT);
-        while self.client.clock.now() < deadline {
+        let sent = self.client.clock.now();
+        while self.client.clock.now() < sent.plus(RETRY_TIMEOUT) {
             let result = self.attempt(session, request).await;
             match result.inspect_err(|_| self.client.invalidate(&request.destination().0)) {
                 Ok(identity) => {
-                    self.history.lock().transactions.epochs.insert(identity.0, identity.1);
+                    let mut history = self.history.lock();
+                    history.transactions.epochs.insert(identity.0, identity.1);
+                    history.producers.entry(identity).or_insert(sent);
                     return Some(identity);
                 }
                 Err(error) if FINAL_ERRORS.contains(&error) => break,
@@ -98,7 +100,7 @@ impl Sender {
             }
             if let Some(invariant) = violated_invariant(request, error) {
                 let what = format!("{} returns {error} to {session:?}", request.destination().0.name);
-                self.history.lock().suspect(leader, invariant, what);
+                self.history.lock().suspect(leader, Cause::Of(session.identity), invariant, what);
             }
         })
     }

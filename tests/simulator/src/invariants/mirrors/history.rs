@@ -42,7 +42,7 @@ pub(super) struct Observed {
     /// The last leader epoch in which a partition has not followed a source.
     own_epochs: BTreeMap<(Side, PartitionId), LeaderEpoch>,
     pub(super) high_watermarks: BTreeMap<(Side, PartitionId), Offset>,
-    /// Copies whose log has started again beyond their high watermark.
+    /// Copies whose log has started again beyond this high watermark.
     pub(super) skipped: BTreeSet<(Side, PartitionId, Offset)>,
 }
 
@@ -162,7 +162,7 @@ impl Observed {
         );
         let high_watermark = self.high_watermarks.entry((subject.side, id)).or_default();
         if is_following && now.log_start > *high_watermark {
-            self.skipped.insert((subject.side, id, now.log_start));
+            self.skipped.insert((subject.side, id, *high_watermark));
         }
         *high_watermark = now.high_watermark.max(*high_watermark);
 

@@ -103,10 +103,10 @@ pub(crate) fn observe(state: &mut State) {
 pub(super) fn exchange(cluster: &mut SimulatedCluster) {
     let Some(site) = &cluster.shared.site else { return };
     let mut state = site.sites.observe();
-    let lost = cluster.expected.lossy().iter().map(|id| (*id, cluster.expected.losses.of(*id)));
+    let lost = cluster.expected.lossy().iter().map(|id| (*id, cluster.expected.losses.of(*id).clone()));
     state.clusters.of_mut(site.side).lost = lost.collect();
     let skipped = state.observed.history.skipped.iter().filter(|(side, ..)| *side == site.side);
-    skipped.for_each(|(_, id, start)| cluster.expected.permit_skip(*id, *start));
+    skipped.for_each(|(_, id, end)| cluster.expected.permit_skip(*id, *end));
 }
 
 /// The leader of a partition of a mirror, and that of the same partition in the other cluster.

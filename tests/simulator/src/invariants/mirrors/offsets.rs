@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_consensus::runtime::Moment;
 use quorate_core::{
     metadata::security::{Operation, PermissionType, WILDCARD_PRINCIPAL},
     protocol::offset_fetch::FetchedOffset,
@@ -36,8 +37,8 @@ pub(crate) type Floors = BTreeMap<(Side, Key), Floor>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Floor {
-    /// A commit in a topic of a mirror.
-    Local,
+    /// The number of a commit in a topic of a mirror.
+    Local(usize),
     /// The number of the last commit before a promotion or a return.
     Moved(usize),
 }
@@ -46,13 +47,14 @@ pub(crate) enum Floor {
 struct Commit {
     side: Side,
     offset: i64,
+    sent: Moment,
     is_acked: bool,
 }
 
 impl Observed {
     /// Returns the number of a new commit.
-    pub(crate) fn begin(&mut self, side: Side, offset: i64) -> usize {
-        self.commits.push(Commit { side, offset, is_acked: false });
+    pub(crate) fn begin(&mut self, side: Side, offset: i64, sent: Moment) -> usize {
+        self.commits.push(Commit { side, offset, sent, is_acked: false });
         self.commits.len() - 1
     }
 
@@ -74,6 +76,15 @@ impl Observed {
     pub(crate) fn floors(&self) -> Floors {
         self.floors.clone()
     }
+}
+
+/// A later local commit changes no requirement.
+pub(crate) fn are_equal(one: &Floors, other: &Floors) -> bool {
+    one.keys().eq(other.keys())
+        && one
+            .values()
+            .zip(other.values())
+            .all(|pair| pair.0 == pair.1 || matches!(pair, (Floor::Local(_), Floor::Local(_))))
 }
 
 pub(crate) fn are_consumers_stopped(state: &State, side: Side) -> bool {
@@ -101,7 +112,7 @@ pub(crate) fn acknowledge(state: &mut State, side: Side, key: Key, number: usize
         observed.acked.insert((side, key), number);
     }
     if image.topic(ORDERS.name).is_some_and(|topic| image.mirrors.state(topic.id).is_some()) {
-        observed.floors.insert((side, key), Floor::Local);
+        observed.floors.insert((side, key), Floor::Local(number));
     }
 }
 
@@ -115,13 +126,6 @@ pub(crate) fn check(
     let (observed, index, offset) = (&state.observed.offsets, fetched.index, fetched.offset);
     let (cluster, name) =
         (state.clusters.of(side), format!("the commit of {group} for orders-{index} in the {side}"));
-    let is_lossy = |side| {
-        let cluster = state.clusters.of(side);
-        let mut ids = [(OFFSETS.name, 0), (ORDERS.name, index)].into_iter();
-        ids.any(|(topic, index)| {
-            cluster.partition_id(topic, index).is_some_and(|id| cluster.lost.contains_key(&id))
-        })
-    };
     let Some(id) = cluster.partition_id(ORDERS.name, index) else { return Ok(()) };
     cluster
         .image
@@ -129,31 +133,48 @@ pub(crate) fn check(
         .map_or(Ok(()), |partition| epochs::check_commit(&name, fetched.leader_epoch, partition))?;
     let end = state.observed.history.high_watermarks.get(&(side, id)).copied().unwrap_or_default();
     ensure!(58, offset <= end.0, "{name} is {offset}, beyond the high watermark {end}");
-    if Side::BOTH.into_iter().any(is_lossy) {
-        return Ok(());
-    }
     let number = fetched.metadata.as_deref().and_then(|metadata| metadata.parse::<usize>().ok());
     let commit = number.and_then(|number| observed.commits.get(number));
     ensure!(58, commit.is_none_or(|commit| offset <= commit.offset), "{name} is {fetched:?}: {commit:?}");
     let is_local = commit.is_some_and(|commit| commit.side == side);
     let promotion = cluster.image.mirrors.partition(id).and_then(|partition| partition.promotion);
     let passed = promotion.filter(|promotion| !is_local && offset > promotion.end);
-    ensure!(58, passed.is_none(), "{name} is the imported offset {offset}, beyond {passed:?}");
+    ensure!(
+        58,
+        passed.is_none() || is_lost(state, index, number),
+        "{name} is the imported offset {offset}, beyond {passed:?}"
+    );
     let key = (side, (group, index));
-    match floors.get(&key).filter(|floor| observed.floors.get(&key) == Some(*floor)) {
-        Some(Floor::Local) => ensure!(58, is_local, "{name} is {fetched:?}, which has replaced a local one"),
-        Some(Floor::Moved(last)) => {
+    match (floors.get(&key), observed.floors.get(&key)) {
+        (Some(Floor::Local(last)), Some(Floor::Local(_))) => ensure!(
+            58,
+            is_local || is_lost(state, index, Some(*last)),
+            "{name} is {fetched:?}, which has replaced a local one"
+        ),
+        (Some(Floor::Moved(last)), Some(Floor::Moved(still))) if last == still => {
             // A commit without a response may arrive after later ones.
             let is_recent =
                 commit.is_some_and(|one| one.offset == offset && (number >= Some(*last) || !one.is_acked));
             ensure!(
                 56,
-                is_recent,
+                is_recent || is_lost(state, index, Some(*last)),
                 "{name} is {fetched:?}, although {:?} was acknowledged as {last}",
                 observed.commits.get(*last)
             );
         }
-        None => {}
+        _ => {}
     }
     Ok(())
+}
+
+/// Returns whether one of the clusters may have lost a commit, or the record before its offset.
+fn is_lost(state: &State, index: i32, number: Option<usize>) -> bool {
+    let commit = number.and_then(|number| state.observed.offsets.commits.get(number));
+    Side::BOTH.into_iter().any(|side| {
+        let cluster = state.clusters.of(side);
+        let lost = |topic, index| cluster.lost.get(&cluster.partition_id(topic, index)?);
+        lost(OFFSETS.name, 0).is_some_and(|lost| commit.is_none_or(|commit| lost.may_include(commit.sent)))
+            || lost(ORDERS.name, index)
+                .is_some_and(|lost| commit.is_none_or(|commit| lost.contains(commit.offset - 1)))
+    })
 }

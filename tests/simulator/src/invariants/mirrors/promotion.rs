@@ -60,7 +60,10 @@ pub(super) fn check_ends(state: &State) -> Result<(), Violation> {
             ensure!(
                 56,
                 promotion.is_some_and(|promotion| last.next_offset().0 <= promotion.end)
-                    || source.lost.contains_key(&leader.partition),
+                    || source
+                        .lost
+                        .get(&leader.partition)
+                        .is_some_and(|lost| lost.may_revive(last.leader_epoch)),
                 "{}-{index} has a record at offset {} in the source, and the {side} has {promotion:?}",
                 topic.name,
                 last.last_offset()

@@ -15,8 +15,8 @@ use crate::{
 pub(crate) fn undelivered(state: &State, side: Side, ends: &[i64]) -> Result<Option<String>, Violation> {
     let mut delivered = BTreeSet::new();
     for cluster in Side::BOTH.map(|side| state.clusters.of(side)) {
-        let topics =
-            [OFFSETS, ORDERS, SHARE_STATE].map(|topic| cluster.image.topic(topic.name).map(|one| one.id));
+        // A group whose state is lost starts again at the end.
+        let topics = [OFFSETS, SHARE_STATE].map(|topic| cluster.image.topic(topic.name).map(|one| one.id));
         if state.observed.misses_share_group || cluster.lost.keys().any(|id| topics.contains(&Some(id.topic)))
         {
             return Ok(None);
@@ -33,8 +33,14 @@ pub(crate) fn undelivered(state: &State, side: Side, ends: &[i64]) -> Result<Opt
         let first = delivered.iter().find(|(of, ..)| *of == index).map(|(_, offset, _)| *offset);
         let Some(first) = first else { return Ok(Some(format!("no record of orders-{index} is delivered"))) };
         let mut records = super::content::committed(&scan, Offset(first)).into_iter();
+        let clusters = Side::BOTH.map(|side| state.clusters.of(side));
+        let lost = Vec::from_iter(
+            clusters.iter().filter_map(|one| one.lost.get(&one.partition_id(ORDERS.name, index)?)),
+        );
         let missing = records.find(|(offset, value)| {
-            offset < end && !delivered.contains(&(index, *offset, (*value).to_owned()))
+            offset < end
+                && !lost.iter().any(|lost| lost.is_unstable(*offset))
+                && !delivered.contains(&(index, *offset, (*value).to_owned()))
         });
         if let Some(missing) = missing {
             return Ok(Some(format!("{missing:?} of orders-{index} in the {side} is not delivered")));

@@ -6,7 +6,8 @@ use quorate_checker::Outcome;
 use quorate_consensus::ids::PartitionId;
 
 use super::{
-    deliveries::Deliveries, is_asserted, is_lossy, is_read_committed, name_of, partitions_of, states,
+    deliveries::{Deliveries, Record},
+    is_asserted, is_read_committed, name_of, partitions_of, states,
 };
 use crate::{
     Violation,
@@ -61,12 +62,13 @@ pub(crate) fn check_history(cluster: &mut SimulatedCluster) -> Result<(), Violat
     let letters = dead_letters(cluster);
     cluster.counts.dead_letters = letters.len() as u64;
     for group in &cluster.shared.share_groups {
-        let has_letters = group.has_dead_letters && !is_lossy(cluster, &DEAD_LETTERS);
         for topic in &group.topics {
             for id in partitions_of(cluster, topic) {
-                let is_dead = |offset: i64| {
+                let is_dead = |offset: i64, record: &Record| {
                     let letter = [group.name, topic.name, &id.index.to_string(), &offset.to_string()];
-                    !has_letters || letters.contains(&letter.map(str::to_owned))
+                    !group.has_dead_letters
+                        || letters.contains(&letter.map(str::to_owned))
+                        || cluster.expected.may_have_lost(&DEAD_LETTERS, record.first)
                 };
                 check_partition(cluster, group, id, &is_dead)?;
             }
@@ -79,7 +81,7 @@ fn check_partition(
     cluster: &SimulatedCluster,
     group: &ShareGroup,
     id: PartitionId,
-    is_dead: &dyn Fn(i64) -> bool,
+    is_dead: &dyn Fn(i64, &Record) -> bool,
 ) -> Result<(), Violation> {
     let (observed, name, none) =
         (&cluster.checker.shares, name_of(cluster, group.name, id), Deliveries::default());
@@ -101,14 +103,22 @@ fn check_partition(
             deliveries.may_be_finished(record),
             "{name}: {id:?} is archived before its last delivery"
         );
-        ensure!(66, record.accepts > 0 || is_dead(id.0), "{name}: {id:?} is archived without a dead letter");
+        ensure!(
+            66,
+            record.accepts > 0 || is_dead(id.0, record),
+            "{name}: {id:?} is archived without a dead letter"
+        );
     }
     // A dead letter outlives its record, except that a leader ignores the REJECT of a record that the cleaner has removed.
     for (id, record) in
         deliveries.records.iter().filter(|(_, record)| scan.keyed.is_none() && !record.is_lost)
     {
         let is_rejected = record.confirmed.is_some() && record.accepts == 0;
-        ensure!(66, !is_rejected || is_dead(id.0), "{name}: {id:?} is rejected without a dead letter");
+        ensure!(
+            66,
+            !is_rejected || is_dead(id.0, record),
+            "{name}: {id:?} is rejected without a dead letter"
+        );
     }
     Ok(())
 }
@@ -133,15 +143,15 @@ fn deliverable(scan: &LogScan, group: &ShareGroup) -> Vec<RecordId> {
 fn check_aborted(cluster: &SimulatedCluster) -> Result<(), Violation> {
     let history = cluster.history.lock();
     let aborted = history.transactions.ended.iter().filter(|one| one.outcome == Outcome::Aborted);
+    let began = |name| history.transactions.began.get(name).copied().unwrap_or_default();
+    let aborted = aborted.filter(|one| !cluster.expected.may_have_lost(&TRANSACTIONS, began(&one.name)));
     let aborted: BTreeSet<&String> = aborted.flat_map(|one| &one.writes).collect();
-    let found = history.shares.delivered.iter().find(|(group, id, _, value)| {
-        is_read_committed(cluster, group) && aborted.contains(value) && !cluster.expected.losses.has_any(*id)
+    let found = history.shares.delivered.iter().find(|(group, id, offset, value)| {
+        is_read_committed(cluster, group)
+            && aborted.contains(value)
+            && !cluster.expected.losses.of(*id).is_unstable(*offset)
     });
-    ensure!(
-        65,
-        found.is_none() || is_lossy(cluster, &TRANSACTIONS),
-        "the aborted record {found:?} was delivered"
-    );
+    ensure!(65, found.is_none(), "the aborted record {found:?} was delivered");
     Ok(())
 }
 

@@ -23,6 +23,8 @@ pub(super) struct Deliveries {
 }
 
 pub(super) struct Record {
+    /// The request of its first delivery.
+    pub(super) first: Moment,
     /// The highest delivery count, and the time of its request.
     count: (i16, Moment),
     /// The delivery in the highest leader epoch.
@@ -80,8 +82,8 @@ impl Deliveries {
     pub(super) fn refuse(&mut self, acknowledgements: &Acknowledgements) {
         for (id, kind) in acknowledgements {
             let Some(record) = self.records.get_mut(id) else { continue };
-            record.accepts -= u32::from(*kind == AcknowledgeType::Accept);
-            record.rejects -= u32::from(*kind == AcknowledgeType::Reject);
+            record.accepts = record.accepts.saturating_sub(u32::from(*kind == AcknowledgeType::Accept));
+            record.rejects = record.rejects.saturating_sub(u32::from(*kind == AcknowledgeType::Reject));
         }
     }
 
@@ -127,7 +129,16 @@ impl Deliveries {
 impl Record {
     fn new(first: Exchange) -> Self {
         let (count, locks) = ((0, first.sent), Vec::new());
-        Self { count, newest: first, locks, accepts: 0, rejects: 0, confirmed: None, is_lost: false }
+        Self {
+            first: first.sent,
+            count,
+            newest: first,
+            locks,
+            accepts: 0,
+            rejects: 0,
+            confirmed: None,
+            is_lost: false,
+        }
     }
 
     /// A deposed leader may deliver the record again. A later leader has read the state after the write that the confirmation

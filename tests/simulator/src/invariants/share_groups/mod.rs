@@ -30,7 +30,7 @@ pub(crate) struct Observed {
     ended_sessions: BTreeSet<Uuid>,
     /// The number of partitions that a topic had when a group had certainly started on it.
     initial_partitions: BTreeMap<(&'static str, TopicId), usize>,
-    /// The highest log start offset of any replica.
+    /// The highest log start offset of any replica, or the log end at the last loss of a coordinator.
     log_starts: BTreeMap<PartitionId, i64>,
     /// The log end offset of each leader, and since when it has it.
     log_ends: BTreeMap<PartitionId, (i64, Moment)>,
@@ -42,18 +42,29 @@ pub(super) fn check(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
         return Ok(());
     }
     observe_logs(cluster);
+    if forget_lost_states(cluster) {
+        return Ok(());
+    }
     events.into_iter().try_for_each(|(group, event)| apply(cluster, group, event))
 }
 
-/// Returns whether the run has share groups, and their coordinators have lost no records.
 fn is_asserted(cluster: &SimulatedCluster) -> bool {
     !cluster.shared.share_groups.is_empty()
-        && !is_lossy(cluster, &OFFSETS)
-        && !is_lossy(cluster, &SHARE_STATE)
 }
 
-fn is_lossy(cluster: &SimulatedCluster, topic: &Topic) -> bool {
-    partitions_of(cluster, topic).into_iter().any(|id| cluster.expected.losses.has_any(id))
+/// Excuses the deliveries whose state a coordinator may have lost.
+fn forget_lost_states(cluster: &mut SimulatedCluster) -> bool {
+    let now = cluster.shared.clock.now();
+    let is_lost = [OFFSETS, SHARE_STATE].iter().any(|topic| cluster.expected.may_have_lost(topic, now));
+    if is_lost {
+        let Observed { deliveries, initial_partitions, log_starts, log_ends, .. } =
+            &mut cluster.checker.shares;
+        (*deliveries, *initial_partitions) = Default::default();
+        for (id, (end, _)) in log_ends {
+            log_starts.entry(*id).and_modify(|start| *start = (*start).max(*end));
+        }
+    }
+    is_lost
 }
 
 fn is_read_committed(cluster: &SimulatedCluster, group: &str) -> bool {
@@ -86,7 +97,7 @@ fn observe_logs(cluster: &mut SimulatedCluster) {
         if observed.log_ends.get(&id).is_none_or(|(end, _)| *end != progress.log_end.0) {
             observed.log_ends.insert(id, (progress.log_end.0, now));
         }
-        if cluster.expected.losses.has_any(id) {
+        if cluster.expected.losses.of(id).overlaps(0..i64::MAX) {
             let epochs = one.replica.with_log(|log, _| log.epochs().clone());
             let epoch_at =
                 |offset| epochs.epoch_for_offset(Offset(offset)).filter(|_| offset < progress.log_end.0);
@@ -141,13 +152,13 @@ fn check_fetch(
     let (id, served, image) = (exchange.id, exchange.served, cluster.expected.newest());
     let (name, is_current) = (name_of(cluster, group, id), served.is_current(&image, id));
     let is_committed = is_read_committed(cluster, group);
-    let is_clean = !cluster.expected.losses.has_any(id);
+    let lost = cluster.expected.losses.of(id);
     let observed = &mut cluster.checker.shares;
     let partition = observed.deliveries.entry((group, id)).or_default();
     let first = deliveries.first().map(|delivery| delivery.record.0);
     if let (true, Some(progress)) = (is_current, served.progress) {
         // A deposed leader may have a state from before a reset or a deletion.
-        let reset = partition.reset.filter(|_| is_clean);
+        let reset = partition.reset.filter(|reset| !lost.contains(reset - 1));
         ensure!(
             63,
             first.is_none() || first >= reset,
