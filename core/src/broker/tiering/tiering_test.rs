@@ -223,17 +223,33 @@ async fn the_manifest_follows_the_log_start_offset_and_objects_are_deleted_after
 #[tokio::test(start_paused = true)]
 async fn the_objects_of_a_failed_upload_are_deleted_even_if_they_arrive_after_their_deletion() {
     let cluster = TieredCluster::new(1, 1, &[]).await;
-    cluster.bucket.inject(".meta", Fault::Late);
+    cluster.bucket.inject(".log", Fault::Late);
     cluster.upload("record").await;
-    assert_eq!(cluster.unreferenced(), 1);
-    cluster.clock.sleep(120 * SECOND).await;
-    cluster.eventually("an early sweep deletes the abandoned key", || cluster.unreferenced() == 0).await;
-    cluster.clock.sleep(SECOND).await;
+    cluster.clock.sleep(120 * SECOND + 2 * DELETE_DELAY).await;
     cluster.bucket.apply_late("").await;
     assert_eq!(cluster.unreferenced(), 1);
     cluster.set_config((BROKER, ""), "quorate.tiered.sweep.interval.ms", "1000").await;
     cluster.eventually("a sweep finds it", || cluster.unreferenced() == 0).await;
-    assert_eq!(cluster.broker(1).upload_metrics().deleted_objects, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_segment_is_stored_once_however_often_its_metadata_fails() {
+    let cluster = TieredCluster::new(1, 1, &[]).await;
+    (0..5).for_each(|_| cluster.bucket.inject(".meta", Fault::Refuse));
+    cluster.upload("record").await;
+    assert_eq!((cluster.bucket.has_faults(), cluster.unreferenced()), (false, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sweep_follows_the_commit_that_supersedes_a_failed_upload() {
+    let cluster = TieredCluster::new(1, 1, &[]).await;
+    (0..1000).for_each(|_| cluster.bucket.inject(".meta", Fault::Refuse));
+    cluster.write("record").await;
+    cluster.clock.sleep(300 * SECOND).await;
+    assert_eq!(cluster.unreferenced(), 1);
+    cluster.replica(1).unwrap().delete_records(None).unwrap();
+    cluster.clock.sleep(60 * SECOND + 2 * DELETE_DELAY).await;
+    assert_eq!(cluster.unreferenced(), 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -13,6 +13,8 @@ use super::{
     problem::Problem,
 };
 use crate::{
+    broker::bucket::Bucket,
+    ids::{LeaderEpoch, Offset},
     log::ReadPace,
     partition::replica::{Replica, Upload},
     tiered::{
@@ -27,7 +29,7 @@ const PARTS_IN_FLIGHT_MAX: usize = 4;
 /// The size of a read with [`ReadPace::Stepwise`].
 const STEP_BYTES: usize = 128 << 10;
 
-/// The batches of an attempt, which are deleted if it fails or is cancelled before their metadata is sent.
+/// The batches of an attempt, which are deleted if it fails or is cancelled before they are [`Staged`].
 pub(super) struct Uncommitted<'a> {
     context: &'a Context,
     owner: Owner,
@@ -41,18 +43,14 @@ impl<'a> Uncommitted<'a> {
         Self { context, owner, log: None, multipart: None }
     }
 
-    async fn put(&self, name: ObjectName, bytes: Bytes) -> Result<(), Problem> {
-        self.context.bucket.put(&name.key(self.owner), bytes, Condition::None).await?;
-        Ok(())
-    }
-
     async fn put_log(&mut self, name: ObjectName, reader: &mut Reader<'a>) -> Result<(), Problem> {
+        let (bucket, key) = (&self.context.bucket, name.key(self.owner));
         if reader.rest.length <= PART_BYTES {
             let part = reader.next().await?;
             self.log = Some(name);
-            return self.put(name, part.bytes.clone()).await;
+            bucket.put(&key, part.bytes.clone(), Condition::None).await?;
+            return Ok(());
         }
-        let (bucket, key) = (&self.context.bucket, name.key(self.owner));
         let id = bucket.begin_upload(&key).await?;
         self.multipart = Some((key.clone(), id.clone()));
         let parts = stream::try_unfold(reader, Reader::next_until_end);
@@ -74,14 +72,42 @@ impl Drop for Uncommitted<'_> {
     }
 }
 
-/// Stores the objects of a segment. Returns the manifest that refers to them.
+/// A segment whose batches are in the bucket. Its writer keeps it while the other objects fail, so that it stores no further copy.
+pub(super) struct Staged {
+    segment: RemoteSegment,
+    meta: Bytes,
+}
+
+impl Staged {
+    pub(super) fn is_of(&self, upload: &Upload) -> bool {
+        let RemoteSegment { base, end, bytes, .. } = self.segment;
+        (base, end, bytes) == (upload.base, upload.end, upload.region.length as u64)
+    }
+
+    /// Stores the other objects, which have the same bytes in each call. Returns the manifest that refers to them.
+    pub(super) async fn complete(
+        &self,
+        bucket: &Bucket,
+        log: &RemoteLog,
+        epochs: &[(LeaderEpoch, Offset)],
+    ) -> Result<RemoteLog, Problem> {
+        let next = log.with_segment(self.segment, epochs)?;
+        let meta = (self.segment.name(ObjectKind::Meta), self.meta.clone());
+        for (name, bytes) in [meta].into_iter().chain(next.new_page()) {
+            bucket.put(&name.key(log.owner()), bytes, Condition::None).await?;
+        }
+        Ok(next)
+    }
+}
+
+/// Stores the batches of a segment.
 pub(super) async fn store(
     objects: &mut Uncommitted<'_>,
     replica: &Arc<Replica>,
     log: &RemoteLog,
     upload: Upload,
     attempt: u32,
-) -> Result<RemoteLog, Problem> {
+) -> Result<Staged, Problem> {
     let (context, base, end) = (objects.context, upload.base, upload.end);
     let stored = store_verified(objects, replica, log, upload, attempt).await;
     if let Err(Problem::Unreadable(_)) = stored {
@@ -98,7 +124,7 @@ async fn store_verified(
     log: &RemoteLog,
     upload: Upload,
     attempt: u32,
-) -> Result<RemoteLog, Problem> {
+) -> Result<Staged, Problem> {
     let (bytes, writer) = (upload.region.length as u64, log.revision().writer);
     let mut segment =
         RemoteSegment::new(upload.base..upload.end, bytes, -1, upload.newest_ms, writer, attempt);
@@ -121,13 +147,7 @@ async fn store_verified(
     }
     // A restore or a repair may add a segment with both objects to the manifest, so only a sweep can decide that it is an orphan.
     objects.log = None;
-    objects.put(segment.name(ObjectKind::Meta), encoded).await?;
-
-    let next = log.with_segment(segment, &upload.epochs)?;
-    if let Some((name, page)) = next.new_page() {
-        objects.put(name, page).await?;
-    }
-    Ok(next)
+    Ok(Staged { segment, meta: encoded })
 }
 
 /// Reads the parts of a segment in order.

@@ -10,7 +10,7 @@ use super::{
     leadership::{Context, Leadership},
     problem::Problem,
     takeover,
-    upload::{self, Uncommitted},
+    upload::{self, Staged, Uncommitted},
 };
 use crate::{
     broker::bucket::load::{self, LoadError},
@@ -40,8 +40,11 @@ pub(super) struct Writer {
     /// `None` before the fence.
     committed: Option<Committed>,
     proposal: Option<Proposal>,
+    staged: Option<Staged>,
     /// The number of the next upload.
     attempts: u32,
+    /// An upload has failed since the tiered end offset last rose. Only then can a sweep delete its objects.
+    has_failed_upload: bool,
     is_stopped: bool,
     /// The takeover of the bucket that the last fence has applied.
     takeover: u64,
@@ -72,7 +75,9 @@ impl Writer {
             leadership,
             committed: None,
             proposal: None,
+            staged: None,
             attempts: 0,
+            has_failed_upload: false,
             is_stopped: false,
             takeover: 0,
         }
@@ -138,7 +143,7 @@ impl Writer {
             Step::Attach => self.attach(&tiers).await,
             Step::Reload => self.reload().await,
             Step::FollowLogStart => self.follow_log_start(&tiers).await,
-            Step::Upload => self.upload().await,
+            Step::Upload => self.upload().await.inspect_err(|_| self.has_failed_upload = true),
         }
     }
 
@@ -177,7 +182,7 @@ impl Writer {
 
     async fn fence(&mut self, tiers: &Tiers) -> Result<(), Problem> {
         let (context, epoch) = (self.context.clone(), self.leadership.epoch);
-        (self.committed, self.proposal, self.is_stopped) = (None, None, false);
+        (self.committed, self.proposal, self.staged, self.is_stopped) = (None, None, None, false);
         self.takeover = context.bucket.ownership().takeover;
         let (log, version) = self.stored(tiers).await?;
         let (runtime, previous) = (&context.node.runtime, version.map(|version| (log.revision(), version)));
@@ -250,7 +255,8 @@ impl Writer {
             });
         }
         leadership.replica.tiering().committed(leadership.epoch, log.clone());
-        if !context.deletions.add(log.owner(), before.objects_below(log.log_start())) {
+        let has_orphans = log.end() > before.end() && std::mem::take(&mut self.has_failed_upload);
+        if !context.deletions.add(log.owner(), before.objects_below(log.log_start())) || has_orphans {
             leadership.has_orphans.store(true, Relaxed);
         }
     }
@@ -309,13 +315,18 @@ impl Writer {
             Err(UploadError::NotLeader) => return Err(Problem::Ended),
             Err(error) => return Err(Problem::Local(error.to_string())),
         };
-        let attempt = self.attempts;
-        self.attempts = attempt.saturating_add(1);
-
-        let committed = self.committed()?;
-        let mut objects = Uncommitted::new(&context, leadership.owner);
-        let stored = upload::store(&mut objects, &leadership.replica, &committed.log, next, attempt).await;
-        let log = stored.inspect_err(|_| leadership.has_orphans.store(true, Relaxed))?;
+        let (staged, epochs) = (self.staged.take().filter(|staged| staged.is_of(&next)), next.epochs.clone());
+        let committed = self.committed.as_ref().ok_or(Problem::Ended)?;
+        let staged = match staged {
+            Some(staged) => staged,
+            None => {
+                let (mut objects, attempt) = (Uncommitted::new(&context, leadership.owner), self.attempts);
+                self.attempts = attempt.saturating_add(1);
+                upload::store(&mut objects, &leadership.replica, &committed.log, next, attempt).await?
+            }
+        };
+        let log = self.staged.insert(staged).complete(&context.bucket, &committed.log, &epochs).await?;
+        self.staged = None;
         self.proposal = Some(Proposal::after(committed, log));
         Ok(())
     }
