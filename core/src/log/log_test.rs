@@ -301,3 +301,17 @@ async fn deleted_segments_keep_their_names_and_are_queued_again_after_a_restart(
     queued.sort();
     assert_eq!(queued, deleted);
 }
+
+#[test]
+fn a_search_by_time_passes_a_batch_that_the_cleaner_of_kafka_has_emptied() {
+    let (_dir, mut log) = real(LogConfig::default());
+    let mut emptied = batch(0, 3, 0, 900, 0);
+    let header = quorate_protocol::batch::BatchHeader::parse(&emptied).unwrap();
+    quorate_protocol::batch::rewrite(
+        &mut emptied,
+        &quorate_protocol::batch::BatchHeader { count: 0, ..header },
+    );
+    append(&mut log, &[&emptied, &batch(3, 1, 0, 500, 9), &batch(4, 1, 0, 700, 9)]).unwrap();
+    let found = [log.first_batch_since(100), log.batch_with_max_timestamp(Offset(0))];
+    assert_eq!(found.map(|found| found.unwrap().unwrap().header.base_offset), [Offset(3), Offset(4)]);
+}

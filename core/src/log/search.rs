@@ -5,7 +5,7 @@
 
 use std::io;
 
-use quorate_protocol::batch::BatchError;
+use quorate_protocol::batch::{BatchError, BatchHeader};
 
 use super::{
     config::LogConfig,
@@ -156,7 +156,7 @@ impl Segment {
     }
 
     /// As [`Segment::max_timestamp`], from the batch with offset `from` on; `None` if it is below `at_least`. Scans these
-    /// batches if an earlier one has the largest timestamp, because the time index has no entries for them.
+    /// batches if an earlier or an empty one has the largest timestamp, because the time index has no entries for them.
     pub(super) fn max_timestamp_since(
         &mut self,
         files: &Files,
@@ -165,7 +165,10 @@ impl Segment {
         at_least: i64,
     ) -> Result<Option<MaxTimestamp>, ScanError> {
         let of_all = self.max_timestamp(files, config)?.filter(|largest| largest.timestamp >= at_least);
-        if of_all.is_none_or(|largest| largest.offset >= from) {
+        let Some(MaxTimestamp { offset, .. }) = of_all else { return Ok(None) };
+        if offset >= from
+            && self.locate(files, config, offset)?.is_none_or(|found| has_records(&found.header))
+        {
             return Ok(of_all);
         }
         let Some(start) = self.locate(files, config, from)? else { return Ok(None) };
@@ -173,7 +176,8 @@ impl Segment {
         let mut scan = BatchScanner::new(&*file, start.position, self.size(), SCAN_BYTES);
         let mut largest: Option<MaxTimestamp> = None;
         while let Some((_, header)) = scan.next()? {
-            if largest.is_none_or(|largest| header.max_timestamp > largest.timestamp) {
+            if has_records(&header) && largest.is_none_or(|largest| header.max_timestamp > largest.timestamp)
+            {
                 largest =
                     Some(MaxTimestamp { timestamp: header.max_timestamp, offset: header.last_offset() });
             }
@@ -195,10 +199,15 @@ impl Segment {
         let file = self.file(files)?;
         let mut scan = BatchScanner::new(&*file, start.position, self.size(), LOOKUP_BYTES);
         while let Some((position, header)) = scan.next()? {
-            if header.max_timestamp >= timestamp {
+            if has_records(&header) && header.max_timestamp >= timestamp {
                 return Ok(Some(BatchPosition { position, header }));
             }
         }
         Ok(None)
     }
+}
+
+/// Kafka's log cleaner leaves the largest timestamp in a batch that it empties, and a mirror copies that batch.
+fn has_records(header: &BatchHeader) -> bool {
+    header.count > 0
 }
