@@ -10,12 +10,13 @@
 use std::io::{self, IoSlice};
 
 use super::{
-    error::DiskFailure,
+    error::{Damage, DiskFailure, SegmentError},
     file_names::{FileKind, file_path, parse_file_name},
     files::Files,
     log::Log,
     producer_states::ProducerStates,
     segment::Segment,
+    state::FailedRead,
 };
 use crate::{
     ids::Offset,
@@ -137,6 +138,22 @@ impl Log {
             }
         }
         Ok((ProducerStates::default(), self.first_base()))
+    }
+
+    /// Converts a failed search for a snapshot. One that the disk cannot read, and that no batch replaces, takes only this log out of service.
+    pub(super) fn handle_snapshot_error(&mut self, source: io::Error) -> SegmentError {
+        if !is_unreadable(&source) {
+            return SegmentError::Disk(self.failure(source));
+        }
+        let (offset, reason) = (self.first_base(), source.to_string());
+        let damage =
+            Damage { file: self.files.path(offset, FileKind::Snapshot), position: 0, offset, reason };
+        tracing::error!(
+            "the log is damaged, and this replica is out of service: {damage}. If the error lasts and no other replica can take \
+             over, remove that file and restart: a retried batch from before that offset may then be stored twice"
+        );
+        self.availability.mark_damaged(damage.clone(), Some(FailedRead::Change));
+        SegmentError::Damaged(damage)
     }
 
     /// Returns `None` if the snapshot is damaged or lies outside of the log.

@@ -47,7 +47,8 @@ impl Log {
             return Ok(ProducerStates::default());
         }
         let high_watermark = high_watermark.min(self.end);
-        let (mut producers, from) = self.load_newest_snapshot().map_err(|source| self.failure(source))?;
+        let (mut producers, from) =
+            self.load_newest_snapshot().map_err(|source| self.handle_snapshot_error(source))?;
         if producers.has_markers() {
             self.check_transaction_checkpoint()?;
         }
@@ -70,8 +71,9 @@ impl Log {
     /// Detects the loss of the checkpoint together with indexes: a marker below the recovery point proves that there was one.
     fn check_transaction_checkpoint(&mut self) -> Result<(), ReadError> {
         if !self.aborted.has_checkpoint() {
-            let (synced, _) =
-                self.snapshot_before(self.recovery_point()).map_err(|source| self.failure(source))?;
+            let (synced, _) = self
+                .snapshot_before(self.recovery_point())
+                .map_err(|source| self.handle_snapshot_error(source))?;
             if synced.has_markers() || !self.aborted.has_markers() {
                 self.aborted.discard(Offset(0), None);
             }
@@ -86,7 +88,7 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<ProducerStates, ReadError> {
         let (mut producers, from) =
-            self.snapshot_before(range.start).map_err(|source| self.failure(source))?;
+            self.snapshot_before(range.start).map_err(|source| self.handle_snapshot_error(source))?;
         self.replay(from..range.end, high_watermark, &mut producers)?;
         Ok(producers)
     }

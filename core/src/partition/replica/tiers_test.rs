@@ -348,7 +348,11 @@ async fn a_failed_read_does_not_drop_the_producers_of_the_records_in_the_bucket(
     tiered.tier().await;
     let producers = tiered.producers(NODES[0]);
     tiered.disks[0].inject(".snapshot", crate::runtime::simulated::Fault::FailRead, 1);
-    assert!(tiered.leader().with_log(|log, _| log.load_producer_states().is_err()));
+    assert!(tiered.leader().with_log(|log, _| log.reload_producer_states().is_err()));
+    assert!(
+        tiered.leader().with_log(|log, _| log.is_unreadable()),
+        "the replica fails, and not its directory"
+    );
     tiered.restart(NODES[0], |_| ());
     assert_eq!(tiered.producers(NODES[0]), producers);
 }
