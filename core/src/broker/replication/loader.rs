@@ -188,10 +188,10 @@ impl Loader {
         let name = (topic.clone(), partition.index);
         let placed = Placement::of(&self.replication.node.image(), self.replication.node.id(), &name)
             .map(|placed| (placed.id, placed.may_adopt_stray()));
+        self.replication.storage.dirs.set_aside_superseded(&name, partition).await?;
         if placed == Some((partition, true)) {
             self.replication.storage.dirs.adopt_stray(&name, partition)?;
         }
-        self.replication.storage.dirs.set_aside_superseded(&name, partition).await?;
         let directory = match self.replication.storage.dirs.find(&name, partition)? {
             Found::In(directory) => directory,
             _ if self.replication.storage.dirs.has_offline() => {

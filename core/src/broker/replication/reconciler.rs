@@ -310,6 +310,13 @@ impl Reconciler {
             {
                 ReplicaState::Stored.next(Event::Placed(placed))
             }
+            // An offline disk may have an earlier replica, which was removed while this node was down.
+            (ReplicaState::Absent, Event::Placed(placed))
+                if !placed.partition.isr.contains(&placed.node)
+                    && self.replication.storage.dirs.has_offline() =>
+            {
+                ReplicaState::Absent.next(Event::Orphaned(Disposal::Stray, None))
+            }
             (state, event) => state.next(event),
         };
         self.states.set(name, state);

@@ -155,31 +155,55 @@ async fn a_sole_replica_waits_for_its_disk_across_restarts_and_returns_whole() {
     assert_eq!([values.first().unwrap(), values.last().unwrap()], ["before", "after"]);
 }
 
+async fn reassign(cluster: &SimulatedCluster, node: i32) {
+    cluster.clock.sleep(Duration::from_secs(5)).await;
+    let partition = ReassignablePartition::default().with_replicas(Some(vec![node.into()]));
+    let topic = ReassignableTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
+    let request =
+        AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]).with_timeout_ms(5000);
+    let deadline = cluster.clock.now().plus(Duration::from_secs(5));
+    cluster
+        .broker(2)
+        .forward(&request, &crate::broker::cluster_test::client_identity(), deadline)
+        .await
+        .unwrap();
+    cluster.until("it has moved", |image| cluster.state(image).replicas[..] == [NodeId(node)]).await;
+}
+
+/// Restarts node 1 with only the `failing` directory unusable.
+async fn restart(cluster: &mut SimulatedCluster, failing: Option<&str>) {
+    if cluster.nodes.contains_key(&1) {
+        cluster.kill(1);
+    }
+    cluster.disks[&1].heal();
+    for fault in [Fault::FailSync, Fault::FailRead] {
+        failing.into_iter().for_each(|dir| cluster.disks[&1].inject(dir, fault, u32::MAX));
+    }
+    start(cluster, 1).await;
+    cluster.clock.sleep(Duration::from_secs(10)).await;
+    assert_eq!(offline(cluster, 1), Vec::from_iter(failing));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_repaired_disk_does_not_displace_a_replica_that_was_added_again() {
-    let mut cluster = with_two_disks(2).await;
-    cluster.broker(1).fail_directory(DIRS[0].as_ref(), "a fault");
-    for node in [2, 1] {
-        cluster.clock.sleep(Duration::from_secs(5)).await;
-        let partition = ReassignablePartition::default().with_replicas(Some(vec![node.into()]));
-        let topic =
-            ReassignableTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
-        let request =
-            AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]).with_timeout_ms(5000);
-        let deadline = cluster.clock.now().plus(Duration::from_secs(5));
-        cluster
-            .broker(2)
-            .forward(&request, &crate::broker::cluster_test::client_identity(), deadline)
-            .await
-            .unwrap();
-        cluster.until("it has moved", |image| cluster.state(image).replicas[..] == [NodeId(node)]).await;
-    }
-    cluster.write("moved").await;
-    for _ in 0..2 {
-        cluster.kill(1);
-        start(&mut cluster, 1).await;
-        cluster.clock.sleep(Duration::from_secs(10)).await;
-        assert_eq!(values(&cluster.replica(1).unwrap()), ["before", "moved"]);
+    for is_down in [false, true] {
+        let mut cluster = with_two_disks(3).await;
+        cluster.broker(1).fail_directory(DIRS[0].as_ref(), "a fault");
+        if is_down {
+            cluster.kill(1);
+        }
+        reassign(&cluster, 2).await;
+        if is_down {
+            restart(&mut cluster, Some(DIRS[0])).await;
+        }
+        reassign(&cluster, 1).await;
+        cluster.write("moved").await;
+        restart(&mut cluster, Some(DIRS[1])).await;
+        assert!(cluster.replica(1).unwrap().progress().is_out_of_service, "the old copy serves");
+        for _ in 0..2 {
+            restart(&mut cluster, None).await;
+            assert_eq!(values(&cluster.replica(1).unwrap()), ["before", "moved"]);
+        }
     }
 }
 

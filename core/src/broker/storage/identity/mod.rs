@@ -10,3 +10,4 @@ pub mod log_dirs;
 pub mod meta_properties;
 pub(crate) mod observer_file;
 pub(crate) mod offline_epochs;
+pub(crate) mod superseded;

@@ -12,10 +12,7 @@ use std::{
 
 use super::broker_epoch_file;
 use crate::{
-    broker::{
-        node::NodeContext,
-        storage::{layout::partition_dirs::mark_superseded, previous_run::RunFile},
-    },
+    broker::{node::NodeContext, storage::previous_run::RunFile},
     ids::{BrokerEpoch, DirectoryId, parse_base64_id},
     runtime::{read_file, replace_file},
 };
@@ -26,7 +23,10 @@ const FILE_BYTES_MAX: u64 = 64 << 10;
 
 type Entries = BTreeMap<DirectoryId, (BrokerEpoch, bool)>;
 
-fn with_ids<'a>(node: &'a NodeContext, run: &'a RunFile) -> impl Iterator<Item = (&'a PathBuf, DirectoryId)> {
+pub(super) fn with_ids<'a>(
+    node: &'a NodeContext,
+    run: &'a RunFile,
+) -> impl Iterator<Item = (&'a PathBuf, DirectoryId)> {
     let ids =
         run.previous.storage.directories.iter().copied().chain(std::iter::repeat(DirectoryId::default()));
     node.config.log_dirs.iter().zip(ids)
@@ -68,12 +68,8 @@ pub(crate) fn readmit(node: &NodeContext, run: &mut RunFile) -> io::Result<()> {
         return Ok(());
     }
     let current = dirs.iter().filter_map(|dir| broker_epoch_file::read(disk, dir)).max();
-    let stayed = Vec::from_iter(
-        dirs.iter().zip(&online).filter(|(_, id)| !entries.contains_key(id)).map(|(dir, _)| dir),
-    );
     for (dir, id) in dirs.iter().zip(&online) {
         let Some((last, is_in_doubt)) = entries.remove(id) else { continue };
-        mark_superseded(disk, dir, &stayed)?;
         run.mark_wal_opened(disk, is_in_doubt)?;
         if let Some(current) = current.filter(|_| broker_epoch_file::read(disk, dir) >= Some(last)) {
             broker_epoch_file::store(disk, std::slice::from_ref(dir), current)?;

@@ -21,13 +21,13 @@ use crate::{
         wal::{Replayed, WalNumber},
     },
     metadata::{Image, cordon, lost_topics::StoredLog, settings::is_cleanup_paused},
-    runtime::{Disk, ErrorClass, Open, Runtime, is_path_error, replace_file},
+    runtime::{Disk, ErrorClass, Open, Runtime, is_path_error},
 };
 
 const LOGGER: &str = "quorate_core::broker::storage::partition_dirs";
 
-/// An empty file in the directory of a replica that was removed, and added again elsewhere, while its disk was offline.
-const SUPERSEDED: &str = "superseded";
+/// An empty file in the directory of a replica that was removed while its disk was offline.
+pub(crate) const SUPERSEDED: &str = "superseded";
 
 /// The partition directories of a node. Only one task at a time works on the directories of one name.
 pub(crate) struct PartitionDirs {
@@ -193,17 +193,16 @@ impl PartitionDirs {
         Ok(self.directories.iter().find(lists_it).map(missing).map_or(Found::Obsolete, Found::Missing))
     }
 
-    /// Sets aside the directories of a name that [`mark_superseded`] has marked, unless it has no other one.
+    /// Sets aside the directories of a name that are marked as [`SUPERSEDED`].
     pub(crate) async fn set_aside_superseded(
         &self,
         name: &PartitionName,
         partition: PartitionId,
     ) -> io::Result<()> {
-        let existing = if self.directories.len() > 1 { self.existing(name)? } else { Vec::new() };
-        let is_marked =
-            |path: &Path| existing.len() > 1 && self.disk().exists(&path.join(SUPERSEDED)).unwrap_or(false);
-        let marked = Vec::from_iter(existing.iter().filter(|(_, path)| is_marked(path)));
-        for (directory, path) in marked.iter().filter(|_| marked.len() < existing.len()) {
+        for (directory, path) in self.existing(name)? {
+            if !is_superseded(self.disk(), &path)? {
+                continue;
+            }
             // Another replay would miss the directory of these entries.
             directory.shared.wal.entries_up_to(WalNumber::REPLAYED).release().await;
             directory.remove_deferred(self.disk(), |deferred| deferred == name)?;
@@ -258,6 +257,10 @@ impl PartitionDirs {
         let Some(((_, stray), directory)) = strays.into_iter().max_by(|a, b| a.0.cmp(&b.0)) else {
             return Ok(());
         };
+        if is_superseded(self.disk(), &stray)? {
+            self.disk().remove_file(&stray.join(SUPERSEDED))?;
+            self.disk().sync_dir(&stray)?;
+        }
         let dir_name = partition_dir_name(&name.0, name.1);
         self.disk()
             .rename(&stray, &directory.path.join(&dir_name))
@@ -392,17 +395,6 @@ impl PartitionDirs {
     }
 }
 
-/// Marks the partitions of a log directory that has `returned`, which one of the `others` has got meanwhile.
-pub(crate) fn mark_superseded(disk: &dyn Disk, returned: &Path, others: &[&PathBuf]) -> io::Result<()> {
-    for name in disk.list(returned)? {
-        let id_in = |dir: &Path| read_topic_id(disk, &dir.join(&name)).ok().flatten();
-        if others.iter().any(|other| id_in(other).is_some_and(|id| Some(id) == id_in(returned))) {
-            replace_file(disk, &returned.join(&name).join(SUPERSEDED), &[])?;
-        }
-    }
-    Ok(())
-}
-
 /// Returns whether a log directory has a directory of a partition.
 ///
 /// # Errors
@@ -431,12 +423,21 @@ pub(crate) fn find_all(disk: &dyn Disk, directories: &[PathBuf]) -> io::Result<V
         for name in names {
             let Some((_, index)) = parse_partition_dir_name(&name) else { continue };
             let path = directory.join(&name);
+            if is_superseded(disk, &path)? {
+                continue;
+            }
             let topic = read_topic_id(disk, &path)
                 .map_err(|error| with_path(&path.join(PARTITION_METADATA), error))?;
             found.extend(topic.map(|topic| PartitionId { topic, index }));
         }
     }
     Ok(found)
+}
+
+/// The read of the topic id reports a directory that cannot be used.
+fn is_superseded(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+    disk.exists(&dir.join(SUPERSEDED))
+        .or_else(|error| if is_path_error(&error) { Ok(false) } else { Err(error) })
 }
 
 /// Returns whether a resync has replaced the topic `id` with a new one of its name.

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 use crate::{
     broker::storage::{
         Storage,
-        identity::offline_epochs,
+        identity::superseded,
         layout::{
             checkpoints::PartitionName,
             partition_dirs::{Disposal, PartitionDirs},
@@ -103,11 +103,6 @@ fn remove(
     names: &BTreeMap<PartitionName, Disposal>,
 ) -> io::Result<Vec<(PartitionName, Result<(), String>)>> {
     let (dirs, disk, image) = (&storage.dirs, &*storage.node.runtime.disk, storage.node.image_arc());
-    // The directories on an offline disk stay, and must not pass for those of later replicas when it returns.
-    match offline_epochs::record(&storage.node, &storage.run, None) {
-        Err(error) if ErrorClass::of(&error).is_retriable() => {}
-        recorded => recorded?,
-    }
     for (name, disposal) in names.iter().filter(|_| is_cleanup_paused(&image)) {
         if let Err(error) = dirs.keep_log_start(name, *disposal, &image)
             && ErrorClass::of(&error) == ErrorClass::Failed
@@ -140,5 +135,7 @@ fn remove(
         tracing::info!(target: LOGGER, partitions = deleted.len(), "deleting logs that are no longer placed on this node");
     }
     deleted.into_iter().for_each(|(directory, path)| directory.shared.deleted_files.push(path));
-    synced.and(result).map(|()| results)
+    // The directories on an offline disk stay. This comes last, because a disk may fail during the removal.
+    let recorded = superseded::record(&storage.node, &storage.run, names.keys());
+    synced.and(result).and(recorded).map(|()| results)
 }

@@ -1,0 +1,69 @@
+//! The file `quorate.offline-superseded` in the metadata directory: the replicas whose directories are outdated if an offline log
+//! directory has them. A line has the id of that log directory, and the name of the replica.
+//!
+//! A name is recorded before a new replica gets it. So an outdated copy never serves, whichever disks work when its own returns.
+
+use std::{collections::BTreeSet, io};
+
+use super::offline_epochs::{online, with_ids};
+use crate::{
+    broker::{
+        node::NodeContext,
+        storage::{
+            layout::{checkpoints::PartitionName, partition_dirs::SUPERSEDED},
+            previous_run::RunFile,
+        },
+    },
+    log::partition_dir_name,
+    runtime::{read_file, replace_file},
+};
+
+const NAME: &str = "quorate.offline-superseded";
+/// About a million lines.
+const FILE_BYTES_MAX: u64 = 64 << 20;
+
+/// Records that the log directories which are offline have no valid replica with one of these names.
+pub(crate) fn record<'a>(
+    node: &NodeContext,
+    run: &RunFile,
+    names: impl Iterator<Item = &'a PartitionName>,
+) -> io::Result<()> {
+    let (_, online) = online(node, run);
+    let offline = Vec::from_iter(with_ids(node, run).map(|(_, id)| id).filter(|id| !online.contains(id)));
+    if offline.is_empty() {
+        return Ok(());
+    }
+    let mut lines = load(node)?;
+    for (topic, index) in names {
+        lines.extend(offline.iter().map(|id| format!("{id} {}", partition_dir_name(topic, *index))));
+    }
+    save(node, &lines)
+}
+
+/// Marks the outdated replicas in the log directories that have returned.
+pub(crate) fn mark(node: &NodeContext, run: &RunFile) -> io::Result<()> {
+    let (disk, mut lines, (dirs, ids)) = (&*node.runtime.disk, load(node)?, online(node, run));
+    let count = lines.len();
+    for (dir, id) in dirs.iter().zip(ids) {
+        let prefix = format!("{id} ");
+        for line in lines.extract_if(.., |line| line.starts_with(&prefix)) {
+            let replica = dir.join(line.trim_start_matches(&prefix));
+            if disk.exists(&replica)? {
+                replace_file(disk, &replica.join(SUPERSEDED), &[])?;
+            }
+        }
+    }
+    if lines.len() < count { save(node, &lines) } else { Ok(()) }
+}
+
+fn load(node: &NodeContext) -> io::Result<BTreeSet<String>> {
+    match read_file(&*node.runtime.disk, &node.config.metadata_dir.join(NAME), FILE_BYTES_MAX) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
+        read => Ok(String::from_utf8_lossy(&read?).lines().map(str::to_owned).collect()),
+    }
+}
+
+fn save(node: &NodeContext, lines: &BTreeSet<String>) -> io::Result<()> {
+    let text = String::from_iter(lines.iter().flat_map(|line| [line.as_str(), "\n"]));
+    replace_file(&*node.runtime.disk, &node.config.metadata_dir.join(NAME), text.as_bytes())
+}
