@@ -6,6 +6,9 @@
 //!
 //! Only the producer can distinguish the two cases, and it does by retrying its batches in order. So the first attempt of a
 //! batch that does not start at 0 gets a retriable error, and the retry is appended unless an earlier batch has arrived.
+//!
+//! The first gap that a known producer leaves in a leader epoch is treated alike, and only its retry is out of order. After that
+//! error librdkafka raises its epoch, and sends batches of other partitions again that an earlier leader has appended.
 
 use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
 

@@ -444,8 +444,8 @@ async fn a_retried_batch_keeps_its_offset_across_leaders_and_restarts() {
     bench.elect(NODES[1], &NODES);
     bench.apply_state();
     assert!(bench.leader().append_as_leader(&idempotent("c", 0, 2), Acks::All).unwrap().is_duplicate);
-    let gap = bench.leader().append_as_leader(&idempotent("e", 0, 4), Acks::All).unwrap_err();
-    assert_eq!(gap.error_code(), ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    let gap = || bench.leader().append_as_leader(&idempotent("e", 0, 4), Acks::All).unwrap_err().error_code();
+    assert_eq!([gap(), gap()], [ErrorCode::NOT_ENOUGH_REPLICAS, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER]);
     bench.leader().append_as_leader(&idempotent("d", 1, 0), Acks::All).unwrap();
     let old = bench.leader().append_as_leader(&idempotent("d", 0, 3), Acks::All).unwrap_err();
     assert_eq!(old.error_code(), ErrorCode::INVALID_PRODUCER_EPOCH);

@@ -74,7 +74,7 @@ pub enum ProduceError {
     Transaction(#[from] TransactionError),
     /// See [`crate::partition::unknown_producers`].
     #[error(
-        "the partition has no state of this producer, and earlier batches may be missing: retry in order"
+        "this leader has appended no batch of this producer, and earlier ones may be missing: retry in order"
     )]
     UnknownProducer,
     #[error("the batch is larger than a segment ({0} bytes, segment.bytes)")]
@@ -407,10 +407,17 @@ impl Leader<'_> {
         })
     }
 
-    /// Returns false if an earlier batch of an unknown producer may be missing.
+    /// Returns false if an earlier batch of a producer that is new to this leader may be on its way.
     pub(super) fn is_next(&mut self, header: &BatchHeader, connection: ProducingSince, now: Moment) -> bool {
-        !self.producers.is_unknown(header)
-            || self.state.unknown_producers_mut().is_next(header, connection, now)
+        let is_new = self.producers.is_unknown(header) || self.leaves_gap_after_election(header);
+        !is_new || self.state.unknown_producers_mut().is_next(header, connection, now)
+    }
+
+    /// This node may have refused the previous batch just before its election.
+    fn leaves_gap_after_election(&self, header: &BatchHeader) -> bool {
+        let last = self.producers.get(header.producer_id).and_then(|known| known.batches().last());
+        last.is_some_and(|last| last.last_offset < self.state.epoch_start())
+            && matches!(self.producers.check(header), Err(SequenceError::OutOfOrder { .. }))
     }
 
     fn append(
