@@ -219,7 +219,9 @@ impl Consumer {
             }
             let offsets = |one: &FetchedPartition| (one.high_watermark, one.log_start);
             if let Some(fetched) = fetched {
-                self.offsets.insert(index, offsets(fetched));
+                let known = self.offsets.insert(index, offsets(fetched));
+                let is_new = !before.contains_key(&index) || known != Some(offsets(fetched));
+                assert!(is_new || !error.is_none() || !records.is_empty(), "partition {index} has no news");
             }
             assert_eq!(self.offsets.get(&index), Some(&offsets(expected)), "partition {index}");
         }

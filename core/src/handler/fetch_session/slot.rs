@@ -137,16 +137,18 @@ impl Slot {
         }
     }
 
-    /// Sets the position from a request that names the partition. The client may have dropped the last response, so
-    /// the request alone defines the offsets that it has: a follower sends them, a consumer has none.
+    /// Sets the position from a request that names the partition. A follower may have dropped the last response, so its request
+    /// defines the offsets that it has. A consumer, which sends no log start offset, gets none again: after a response without
+    /// records kafka-python forgets its leader epoch, and would miss a truncation.
     pub(super) fn update(&mut self, wanted: FetchPartition) {
-        let stated = wanted.high_watermark.map(|high_watermark| (high_watermark, wanted.log_start));
-        self.known = self.known.zip(stated).map(|(known, (high_watermark, log_start))| Offsets {
-            high_watermark: known.high_watermark.min(high_watermark),
-            log_start: known.log_start.min(log_start),
-            tiers: None,
-            ..known
-        });
+        if wanted.high_watermark.is_some() || wanted.log_start >= Offset(0) {
+            self.known = self.known.zip(wanted.high_watermark).map(|(known, high_watermark)| Offsets {
+                high_watermark: known.high_watermark.min(high_watermark),
+                log_start: known.log_start.min(wanted.log_start),
+                tiers: None,
+                ..known
+            });
+        }
         if wanted.offset > self.wanted.offset {
             self.sent_in = None;
         }
