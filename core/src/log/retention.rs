@@ -195,9 +195,9 @@ impl Log {
         let start = self.segments.get(count).map_or(self.end, Segment::base);
         // After the last record is deleted, only the file names define the log end offset.
         self.sync_segment_name(start)?;
-        // The start offset is raised first, so that no read reaches a partly deleted segment.
+        // The local start is raised first, so that no read reaches a partly deleted segment.
         self.raise_local_start(start);
-        let mut expired = DeletedSegments::default();
+        let (mut expired, mut snapshots) = (DeletedSegments::default(), self.snapshot.offsets().to_vec());
         for _ in 0..count {
             let segment = self.segments.remove(0);
             self.aborted.segment_deleted(segment.base());
@@ -205,9 +205,12 @@ impl Log {
             expired.bytes += u64::from(segment.size());
             self.delete_segment_files(segment.base(), segment.size())
                 .map_err(|source| self.failure(source))?;
+            snapshots.push(segment.base());
         }
-        let first = self.segments.first().map_or(self.local_start(), Segment::base);
-        self.remove_snapshots(|at| at < first).map_err(|source| self.failure(source))?;
+        // By name, because a tiered log deletes one segment at a time, and a listing has all the others.
+        for at in snapshots.into_iter().filter(|at| *at < start) {
+            self.files.remove(at, FileKind::Snapshot).map_err(|source| self.failure(source))?;
+        }
         self.durability.dir_changed();
         Ok(expired)
     }

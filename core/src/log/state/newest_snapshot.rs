@@ -16,8 +16,13 @@ pub(in crate::log) struct NewestSnapshot {
 
 impl NewestSnapshot {
     /// Returns whether recovery would read many batches, or need deleted ones.
-    pub(in crate::log) fn is_outdated(&self, log_start: Offset) -> bool {
-        self.uncovered_bytes >= UNCOVERED_BYTES_MAX || self.offset < log_start
+    pub(in crate::log) fn is_outdated(&self, local_start: Offset) -> bool {
+        self.uncovered_bytes >= UNCOVERED_BYTES_MAX || self.offset < local_start
+    }
+
+    /// Returns the offsets of the snapshots that may lie inside of a segment.
+    pub(in crate::log) fn offsets(&self) -> [Offset; 2] {
+        [self.spare, self.offset]
     }
 
     pub(in crate::log) fn appended(&mut self, bytes: u64) {
