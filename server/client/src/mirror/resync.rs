@@ -280,6 +280,12 @@ impl Plan {
             session
                 .operator
                 .show("The brokers keep them in directories that end with -stray, beside the partitions.");
+            if !self.recreated.is_empty() {
+                session.operator.show(
+                    "Records that are only in a bucket go with their topic: 'quorate topic restore' finds them until \
+                     quorate.tiered.topic.delete.delay.ms has passed.",
+                );
+            }
             session.operator.confirm()?;
         }
         let name = |id: &Id| topics.iter().find(|topic| topic.id == *id).map(|topic| topic.name.as_str());
