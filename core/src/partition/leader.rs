@@ -286,8 +286,8 @@ impl LeaderState {
         high_watermark >= self.epoch_start
     }
 
-    /// Returns the smallest log start offset of the live replicas: no election makes a record below it readable again
-    /// (KIP-107). `log_start` is the log start offset of this node.
+    /// Returns the smallest log start offset of the live replicas (KIP-107). A replica that is down, or has not stored it, may
+    /// have a lower one. `log_start` is the log start offset of this node.
     #[must_use]
     pub fn low_watermark(&self, log_start: Offset) -> Offset {
         let live = self.followers.iter().filter(|follower| follower.active.is_some());
