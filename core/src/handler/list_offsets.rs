@@ -105,7 +105,7 @@ fn searches(
             continue;
         };
         let progress = replica.progress();
-        if replica.tiering().local_start().is_some() {
+        if replica.tiering().is_enabled() {
             tiered.insert(replica.partition, (replica, wanted, LeaderEpoch(partition.current_leader_epoch)));
         } else if progress.log_start < progress.cached_start {
             cold.push((replica, target));

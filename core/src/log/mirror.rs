@@ -11,7 +11,7 @@ use crate::ids::{LeaderEpoch, Offset};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MirrorConfig {
-    /// Retention deletes only the segments below the log start offset.
+    /// Retention deletes only the segments below the local start.
     pub(crate) is_copy: bool,
     /// The first leader epoch of this cluster's producers, and the log end offset before it. Their ids may equal those of the
     /// copied batches, so the producer states are dropped there.
@@ -47,7 +47,7 @@ impl Log {
         self.epochs.truncate_to(self.end);
     }
 
-    /// Returns the last batch that begins below `offset`; `None` if there is none, or it is below the log start offset.
+    /// Returns the last batch that begins below `offset`; `None` if there is none, or it is below the local start.
     pub(crate) fn last_batch_below(&mut self, offset: Offset) -> Result<Option<BatchHeader>, ReadError> {
         self.check_usable()?;
         if offset.min(self.end) <= self.local_start() {

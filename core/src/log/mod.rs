@@ -2,7 +2,7 @@
 //! cache, recovery, retention. Requests and replication are handled above this module.
 //!
 //! ```text
-//!  log start offset   synced end   log end offset
+//!  local start        synced end   log end offset
 //!    |----------------------|--------------|
 //!  00000000000000000000.log  .index  .timeindex      sealed segments
 //!  00000000000000004711.log  .index  .timeindex      the active segment: the only one that grows

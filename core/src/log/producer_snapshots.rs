@@ -33,7 +33,7 @@ impl Log {
         self.snapshot.is_outdated(self.local_start())
     }
 
-    /// The first offset that recovery can read. A producer may retry a batch that lies below the log start offset.
+    /// The first offset that recovery can read. A producer may retry a batch that lies below the local start.
     fn first_base(&self) -> Offset {
         self.segments.first().map_or(self.local_start(), Segment::base)
     }

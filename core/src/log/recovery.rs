@@ -534,7 +534,7 @@ impl LogLoader {
         self.report.damage = Some(damage);
     }
 
-    /// Sets start offset, synced end and recovery point once the log end offset is known.
+    /// Sets local start, synced end and recovery point once the log end offset is known.
     fn finish(&mut self, resume: usize, trusted: Offset, whole: bool) -> Result<(), LoadError> {
         let log = &mut self.log;
         log.durability = Durability::new(trusted.min(log.end), self.report.checked_bytes);
@@ -549,7 +549,7 @@ impl LogLoader {
             log.mark_unsynced_from(resume);
         }
         if whole && log.local_start() > log.end {
-            // The log start offset was raised and checkpointed, but the records up to it were lost unsynced.
+            // The local start was raised and checkpointed, but the records up to it were lost unsynced.
             let start = log.local_start();
             log.starts.truncated(log.end);
             log.truncate_fully_and_start_at(start).map_err(|error| LoadError::Io(io::Error::other(error)))?;

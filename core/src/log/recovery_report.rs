@@ -22,8 +22,8 @@ pub enum PageCache {
 pub struct RecoveryOptions {
     /// The recovery point; `None` if the checkpoint has none.
     pub recovery_point: Option<Offset>,
-    /// The log start offset; `None` starts the log at its first segment. It must not be older than the recovery point:
-    /// write the recovery point checkpoint last.
+    /// The [local start](super::Log::local_start); `None` starts the log at its first segment. It must not be older than the recovery
+    /// point: write the recovery point checkpoint last.
     pub log_start: Option<Offset>,
     /// The high watermark; `None` if the checkpoint has none. The log had all records below it, though perhaps only in
     /// the page cache.

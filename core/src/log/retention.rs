@@ -74,8 +74,8 @@ impl Log {
         Ok(())
     }
 
-    /// Deletes the oldest segments that lie below the log start offset, or exceed `retention.ms` or `retention.bytes`. Only whole segments below the high
-    /// watermark are deleted. The active segment is rolled before it is deleted. The log start offset moves to the
+    /// Deletes the oldest segments that lie below the local start, or exceed `retention.ms` or `retention.bytes`. Only whole segments below the high
+    /// watermark are deleted. The active segment is rolled before it is deleted. The local start moves to the
     /// first segment that is left.
     ///
     /// # Errors
@@ -235,7 +235,8 @@ impl Log {
         }
     }
 
-    /// Raises the local start, at most to the log end offset, without access to the disk.
+    /// Raises the local start, at most to the log end offset, without access to the disk. Unless the topic is tiered, this raises
+    /// the log start offset too.
     pub fn raise_local_start(&mut self, offset: Offset) {
         // The synced end and the recovery point stay: they also cover the position of the log end.
         if self.starts.raise_local_start(offset.min(self.end)) {

@@ -1,4 +1,4 @@
-//! Recovery of the log start offset. Its checkpoint deletes the records below it, and that of an earlier release has no checksum.
+//! Recovery of the local start. Its checkpoint deletes the records below it, and that of an earlier release has no checksum.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use super::recovery::{LogLoader, remove_segment};
 use crate::ids::Offset;
 
 impl LogLoader {
-    /// Takes the log start offset out of the options if no other checkpoint shows that the log has reached it, although the
+    /// Takes the local start out of the options if no other checkpoint shows that the log has reached it, although the
     /// files must. With `may_end_below`, the log was truncated after the checkpoint, or has nothing to delete.
     pub(super) fn take_unconfirmed_start(&mut self, may_end_below: bool) -> Option<Offset> {
         let reached = self.options.high_watermark.max(self.options.recovery_point)?;
@@ -28,7 +28,7 @@ impl LogLoader {
         false
     }
 
-    /// Removes segments below the log start offset: their deletion was not synced, and their content may not be either.
+    /// Removes segments below the local start: their deletion was not synced, and their content may not be either.
     pub(super) fn remove_deleted_segments(&self, found: &mut Vec<(Offset, u32)>) -> io::Result<()> {
         let start = self.options.log_start.unwrap_or_default();
         let deleted = found.iter().skip(1).take_while(|(base, _)| *base <= start).count();

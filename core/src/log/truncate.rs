@@ -185,7 +185,7 @@ impl Log {
             replace_file(&*self.files.disk, &self.files.path(start, FileKind::Snapshot), producers)?;
         }
         let mut first = Segment::empty(start, self.clock.wall_ms());
-        // The file name defines the log start offset.
+        // The file name defines the local start.
         first.create(&self.files)?;
         self.segments.push(first);
         self.files.disk.sync_dir(&self.files.dir)?;

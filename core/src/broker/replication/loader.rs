@@ -234,7 +234,7 @@ impl Loader {
         };
         let options = RecoveryOptions {
             recovery_point: checkpoint.recovery_point,
-            log_start: checkpoint.log_start.or_else(start_of_stray),
+            log_start: checkpoint.local_start.or_else(start_of_stray),
             high_watermark: checkpoint.high_watermark,
             first_dirty: checkpoint.first_dirty,
             replayed_end,

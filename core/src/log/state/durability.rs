@@ -177,7 +177,7 @@ impl Durability {
         true
     }
 
-    /// Counts the deleted records below a checkpointed log start offset as synced.
+    /// Counts the deleted records below a checkpointed local start as synced.
     pub(in crate::log) fn start_recovered(&mut self, start: Offset) {
         self.synced_end = self.synced_end.max(start);
     }

@@ -115,7 +115,7 @@ impl Replica {
             OffsetSpec::MaxTimestamp => state.log.batch_with_max_timestamp(start)?,
             OffsetSpec::ForTimestamp(timestamp) => state.log.first_batch_since(timestamp)?,
         };
-        // The matching records of a batch that contains the log start offset may all be deleted.
+        // The matching records of a batch that contains the local start may all be deleted.
         let next = match (wanted, &found) {
             (OffsetSpec::ForTimestamp(timestamp), Some(first)) if first.header.base_offset < start => {
                 state.log.next_batch_since(timestamp, first.header.next_offset())?

@@ -2,7 +2,8 @@
 //! progress. A replica has no task: the node's tasks take long work from the [`WorkQueues`].
 //!
 //! Each role has a folder and a type: `Leader` and `Follower` exist only while the locked replica has that role, and `Mirror` and
-//! `Tiering` add to either. Their state is private to their folders. The other files apply to every role.
+//! `Tiering` add to either, and keep their state private. The other files match on `Role` where the roles differ, and call `Mirror`
+//! and `Tiering` at each change.
 
 mod alter_partition;
 mod backup;

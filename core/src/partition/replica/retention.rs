@@ -16,7 +16,7 @@ impl Replica {
     /// # Errors
     /// As [`Log::delete_old_segments`](crate::log::Log::delete_old_segments).
     pub fn expire(self: &Arc<Self>) -> Result<DeletedSegments, ReadError> {
-        if self.tiering().local_start().is_some() {
+        if self.tiering().is_enabled() {
             return self.tiering().expire(Trigger::Interval);
         }
         let (config, now_ms) = (self.settings.load().log, self.clock.wall_ms());

@@ -192,7 +192,7 @@ impl<'a> Mover<'a> {
         let Move { replica, source, .. } = &**self.request;
         let offsets = Checkpoint {
             recovery_point: self.copy.log().recovery_point(),
-            log_start: self.copy.log().local_start(),
+            local_start: self.copy.log().local_start(),
             high_watermark: replica.progress().high_watermark,
             first_dirty: replica.with_log(|log, _| log.is_compacted().then(|| log.first_dirty_offset())),
         };

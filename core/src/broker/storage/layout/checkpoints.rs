@@ -34,7 +34,7 @@ pub(crate) type PartitionName = (Arc<str>, i32);
 pub(crate) struct Checkpoint {
     /// Everything below is on disk, with its indexes.
     pub(crate) recovery_point: Offset,
-    pub(crate) log_start: Offset,
+    pub(crate) local_start: Offset,
     pub(crate) high_watermark: Offset,
     /// `None` without `cleanup.policy=compact`.
     pub(crate) first_dirty: Option<Offset>,
@@ -44,7 +44,7 @@ pub(crate) struct Checkpoint {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StoredCheckpoint {
     pub(crate) recovery_point: Option<Offset>,
-    pub(crate) log_start: Option<Offset>,
+    pub(crate) local_start: Option<Offset>,
     pub(crate) high_watermark: Option<Offset>,
     pub(crate) first_dirty: Option<Offset>,
 }
@@ -60,7 +60,7 @@ pub(crate) struct Checkpoints {
 
 #[derive(Default)]
 struct State {
-    log_starts: File,
+    local_starts: File,
     high_watermarks: File,
     first_dirty_offsets: File,
     recovery_points: File,
@@ -136,7 +136,7 @@ impl Checkpoints {
         let get = |file: &File| file.current.get(&name).copied();
         StoredCheckpoint {
             recovery_point: get(&state.recovery_points),
-            log_start: get(&state.log_starts),
+            local_start: get(&state.local_starts),
             high_watermark: get(&state.high_watermarks),
             first_dirty: get(&state.first_dirty_offsets),
         }
@@ -194,7 +194,7 @@ impl Checkpoints {
             return Ok(false);
         }
         for (name, checkpoint) in checkpoints {
-            state.log_starts.current.insert(name.clone(), checkpoint.log_start);
+            state.local_starts.current.insert(name.clone(), checkpoint.local_start);
             state.high_watermarks.current.insert(name.clone(), checkpoint.high_watermark);
             match checkpoint.first_dirty {
                 Some(offset) => state.first_dirty_offsets.current.insert(name.clone(), offset),
@@ -227,7 +227,7 @@ impl State {
     /// In the order in which they are written.
     fn files(&mut self) -> [(&'static str, &mut File); 4] {
         [
-            (LOG_STARTS, &mut self.log_starts),
+            (LOG_STARTS, &mut self.local_starts),
             (HIGH_WATERMARKS, &mut self.high_watermarks),
             (FIRST_DIRTY_OFFSETS, &mut self.first_dirty_offsets),
             (RECOVERY_POINTS, &mut self.recovery_points),
@@ -307,7 +307,7 @@ mod tests {
     fn checkpoint(partition: i32, offset: i64) -> BTreeMap<PartitionName, Checkpoint> {
         let (recovery_point, high_watermark) = (Offset(offset), Offset(offset + 1));
         let checkpoint =
-            Checkpoint { recovery_point, log_start: Offset(2), high_watermark, first_dirty: None };
+            Checkpoint { recovery_point, local_start: Offset(2), high_watermark, first_dirty: None };
         [((Arc::from("orders"), partition), checkpoint)].into()
     }
 
@@ -320,7 +320,7 @@ mod tests {
         disk.crash(Crash::PowerLoss);
         let stored = open(&disk).get("orders", 0);
         assert_eq!(stored.recovery_point, Some(Offset(40)));
-        assert_eq!((stored.log_start, stored.high_watermark), (Some(Offset(2)), Some(Offset(41))));
+        assert_eq!((stored.local_start, stored.high_watermark), (Some(Offset(2)), Some(Offset(41))));
         let text = read_file(&disk, &Path::new(DIR).join(RECOVERY_POINTS), 1000).unwrap();
         assert_eq!(String::from_utf8(text).unwrap(), "0\n2\norders 0 40\norders 1 50\n");
     }
@@ -358,7 +358,7 @@ mod tests {
             for wrong in [" 0 30", " 0 0", " 1 2", " 0 x"] {
                 let disk = changed(name, |text| text.replace(" 0 2", wrong));
                 let checkpoints = open(&disk);
-                assert_eq!(checkpoints.get("orders", 0).log_start, Some(Offset(2)), "{name}:{wrong}");
+                assert_eq!(checkpoints.get("orders", 0).local_start, Some(Offset(2)), "{name}:{wrong}");
                 assert!(checkpoints.write(checkpoints.removals(), &checkpoint(0, 40)).unwrap());
                 let text = read_file(&disk, &Path::new(DIR).join(name), 1000).unwrap();
                 assert!(text.ends_with(b"0\n01\norders 0 2\n"), "{name}:{wrong}");
@@ -370,7 +370,7 @@ mod tests {
     async fn the_log_start_that_an_earlier_release_has_written_replaces_the_copy() {
         for (text, start) in [("0\n1\norders 0 30\n", Some(Offset(30))), ("0\n0\n", None)] {
             let disk = changed(LOG_STARTS, |_| text.to_owned());
-            assert_eq!(open(&disk).get("orders", 0).log_start, start);
+            assert_eq!(open(&disk).get("orders", 0).local_start, start);
         }
     }
 

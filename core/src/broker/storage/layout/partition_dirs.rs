@@ -206,7 +206,7 @@ impl PartitionDirs {
             // Another replay would miss the directory of these entries.
             directory.shared.wal.entries_up_to(WalNumber::REPLAYED).release().await;
             directory.remove_deferred(self.disk(), |deferred| deferred == name)?;
-            self.set_aside(directory, path, name)?;
+            self.set_aside(directory, &path, name)?;
             directory.replayed.lock().remove(&partition);
         }
         Ok(())
@@ -296,7 +296,7 @@ impl PartitionDirs {
     ) -> io::Result<()> {
         for (directory, path) in self.existing(name)? {
             if let Some(start) =
-                directory.checkpoints.get(&name.0, name.1).log_start.filter(|start| start.0 > 0)
+                directory.checkpoints.get(&name.0, name.1).local_start.filter(|start| start.0 > 0)
                 && self.suffix(directory, name, &path, disposal, image).is_ok_and(|suffix| suffix == STRAY)
             {
                 strays::keep_log_start(self.disk(), &path, start)?;

@@ -52,7 +52,7 @@ fn check_space(storage: &Storage, directory: &LogDirectory) {
         return;
     }
     let mut tiered = log_maintenance::replicas(storage, directory);
-    tiered.retain(|replica| replica.tiering().local_start().is_some());
+    tiered.retain(|replica| replica.tiering().is_enabled());
     let freed = delete_oldest(&tiered, missing);
     if freed > 0 {
         tracing::info!(

@@ -234,7 +234,7 @@ fn collect_and_write(directory: &LogDirectory, running: &[Arc<Replica>]) -> io::
                 let first_dirty = log.is_compacted().then(|| log.first_dirty_offset());
                 Some(Checkpoint {
                     recovery_point,
-                    log_start: log.local_start().min(log.written_end()),
+                    local_start: log.local_start().min(log.written_end()),
                     high_watermark,
                     first_dirty,
                 })

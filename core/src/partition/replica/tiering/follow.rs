@@ -44,7 +44,7 @@ impl Tiering<'_> {
         is_remote: bool,
         fetched: &mut FetchedPartition,
     ) {
-        if self.local_start().is_none() || !fetched.error.is_none() || fetched.diverging.is_some() {
+        if !self.is_enabled() || !fetched.error.is_none() || fetched.diverging.is_some() {
             return;
         }
         let Ok(mut guard) = self.replica.lock_unless_truncating() else { return };

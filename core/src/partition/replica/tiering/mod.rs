@@ -193,7 +193,11 @@ impl Tiering<'_> {
         self.replica.advance_and_notify(guard, self.replica.clock.now());
     }
 
-    /// Returns the local log start offset without the lock; `None` unless the topic is tiered.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.local_start().is_some()
+    }
+
+    /// Returns the local start without the lock; `None` unless the topic is tiered.
     pub(crate) fn local_start(&self) -> Option<Offset> {
         Some(self.replica.published_tiers.local_start.load(Ordering::Acquire))
             .filter(|start| *start != NOT_TIERED)
@@ -264,7 +268,7 @@ impl Tiering<'_> {
 
     /// Makes the log start offset and the tiered end offset of a tiered replica durable. Blocks.
     pub(crate) fn store_offsets(&self) -> Result<(), DiskFailure> {
-        if self.local_start().is_none() { Ok(()) } else { store_tiers(&mut self.replica.state.lock()) }
+        if self.is_enabled() { store_tiers(&mut self.replica.state.lock()) } else { Ok(()) }
     }
 }
 
