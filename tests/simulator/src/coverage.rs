@@ -39,7 +39,7 @@ const PATHS: [&str; 23] = [
 /// A command counts once a node has logged its effect.
 pub(crate) const EFFECTS: [(Choice, &str); 5] = [
     (Choice::Reassignments, "reassignment to the brokers"),
-    (Choice::TopicChurn, "deleted topic"),
+    (Choice::TopicChurn, "deleted topic again"),
     (Choice::Switches, "a switch to generation"),
     (Choice::Cordons, "set cordoned.log.dirs"),
     (Choice::DirectoryMoves, ": moved to "),

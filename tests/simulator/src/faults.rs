@@ -27,9 +27,6 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time in which a healed cluster must converge.
 const CONVERGENCE_TIMEOUT_MS: u64 = 60_000;
 
-/// One of so many runs with tiered storage ends with each operation on the bucket.
-const SEEDS_PER_OPERATION: u64 = 5;
-
 /// The kinds of faults, each as often as it is drawn.
 const MIX: [Choice; 22] = [
     Crashes, Crashes, PowerCuts, PowerCuts, PowerCuts, PowerCuts, Partitions, Partitions, Partitions,
@@ -75,11 +72,12 @@ pub(super) async fn run(cluster: &mut SimulatedCluster, faulty_ms: u64) -> Resul
 /// Reads all topics again, now that the bucket has their records. Some runs lose the bucket or all disks before, or end
 /// the tiering of a topic.
 async fn read_bucket(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
-    match cluster.shared.seed % SEEDS_PER_OPERATION {
-        1 => bucket_operations::lose_ownership(cluster).await?,
-        2 => bucket_operations::switch_off(cluster).await?,
-        3 if !cluster.shared.world.has(ShareGroups) => bucket_restore::play(cluster).await?,
-        _ => {}
+    if cluster.shared.world.has(OtherOwner) {
+        bucket_operations::lose_ownership(cluster).await?;
+    } else if cluster.shared.world.has(EndOfTiering) {
+        bucket_operations::switch_off(cluster).await?;
+    } else if cluster.shared.world.has(RestoreFromBucket) {
+        bucket_restore::play(cluster).await?;
     }
     client::tiering::start_readers(
         &cluster.shared,

@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 
 use crate::{BUGS, Bug, Choice, Migration, Report, Scenario, World, invariants, run, world::FAULTS};
 
-/// Options of a run. Its text has the seed, the world and the events: `17 Brokers(3) Crashes #2 #5`.
+/// Options of a run. Its text has the seed, the world and the events: `17 Brokers(3) Crashes #2 #5`. A seed alone draws its world.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Seed of all random choices.
@@ -110,13 +110,15 @@ impl FromStr for Options {
         let number = |word: &str| word.parse::<u64>().map_err(|_| format!("'{word}' is no number"));
         let (world, events) =
             text.split_once('#').map_or((text, None), |(world, events)| (world, Some(events)));
-        let mut words = world.split_whitespace();
-        let seed = number(words.next().unwrap_or_default())?;
-        let world = World::of(words.map(str::parse).collect::<Result<Vec<_>, _>>()?);
+        let world = world.trim();
+        let (seed, choices) = world.split_once(char::is_whitespace).unwrap_or((world, ""));
+        let drawn = Self::draw(number(seed)?, &[]);
+        let world =
+            if choices.is_empty() { drawn.world.clone() } else { World::of(World::parse_choices(choices)?) };
         let events = events
             .map(|events| events.replace('#', "").split_whitespace().map(number).collect())
             .transpose()?;
-        Ok(Self { world, events, ..Self::draw(seed, &[]) })
+        Ok(Self { world, events, ..drawn })
     }
 }
 

@@ -116,7 +116,6 @@ impl Counts {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Counts {
-            faults,
             crashes,
             controllers,
             entries,
@@ -128,7 +127,12 @@ impl fmt::Display for Report {
             generations,
             ..
         } = self.counts;
-        write!(f, "{}: {faults} faults, {crashes} crashes, {controllers} controllers, ", self.options)?;
+        write!(
+            f,
+            "{}: {} events, {crashes} crashes, {controllers} controllers, ",
+            self.options,
+            self.events.len()
+        )?;
         write!(
             f,
             "{entries} entries, {acked} acked, {unknown} unknown, {commits} commits, {transactions} transactions, \

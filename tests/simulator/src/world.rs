@@ -57,6 +57,10 @@ pub enum Choice {
     Switches,
     Cordons,
     DirectoryMoves,
+    /// These follow the convergence of a run with tiers.
+    EndOfTiering,
+    OtherOwner,
+    RestoreFromBucket,
 }
 
 /// Values with their weights. `None` is the absence of a feature. The first value is the plainest one, and fits all others.
@@ -64,6 +68,8 @@ type Dimension = Vec<(Option<Choice>, u64)>;
 
 pub(crate) const FAULTS: [Choice; 9] =
     [Crashes, PowerCuts, Partitions, Elections, SlowDisks, FullDisks, IoErrors, DataLosses, ClockSteps];
+
+const ENDINGS: [Choice; 3] = [EndOfTiering, OtherOwner, RestoreFromBucket];
 
 /// An earlier dimension restricts the later ones, so the rare values come first.
 static DIMENSIONS: LazyLock<Vec<Dimension>> = LazyLock::new(|| {
@@ -91,6 +97,7 @@ static DIMENSIONS: LazyLock<Vec<Dimension>> = LazyLock::new(|| {
         [Reassignments, TopicChurn, Switches, Cordons, DirectoryMoves]
             .map(|command| maybe(4, &[(command, 1)])),
     );
+    all.push(maybe(2, &ENDINGS.map(|ending| (ending, 1))));
     all
 });
 
@@ -118,6 +125,9 @@ fn exclusion(one: Choice, other: Choice) -> Option<&'static str> {
         (Plays(TiredOperator(_)), _) if other == Switches || FAULTS.contains(&other) => {
             "the operator's own faults take the whole run"
         }
+        (Mirror(_) | Plays(TiredOperator(_)), _) if ENDINGS.contains(&other) => {
+            "these runs end with their own procedure"
+        }
         _ => return None,
     })
 }
@@ -129,15 +139,25 @@ impl Choice {
 
     /// Returns whether a world can have both.
     pub(crate) fn fits(self, other: Self) -> bool {
-        let excludes = |one, other| exclusion(one, other).or(exclusion(other, one)).is_some();
-        self.dimension() != other.dimension()
-            && !self.with_needs().any(|one| other.with_needs().any(|other| excludes(one, other)))
+        self.conflict(other).is_none()
+    }
+
+    /// Returns the reason why no world has both.
+    pub(crate) fn conflict(self, other: Self) -> Option<&'static str> {
+        if self.dimension() == other.dimension() {
+            return Some("a world has only one of these");
+        }
+        let mut pairs = self.with_needs().flat_map(|one| other.with_needs().map(move |other| (one, other)));
+        pairs.find_map(|(one, other)| exclusion(one, other).or(exclusion(other, one)))
     }
 
     /// Returns this choice, and the one without which it has no effect.
     fn with_needs(self) -> impl Iterator<Item = Self> {
         [self].into_iter().chain(match self {
-            Plays(StoreOutage | ConsensusOutage | DeposedWriter) => Some(Tiers),
+            Plays(StoreOutage | ConsensusOutage | DeposedWriter)
+            | EndOfTiering
+            | OtherOwner
+            | RestoreFromBucket => Some(Tiers),
             Plays(Switch(_)) => Some(Switches),
             Plays(SlowReassignments) => Some(Reassignments),
             Mirror(_) => Some(Transactions),
@@ -161,7 +181,8 @@ impl World {
         let mut chosen = BTreeSet::from_iter(wanted.iter().flat_map(|choice| choice.with_needs()));
         for values in DIMENSIONS.iter() {
             let fits = |at, choice: Choice| {
-                (at == 0 || may_have(choice)) && chosen.iter().all(|other| choice.fits(*other))
+                let is_idle = ENDINGS.contains(&choice) && !chosen.contains(&Tiers);
+                (at == 0 || may_have(choice)) && !is_idle && chosen.iter().all(|other| choice.fits(*other))
             };
             let values = values
                 .iter()
@@ -172,6 +193,19 @@ impl World {
             chosen.extend(drawn.into_iter().flat_map(Choice::with_needs));
         }
         Self(chosen)
+    }
+
+    /// Reads choices that one world can have.
+    ///
+    /// # Errors
+    /// A word is no choice, or two choices never meet.
+    pub fn parse_choices(text: &str) -> Result<Vec<Choice>, String> {
+        let choices = text.split_whitespace().map(str::parse).collect::<Result<Vec<Choice>, _>>()?;
+        let pairs = choices.iter().flat_map(|one| choices.iter().map(move |other| (*one, *other)));
+        let conflict = pairs
+            .filter(|(one, other)| one < other)
+            .find_map(|(one, other)| Some(format!("{one:?} excludes {other:?}: {}", one.conflict(other)?)));
+        conflict.map_or(Ok(choices), Err)
     }
 
     /// Returns the plainest world with these choices.

@@ -24,9 +24,15 @@ fn known_seeds() -> BTreeMap<String, u64> {
     text.lines().map(|line| entry(line).expect(line)).collect()
 }
 
-/// `PLANTED=name` tries one bug alone.
-fn wanted(bug: Bug) -> bool {
-    std::env::var("PLANTED").map_or(true, |names| names.split(',').any(|name| format!("{bug:?}") == name))
+/// Returns all bugs, or those in `PLANTED=A,B`.
+fn wanted() -> Vec<(Bug, u32)> {
+    let Ok(names) = std::env::var("PLANTED") else { return BUGS.to_vec() };
+    let named = |name| {
+        let bugs = Vec::from_iter(BUGS.iter().copied().filter(|(bug, _)| format!("{bug:?}") == name));
+        assert!(!bugs.is_empty(), "'{name}' is no planted bug");
+        bugs
+    };
+    names.split(',').flat_map(named).collect()
 }
 
 /// Returns the first run in which a bug violates its invariant.
@@ -43,7 +49,7 @@ fn find(bug: Bug, invariant: u32, known: Option<u64>) -> Option<Options> {
 
 #[test]
 fn each_planted_bug_is_found_by_its_own_invariant() {
-    let bugs = BUGS.iter().copied().filter(|(bug, _)| wanted(*bug));
+    let bugs = wanted().into_iter();
     let (mut missed, mut controls) = (Vec::new(), Vec::new());
     let mut seeds = known_seeds();
     let search = |(bug, invariant)| (bug, find(bug, invariant, seeds.get(&format!("{bug:?}")).copied()));

@@ -8,7 +8,7 @@ use std::env;
 use quorate_simulator::{
     Aim,
     Choice::{self, *},
-    Counts, Gaps, Options, Report, Scenario, reduce, run,
+    Counts, Gaps, Options, Report, Scenario, World, reduce, run,
 };
 
 /// Together they have every choice and path, and most of the pairs. `UPDATE_SCENARIOS=1` selects them from `SIMULATION_SEEDS`.
@@ -22,9 +22,11 @@ fn requested() -> Option<Vec<Options>> {
     if let Ok(text) = env::var("SIMULATION") {
         return Some(text.lines().map(|line| line.parse().expect("SIMULATION")).collect());
     }
-    let (seeds, wanted) =
-        (env::var("SIMULATION_SEEDS").ok()?, env::var("SIMULATION_WITH").unwrap_or_default());
-    let wanted = Vec::from_iter(wanted.split_whitespace().map(|word| word.parse().expect("SIMULATION_WITH")));
+    let wanted =
+        World::parse_choices(&env::var("SIMULATION_WITH").unwrap_or_default()).expect("SIMULATION_WITH");
+    let seeds = env::var("SIMULATION_SEEDS").ok();
+    assert!(seeds.is_some() || wanted.is_empty(), "SIMULATION_WITH needs SIMULATION_SEEDS=FIRST+COUNT");
+    let seeds = seeds?;
     let (first, count) = seeds.split_once('+').expect("the seeds are FIRST+COUNT");
     let seeds = (first.parse().expect("a number")..).take(count.parse().expect("a number"));
     Some(seeds.map(|seed| Options::draw(seed, &wanted)).collect())
@@ -57,7 +59,8 @@ fn no_invariant_is_violated() {
     let fixed = std::fs::read_to_string(FIXED_SEEDS).expect(FIXED_SEEDS);
     let fixed = fixed.split_whitespace().map(|seed| Options::draw(seed.parse().expect("a seed"), &[]));
     let mut reports = run_all(requested().unwrap_or_else(|| fixed.collect()));
-    if env::var_os("UPDATE_SCENARIOS").is_some() && requested().is_some() {
+    assert!(!reports.is_empty(), "no seed was requested");
+    if env::var_os("UPDATE_SCENARIOS").is_some() && reports.len() > FIXED_COUNT {
         let is_replayed =
             |report: &Report| report.options.world == Options::draw(report.options.seed, &[]).world;
         assert!(reports.iter().all(is_replayed), "a fixed seed draws its whole world: unset SIMULATION_WITH");
@@ -94,6 +97,14 @@ fn the_text_of_a_run_is_read_back_and_a_damaged_one_is_refused() {
         assert_eq!(format!(" {}\r", text.replace(' ', " \t")).parse(), Ok(options));
         text.insert(seed as usize * 7 % text.len(), '\u{e9}');
         assert!(text.parse::<Options>().is_err_and(|error| error.contains('\u{e9}')), "{text}");
+    }
+}
+
+#[test]
+fn a_seed_alone_draws_its_world_and_excluded_choices_are_refused() {
+    assert_eq!("17".parse(), Ok(Options::draw(17, &[])));
+    for (text, reason) in [("1 Store Raftrs", "only one"), ("1 Brokers(1) DataLosses", "a sole replica")] {
+        assert!(text.parse::<Options>().is_err_and(|error| error.contains(reason)), "{text}");
     }
 }
 

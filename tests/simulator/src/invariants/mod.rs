@@ -10,7 +10,7 @@
 //!
 //! Only runs with share groups assert 62 to 68.
 //!
-//! Only runs with tiered storage assert 69 to 75. They hold also after unclean elections. The others apply to the local logs there.
+//! Only runs with tiered storage assert 69 to 75 and 77 to 80. They hold also after unclean elections. The others apply to the local logs there.
 //!
 //! | nr | invariant | asserted in | planted bugs that it finds |
 //! |---|---|---|---|
@@ -133,7 +133,10 @@ pub(super) fn needs(invariant: u32) -> &'static [Choice] {
         33 => &[Choice::ClassicGroup],
         65 => &[Choice::Transactions, Choice::ShareGroups],
         62..=68 => &[Choice::ShareGroups],
-        69..=75 | 77..=80 => &[Choice::Transactions, Choice::Tiers],
+        69..=75 => &[Choice::Transactions, Choice::Tiers],
+        77 => &[Choice::Transactions, Choice::EndOfTiering],
+        78 => &[Choice::Transactions, Choice::OtherOwner],
+        79 | 80 => &[Choice::Transactions, Choice::RestoreFromBucket],
         _ => &[],
     }
 }
