@@ -241,6 +241,19 @@ async fn a_segment_is_stored_once_however_often_its_metadata_fails() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_segment_that_is_deleted_while_its_metadata_fails_is_stored_again() {
+    use crate::tiered::store::ObjectStore as _;
+    let cluster = TieredCluster::new(1, 1, &[]).await;
+    (0..5).for_each(|_| cluster.bucket.inject(".meta", Fault::Refuse));
+    let offset = cluster.write("record").await;
+    let stored = || cluster.bucket.memory.objects().into_keys().find(|key| key.ends_with(".log"));
+    cluster.eventually("the batches are stored", || stored().is_some()).await;
+    cluster.bucket.memory.delete(&stored().unwrap()).await.unwrap();
+    cluster.uploaded(offset).await;
+    assert_eq!(stored(), cluster.manifest().segments().first().map(|one| cluster.manifest().log_key(one)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sweep_follows_the_commit_that_supersedes_a_failed_upload() {
     let cluster = TieredCluster::new(1, 1, &[]).await;
     (0..1000).for_each(|_| cluster.bucket.inject(".meta", Fault::Refuse));

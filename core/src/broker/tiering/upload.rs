@@ -20,7 +20,7 @@ use crate::{
     tiered::{
         manifest::{ObjectKind, ObjectName, Owner, RemoteLog, RemoteSegment},
         segment::{META_BYTES_MAX, SegmentMetaBuilder},
-        store::Condition,
+        store::{Condition, StoreErrorKind},
     },
 };
 
@@ -97,6 +97,14 @@ impl Staged {
             bucket.put(&name.key(log.owner()), bytes, Condition::None).await?;
         }
         Ok(next)
+    }
+
+    /// Returns whether the batches are still there. An operator may have tidied up a full bucket.
+    pub(super) async fn is_stored(&self, bucket: &Bucket, owner: Owner) -> Result<bool, Problem> {
+        match bucket.get_range(&self.segment.name(ObjectKind::Log).key(owner), 0..1).await {
+            Err(error) if error.kind == StoreErrorKind::NotFound => Ok(false),
+            read => Ok(read.map(|_| true)?),
+        }
     }
 }
 

@@ -317,6 +317,7 @@ impl Writer {
         };
         let (staged, epochs) = (self.staged.take().filter(|staged| staged.is_of(&next)), next.epochs.clone());
         let committed = self.committed.as_ref().ok_or(Problem::Ended)?;
+        let is_retry = staged.is_some();
         let staged = match staged {
             Some(staged) => staged,
             None => {
@@ -325,8 +326,13 @@ impl Writer {
                 upload::store(&mut objects, &leadership.replica, &committed.log, next, attempt).await?
             }
         };
-        let log = self.staged.insert(staged).complete(&context.bucket, &committed.log, &epochs).await?;
+        let staged = self.staged.insert(staged);
+        let log = staged.complete(&context.bucket, &committed.log, &epochs).await?;
+        let is_stored = !is_retry || staged.is_stored(&context.bucket, leadership.owner).await?;
         self.staged = None;
+        if !is_stored {
+            return Ok(());
+        }
         self.proposal = Some(Proposal::after(committed, log));
         Ok(())
     }
