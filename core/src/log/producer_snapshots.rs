@@ -140,7 +140,7 @@ impl Log {
         Ok((ProducerStates::default(), self.first_base()))
     }
 
-    /// Converts a failed search for a snapshot. One that the disk cannot read, and that no batch replaces, takes only this log out of service.
+    /// Converts a failed search for the snapshot of a load. One that the disk cannot read, and that no batch replaces, takes only this log out of service.
     pub(super) fn handle_snapshot_error(&mut self, source: io::Error) -> SegmentError {
         if !is_unreadable(&source) {
             return SegmentError::Disk(self.failure(source));
@@ -162,7 +162,9 @@ impl Log {
             return Ok(None);
         }
         let path = file_path(&self.files.dir, offset, FileKind::Snapshot);
-        let decoded = match read_file(&*self.files.disk, &path, SNAPSHOT_BYTES_MAX) {
+        let decoded = match read_file(&*self.files.disk, &path, SNAPSHOT_BYTES_MAX)
+            .map_err(ErrorClass::mark_read)
+        {
             Err(error) if !is_path_error(&error) => return Err(error),
             // No local batch restores the producers of the records in the bucket.
             Err(error)

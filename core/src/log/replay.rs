@@ -56,7 +56,9 @@ impl Log {
         let needed =
             self.aborted.missing().map_or(high_watermark, |missing| missing.start.min(high_watermark));
         if self.aborted.has_markers() && needed < from {
-            let replayed = self.replay_from_snapshot(needed..from, high_watermark)?;
+            let (mut replayed, start) =
+                self.snapshot_before(needed).map_err(|source| self.handle_snapshot_error(source))?;
+            self.replay(start..from, high_watermark, &mut replayed)?;
             producers.unstable.restore_decided(replayed.unstable);
         }
         let bytes = self.replay(from..self.end, high_watermark, &mut producers)?;
@@ -88,7 +90,7 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<ProducerStates, ReadError> {
         let (mut producers, from) =
-            self.snapshot_before(range.start).map_err(|source| self.handle_snapshot_error(source))?;
+            self.snapshot_before(range.start).map_err(|source| self.failure(source))?;
         self.replay(from..range.end, high_watermark, &mut producers)?;
         Ok(producers)
     }

@@ -348,6 +348,12 @@ async fn a_failed_read_does_not_drop_the_producers_of_the_records_in_the_bucket(
     tiered.tier().await;
     let producers = tiered.producers(NODES[0]);
     tiered.disks[0].inject(".snapshot", crate::runtime::simulated::Fault::FailRead, 1);
+    let lookup = |log: &mut crate::log::Log| {
+        let start = log.local_start();
+        log.tiered_mut().producers_before(start).is_err() && log.unusable().is_none()
+    };
+    assert!(tiered.leader().with_log(|log, _| lookup(log)), "a lookup is repeated");
+    tiered.disks[0].inject(".snapshot", crate::runtime::simulated::Fault::FailRead, 1);
     assert!(tiered.leader().with_log(|log, _| log.reload_producer_states().is_err()));
     assert!(
         tiered.leader().with_log(|log, _| log.is_unreadable()),
