@@ -7,8 +7,9 @@
 //! Only the producer can distinguish the two cases, and it does by retrying its batches in order. So the first attempt of a
 //! batch that does not start at 0 gets a retriable error, and the retry is appended unless an earlier batch has arrived.
 //!
-//! The first gap that a known producer leaves in a leader epoch is treated alike, and only its retry is out of order. After that
-//! error librdkafka raises its epoch, and sends batches of other partitions again that an earlier leader has appended.
+//! Until a leader has appended a batch of a known producer, one beyond a gap gets that error too. It is out of order only if the
+//! producer begins its retries with it. After that error librdkafka raises its epoch, and sends batches of other partitions again
+//! that an earlier leader has appended.
 
 use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
 
@@ -22,7 +23,8 @@ const RETRY_TIMEOUT: Duration = Duration::from_mins(2);
 /// Limits the memory of a partition to less than 1 MB. Further producers retry until others have left.
 const PRODUCERS_MAX: usize = 10_000;
 
-/// The earliest batch of each unknown producer that has arrived in a leader epoch and is not appended.
+/// The earliest batch of each unknown producer that has arrived in a leader epoch and is not appended, and the last such
+/// batch of a known one.
 #[derive(Clone, Debug, Default)]
 pub struct UnknownProducers(BTreeMap<ProducerId, Attempt>);
 
@@ -55,6 +57,22 @@ impl UnknownProducers {
         };
         self.0.insert(header.producer_id, attempt);
         is_retry || attempt.sequence == 0
+    }
+
+    /// Records a batch of a known producer. Returns whether the producer has gone back to it, and so has no earlier one to retry.
+    pub(crate) fn begins_retry(
+        &mut self,
+        header: &BatchHeader,
+        connection: ProducingSince,
+        now: Moment,
+    ) -> bool {
+        if self.0.len() >= PRODUCERS_MAX && !self.0.contains_key(&header.producer_id) {
+            return true;
+        }
+        let attempt =
+            Attempt { epoch: header.producer_epoch, sequence: header.base_sequence, connection, at: now };
+        let previous = self.0.insert(header.producer_id, attempt);
+        previous.is_some_and(|previous| previous.epoch == attempt.epoch && attempt.compare(&previous).is_le())
     }
 
     /// Removes a producer whose batch was appended.
@@ -104,6 +122,16 @@ mod tests {
         assert_eq!(results(&[(0, 1), (0, 0), (0, 1)]), [false, true, false]);
         assert_eq!(results(&[(0, 6), (0, 5), (0, 6), (0, 5)]), [false, false, false, true]);
         assert_eq!(results(&[(0, i32::MAX), (0, 0), (0, i32::MAX)]), [false, false, true]);
+    }
+
+    #[test]
+    fn a_gap_is_final_only_where_a_known_producer_begins_its_retries() {
+        let results = |sequences: [i32; 4]| {
+            let mut producers = UnknownProducers::default();
+            sequences.map(|sequence| producers.begins_retry(&batch(0, sequence), CONNECTION, NOW))
+        };
+        assert_eq!(results([6, 5, 6, 7]), [false, true, false, false], "batch 5 is refused again");
+        assert_eq!(results([5, 6, 7, 7]), [false, false, false, true], "5 and 6 are given up");
     }
 
     #[test]

@@ -409,15 +409,14 @@ impl Leader<'_> {
 
     /// Returns false if an earlier batch of a producer that is new to this leader may be on its way.
     pub(super) fn is_next(&mut self, header: &BatchHeader, connection: ProducingSince, now: Moment) -> bool {
-        let is_new = self.producers.is_unknown(header) || self.leaves_gap_after_election(header);
-        !is_new || self.state.unknown_producers_mut().is_next(header, connection, now)
-    }
-
-    /// This node may have refused the previous batch just before its election.
-    fn leaves_gap_after_election(&self, header: &BatchHeader) -> bool {
+        if self.producers.is_unknown(header) {
+            return self.state.unknown_producers_mut().is_next(header, connection, now);
+        }
+        // This node may have refused the previous batch just before its election.
         let last = self.producers.get(header.producer_id).and_then(|known| known.batches().last());
-        last.is_some_and(|last| last.last_offset < self.state.epoch_start())
-            && matches!(self.producers.check(header), Err(SequenceError::OutOfOrder { .. }))
+        last.is_none_or(|last| last.last_offset >= self.state.epoch_start())
+            || self.state.unknown_producers_mut().begins_retry(header, connection, now)
+            || !matches!(self.producers.check(header), Err(SequenceError::OutOfOrder { .. }))
     }
 
     fn append(
