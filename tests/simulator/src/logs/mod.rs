@@ -181,6 +181,7 @@ impl MetadataLogs {
             self.first.voters.keys().for_each(|node| log.consensus.cut(*node));
         }
         *self.records.lock() = Records::default();
+        self.voter_disks.iter().for_each(|disks| *disks.lock() = VoterDisks::default());
     }
 
     pub(super) fn has_cut(&self) -> bool {
