@@ -46,7 +46,7 @@ use crate::{
         share::SharePartitions,
         storage::{
             Storage, failed_directories,
-            identity::{generation_file, log_dirs::FailedDirectory, offline_epochs, superseded},
+            identity::{generation_file, log_dirs::FailedDirectory, offline_epochs},
             layout::partition_dirs,
             previous_run::{RunFile, StorageState},
             start::{LogDirectoryError, OpenedDirectories},
@@ -266,7 +266,6 @@ fn recover(
     if node.config.roles.broker {
         opened = OpenedDirectories::open(node, &run.previous)?;
         run.mark_wal_opened(disk, opened.report_wal_damage(&run.previous)).map_err(metadata)?;
-        superseded::mark(node, &run).map_err(metadata)?;
         offline_epochs::readmit(node, &mut run).map_err(metadata)?;
     }
     if run.has_lost_directories() {

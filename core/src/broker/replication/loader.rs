@@ -188,17 +188,19 @@ impl Loader {
         let name = (topic.clone(), partition.index);
         let placed = Placement::of(&self.replication.node.image(), self.replication.node.id(), &name)
             .map(|placed| (placed.id, placed.may_adopt_stray()));
-        self.replication.storage.dirs.set_aside_superseded(&name, partition).await?;
         if placed == Some((partition, true)) {
             self.replication.storage.dirs.adopt_stray(&name, partition)?;
         }
+        let is_current = self.replication.storage.dirs.resolve_superseded(&name, partition).await?;
         let directory = match self.replication.storage.dirs.find(&name, partition)? {
-            Found::In(directory) => directory,
-            _ if self.replication.storage.dirs.has_offline() => {
+            Found::In(directory) if is_current => directory,
+            Found::Obsolete if !self.replication.storage.dirs.has_offline() => return Ok(Loaded::Obsolete),
+            Found::Missing(path) if !self.replication.storage.dirs.has_offline() => {
+                return Ok(Loaded::Missing(path));
+            }
+            _ => {
                 return Ok(Loaded::OutOfService { reason: IN_OFFLINE_DIRECTORY.to_owned(), is_denied: true });
             }
-            Found::Obsolete => return Ok(Loaded::Obsolete),
-            Found::Missing(path) => return Ok(Loaded::Missing(path)),
         };
         // Checkpoints and the WAL rely on syncs of the log directory's file system.
         if let Ok(false) =

@@ -84,7 +84,8 @@ pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName
             removed = removals.completed.take() => {
                 removed.into_iter().for_each(|(name, result)| reconciler.complete_removal(&name, result));
             }
-            () = replication.storage.went_offline.notified(), if reconciler.applied.bootstrap.is_some() => {
+            () = replication.storage.went_offline.notified(),
+                if reconciler.applied.bootstrap.is_some() && !reconciler.states.has_jobs() => {
                 if let Err(error) = offline_partitions::store(&replication, &reconciler.applied) {
                     tracing::warn!("the partitions of the offline log directories are not recorded: {error}");
                 }
@@ -312,8 +313,7 @@ impl Reconciler {
             }
             // An offline disk may have an earlier replica, which was removed while this node was down.
             (ReplicaState::Absent, Event::Placed(placed))
-                if !placed.partition.isr.contains(&placed.node)
-                    && self.replication.storage.dirs.has_offline() =>
+                if placed.is_being_added() && self.replication.storage.dirs.has_offline() =>
             {
                 ReplicaState::Absent.next(Event::Orphaned(Disposal::Stray, None))
             }

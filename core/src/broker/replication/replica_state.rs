@@ -208,6 +208,11 @@ impl<'a> Placement<'a> {
         self.partition.is_isr_unknown && !self.partition.has_lost_log(self.node)
     }
 
+    /// Returns whether a reassignment may be adding this replica.
+    pub(super) fn is_being_added(&self) -> bool {
+        self.image.reassignments.contains_key(&self.id) && !self.partition.isr.contains(&self.node)
+    }
+
     /// Leaders of older releases announce nothing, and coordinators hold the replicas of their topics. The bucket may have
     /// records of an empty replica.
     pub(super) fn may_be_dormant(&self) -> bool {

@@ -208,6 +208,18 @@ async fn a_repaired_disk_does_not_displace_a_replica_that_was_added_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_only_copy_serves_in_spite_of_its_mark() {
+    let mut cluster = with_two_disks(1).await;
+    let (disk, mark) =
+        (cluster.broker(1).runtime.disk.clone(), std::path::Path::new("/first/orders-0/superseded"));
+    crate::runtime::replace_file(&*disk, mark, &[]).unwrap();
+    for failing in [None, Some(DIRS[1])] {
+        restart(&mut cluster, failing).await;
+        assert_eq!(values(&cluster.replica(1).unwrap()), ["before"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_exits_with_its_last_disk() {
     let cluster = with_two_disks(1).await;
     for (dir, partition) in DIRS.into_iter().zip([cluster.partition(), other(&cluster)]) {

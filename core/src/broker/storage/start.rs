@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use super::{
     Replicas, Storage,
-    identity::{broker_epoch_file, disk_check::is_disk_failure},
+    identity::{broker_epoch_file, disk_check::is_disk_failure, superseded},
     layout::{
         checkpoints::PartitionName,
         log_directory::{LogDirectory, OpenedDirectory},
@@ -57,7 +57,12 @@ impl OpenedDirectories {
         for (at, path) in node.config.log_dirs.iter().enumerate().filter(|(_, path)| !node.is_offline(path)) {
             let id = previous.storage.directories.get(at).copied().unwrap_or_default();
             let health = node.disk.health_of(path).cloned().unwrap_or_default();
-            match LogDirectory::open(&node.runtime, path, id, previous, limits, health.clone()) {
+            let marked = superseded::mark(&*node.runtime.disk, &node.config.metadata_dir, (path, id));
+            if let Some(error) = marked.as_ref().err().filter(|_| node.can_spare(path)) {
+                health.record_failure(format!("its outdated replicas cannot be marked: {error}"), false);
+            }
+            let open = |()| LogDirectory::open(&node.runtime, path, id, previous, limits, health.clone());
+            match marked.map_err(WalError::Io).and_then(open) {
                 Ok(directory) => opened.0.push(directory),
                 Err(WalError::Io(error))
                     if (is_disk_failure(&error) || health.failure().is_some()) && node.can_spare(path) =>

@@ -100,6 +100,9 @@ pub fn accept_loss(
         if lacks_votes(runtime, metadata_dir)? {
             observer_file::record_observing(disk, metadata_dir)?;
         }
+        for meta in &found.all {
+            super::superseded::mark(disk, metadata_dir, (&meta.dir, meta.directory))?;
+        }
         previous_run::record_lost_directories(disk, metadata_dir)
     };
     record_loss().map_err(|error| MetaError::Io { dir: metadata_dir.display().to_string(), error })?;

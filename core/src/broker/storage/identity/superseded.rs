@@ -3,7 +3,7 @@
 //!
 //! A name is recorded before a new replica gets it. So an outdated copy never serves, whichever disks work when its own returns.
 
-use std::{collections::BTreeSet, io};
+use std::{collections::BTreeSet, io, path::Path};
 
 use super::offline_epochs::{online, with_ids};
 use crate::{
@@ -14,8 +14,9 @@ use crate::{
             previous_run::RunFile,
         },
     },
+    ids::DirectoryId,
     log::partition_dir_name,
-    runtime::{read_file, replace_file},
+    runtime::{Disk, read_file, replace_file},
 };
 
 const NAME: &str = "quorate.offline-superseded";
@@ -33,37 +34,37 @@ pub(crate) fn record<'a>(
     if offline.is_empty() {
         return Ok(());
     }
-    let mut lines = load(node)?;
+    let (disk, metadata_dir) = (&*node.runtime.disk, &node.config.metadata_dir);
+    let mut lines = load(disk, metadata_dir)?;
     for (topic, index) in names {
         lines.extend(offline.iter().map(|id| format!("{id} {}", partition_dir_name(topic, *index))));
     }
-    save(node, &lines)
+    save(disk, metadata_dir, &lines)
 }
 
-/// Marks the outdated replicas in the log directories that have returned.
-pub(crate) fn mark(node: &NodeContext, run: &RunFile) -> io::Result<()> {
-    let (disk, mut lines, (dirs, ids)) = (&*node.runtime.disk, load(node)?, online(node, run));
-    let count = lines.len();
-    for (dir, id) in dirs.iter().zip(ids) {
-        let prefix = format!("{id} ");
-        for line in lines.extract_if(.., |line| line.starts_with(&prefix)) {
-            let replica = dir.join(line.trim_start_matches(&prefix));
-            if disk.exists(&replica)? {
-                replace_file(disk, &replica.join(SUPERSEDED), &[])?;
-            }
+/// Marks the outdated replicas in a log directory, if it has returned.
+pub(crate) fn mark(disk: &dyn Disk, metadata_dir: &Path, (dir, id): (&Path, DirectoryId)) -> io::Result<()> {
+    let (mut lines, prefix) = (load(disk, metadata_dir)?, format!("{id} "));
+    let own = Vec::from_iter(lines.extract_if(.., |line| line.starts_with(&prefix)));
+    if own.is_empty() {
+        return Ok(());
+    }
+    for replica in own.iter().filter_map(|line| Some(dir.join(line.strip_prefix(&prefix)?))) {
+        if disk.exists(&replica)? {
+            replace_file(disk, &replica.join(SUPERSEDED), &[])?;
         }
     }
-    if lines.len() < count { save(node, &lines) } else { Ok(()) }
+    save(disk, metadata_dir, &lines)
 }
 
-fn load(node: &NodeContext) -> io::Result<BTreeSet<String>> {
-    match read_file(&*node.runtime.disk, &node.config.metadata_dir.join(NAME), FILE_BYTES_MAX) {
+fn load(disk: &dyn Disk, metadata_dir: &Path) -> io::Result<BTreeSet<String>> {
+    match read_file(disk, &metadata_dir.join(NAME), FILE_BYTES_MAX) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
         read => Ok(String::from_utf8_lossy(&read?).lines().map(str::to_owned).collect()),
     }
 }
 
-fn save(node: &NodeContext, lines: &BTreeSet<String>) -> io::Result<()> {
+fn save(disk: &dyn Disk, metadata_dir: &Path, lines: &BTreeSet<String>) -> io::Result<()> {
     let text = String::from_iter(lines.iter().flat_map(|line| [line.as_str(), "\n"]));
-    replace_file(&*node.runtime.disk, &node.config.metadata_dir.join(NAME), text.as_bytes())
+    replace_file(disk, &metadata_dir.join(NAME), text.as_bytes())
 }

@@ -193,23 +193,41 @@ impl PartitionDirs {
         Ok(self.directories.iter().find(lists_it).map(missing).map_or(Found::Obsolete, Found::Missing))
     }
 
-    /// Sets aside the directories of a name that are marked as [`SUPERSEDED`].
-    pub(crate) async fn set_aside_superseded(
+    /// Sets aside the [`SUPERSEDED`] directories of a partition that has another one. Returns false if that one may be on an offline
+    /// disk. Otherwise an only directory loses its mark: an operator or an earlier release may have moved it there.
+    pub(crate) async fn resolve_superseded(
         &self,
         name: &PartitionName,
         partition: PartitionId,
-    ) -> io::Result<()> {
+    ) -> io::Result<bool> {
+        let (mut marked, mut others) = (Vec::new(), Vec::new());
         for (directory, path) in self.existing(name)? {
-            if !is_superseded(self.disk(), &path)? {
-                continue;
+            if is_superseded(self.disk(), &path)? {
+                marked.push((directory, path))
+            } else {
+                others.push(path)
             }
+        }
+        let is_own =
+            |path: &PathBuf| read_topic_id(self.disk(), path).map_or(true, |id| id == Some(partition.topic));
+        if marked.is_empty() || !others.iter().any(is_own) {
+            if !marked.is_empty() && self.has_offline() {
+                return Ok(false);
+            }
+            for (_, path) in marked {
+                self.disk().remove_file(&path.join(SUPERSEDED))?;
+                self.disk().sync_dir(&path)?;
+            }
+            return Ok(true);
+        }
+        for (directory, path) in marked {
             // Another replay would miss the directory of these entries.
             directory.shared.wal.entries_up_to(WalNumber::REPLAYED).release().await;
             directory.remove_deferred(self.disk(), |deferred| deferred == name)?;
             self.set_aside(directory, &path, name)?;
             directory.replayed.lock().remove(&partition);
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Renames the directory of an earlier replica with this name, which was deleted while its disk was offline.
@@ -227,6 +245,10 @@ impl PartitionDirs {
 
     /// Returns the logs of `topics`, or of all topics if none is named. Strays that an operator has added count from now on.
     pub(crate) fn list(&self, topics: &[String]) -> io::Result<Vec<StoredLog>> {
+        if self.has_offline() {
+            let problem = "a log directory is offline, and may have logs: repair it, or run 'quorate log-dirs accept-loss'";
+            return Err(io::Error::other(problem));
+        }
         let mut logs = Vec::new();
         for directory in self.online() {
             for (log, path) in stored_logs::list(self.disk(), &directory.path, topics)? {
@@ -257,10 +279,6 @@ impl PartitionDirs {
         let Some(((_, stray), directory)) = strays.into_iter().max_by(|a, b| a.0.cmp(&b.0)) else {
             return Ok(());
         };
-        if is_superseded(self.disk(), &stray)? {
-            self.disk().remove_file(&stray.join(SUPERSEDED))?;
-            self.disk().sync_dir(&stray)?;
-        }
         let dir_name = partition_dir_name(&name.0, name.1);
         self.disk()
             .rename(&stray, &directory.path.join(&dir_name))
