@@ -348,7 +348,7 @@ async fn a_failed_read_does_not_drop_the_producers_of_the_records_in_the_bucket(
     tiered.tier().await;
     let producers = tiered.producers(NODES[0]);
     tiered.disks[0].inject(".snapshot", crate::runtime::simulated::Fault::FailRead, 1);
-    let lookup = |log: &mut crate::log::Log| {
+    let lookup = |log: &mut Log| {
         let start = log.local_start();
         log.tiered_mut().producers_before(start).is_err() && log.unusable().is_none()
     };
