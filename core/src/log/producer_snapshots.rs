@@ -140,7 +140,8 @@ impl Log {
         Ok((ProducerStates::default(), self.first_base()))
     }
 
-    /// Converts a failed search for the snapshot of a load. One that the disk cannot read, and that no batch replaces, takes only this log out of service.
+    /// Converts a failed search for the snapshot of a load. One that the disk cannot read, and that no batch replaces, takes only
+    /// this log out of service.
     pub(super) fn handle_snapshot_error(&mut self, source: io::Error) -> SegmentError {
         if !is_unreadable(&source) {
             return SegmentError::Disk(self.failure(source));

@@ -185,19 +185,17 @@ impl Loader {
 
     async fn load(&self, load: &Load) -> Result<Loaded<Arc<Replica>>, OpenReplicaError> {
         let Load { partition, ref topic, ref settings } = *load;
-        let name = (topic.clone(), partition.index);
+        let (name, dirs) = ((topic.clone(), partition.index), &self.replication.storage.dirs);
         let placed = Placement::of(&self.replication.node.image(), self.replication.node.id(), &name)
             .map(|placed| (placed.id, placed.may_adopt_stray()));
         if placed == Some((partition, true)) {
-            self.replication.storage.dirs.adopt_stray(&name, partition)?;
+            dirs.adopt_stray(&name, partition)?;
         }
-        let is_current = self.replication.storage.dirs.resolve_superseded(&name, partition).await?;
-        let directory = match self.replication.storage.dirs.find(&name, partition)? {
+        let is_current = dirs.resolve_superseded(&name, partition).await?;
+        let directory = match dirs.find(&name, partition)? {
             Found::In(directory) if is_current => directory,
-            Found::Obsolete if !self.replication.storage.dirs.has_offline() => return Ok(Loaded::Obsolete),
-            Found::Missing(path) if !self.replication.storage.dirs.has_offline() => {
-                return Ok(Loaded::Missing(path));
-            }
+            Found::Obsolete if !dirs.has_offline() => return Ok(Loaded::Obsolete),
+            Found::Missing(path) if !dirs.has_offline() => return Ok(Loaded::Missing(path)),
             _ => {
                 return Ok(Loaded::OutOfService { reason: IN_OFFLINE_DIRECTORY.to_owned(), is_denied: true });
             }
@@ -214,7 +212,7 @@ impl Loader {
             return Ok(Loaded::OutOfService { reason, is_denied: true });
         }
         let mut replayed_end = None;
-        for any in &self.replication.storage.dirs.directories {
+        for any in &dirs.directories {
             match any.replayed.lock().get(&partition) {
                 Some(Replayed::UpTo(end)) => replayed_end = Some(*end),
                 Some(Replayed::Deferred { reason, .. }) => {
@@ -243,10 +241,10 @@ impl Loader {
             is_complete: known
                 .is_some_and(|known| known.is_complete(self.replication.node.id()) && !known.recovering),
             leader_epoch: known.map(|known| known.leader_epoch),
-            page_cache: self.replication.storage.dirs.previous.page_cache(),
-            rewrite: self.replication.storage.dirs.previous.is_page_cache_suspect,
+            page_cache: dirs.previous.page_cache(),
+            rewrite: dirs.previous.is_page_cache_suspect,
         };
-        let context = self.replication.storage.dirs.log_context(&directory);
+        let context = dirs.log_context(&directory);
         let (log, report) = Log::open(&path(&directory, load), settings.log, &context, options)?;
         let replica = new_replica(&self.replication, load, log, &directory)?;
         if replica.with_log(|log, _| log.is_unreadable())
