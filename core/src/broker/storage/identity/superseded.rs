@@ -1,7 +1,8 @@
 //! The file `quorate.offline-superseded` in the metadata directory: the replicas whose directories are outdated if an offline log
 //! directory has them. A line has the id of that log directory, and the name of the replica.
 //!
-//! A name is recorded before a new replica gets it. So an outdated copy never serves, whichever disks work when its own returns.
+//! A name is recorded before a new replica gets it. So an outdated copy does not serve while the new one exists, or may be on an
+//! offline disk.
 
 use std::{collections::BTreeSet, io, path::Path};
 
