@@ -220,7 +220,10 @@ pub(super) fn is_resync(image: &Image, id: PartitionId) -> bool {
 /// Returns whether an unclean election may lose acknowledged records: the topic permits it, no replica has a log, or all
 /// complete replicas of a `replicated` topic have lost records.
 fn may_lose_records(after: &Image, id: PartitionId, before: &Partition) -> bool {
-    let is_lost = before.replicas.iter().all(|node| before.has_lost_log(*node));
+    // The entry that records the last loss may elect too.
+    let is_lost = before.replicas.iter().all(|node| {
+        before.has_lost_log(*node) || after.partition(id).is_some_and(|after| after.has_lost_log(*node))
+    });
     topic_of(after, id).is_some_and(|topic| {
         let is_replicated = settings::durability(after, topic) == DurabilityLevel::Replicated;
         is_lost
