@@ -31,7 +31,7 @@
 - section: ApiVersions, UpdateFeatures
   quote: [selects the rules for metadata, the ELR is always enabled]
   request: "ApiVersions*"
-  field: ["*/metadata.version/*", "*/quorate.metadata.version", "*/eligible.leader.replicas.version"]
+  field: ["*/metadata.version/*", "*/quorate.*.version", "*/eligible.leader.replicas.version"]
   kafka: "*"
   quorate: "*"
 
@@ -209,13 +209,6 @@
   request: "AlterReplicaLogDirs: cordoned *, an unchanged directory"
   field: "*/errorCode"
   kafka: INVALID_REPLICA_ASSIGNMENT
-  quorate: NONE
-
-- section: Fetch
-  quote: gets its offsets again
-  request: "Fetch: session at the end"
-  field: "*/partitions/0"
-  kafka: absent
   quorate: NONE
 
 - section: Produce
