@@ -33,6 +33,9 @@ pub struct LeaderState {
     tombstone_followers: TombstoneFollowers,
     unknown_producers: UnknownProducers,
     in_sync: InSync,
+    /// The process whose fetch has caused the last request to join the ISR. Its successor may lack those records, so that a
+    /// repeated request must not have a newer epoch.
+    joining_epoch: BrokerEpoch,
     limits: LeaderLimits,
     position_checks: u32,
     /// The leader serves nothing and does not end its recovery, because the bucket may have records that it lacks.
@@ -119,6 +122,7 @@ impl LeaderState {
             tombstone_followers: TombstoneFollowers::default(),
             unknown_producers: UnknownProducers::default(),
             in_sync: InSync::of(state),
+            joining_epoch: BrokerEpoch::NONE,
             limits,
             position_checks: 0,
             is_held: false,
@@ -402,6 +406,7 @@ impl LeaderState {
         {
             // With its old lag, the next append would remove it again.
             follower.caught_up_at = Some(now);
+            self.joining_epoch = fetch.broker_epoch;
         }
         Ok(())
     }
@@ -465,8 +470,12 @@ impl LeaderState {
 
     /// Returns the pending AlterPartition request once.
     pub fn take_alter_partition(&mut self) -> Option<AlterPartition> {
+        let epoch_of = |follower: &Follower| match self.in_sync.current().contains(&follower.node) {
+            true => follower.broker_epoch,
+            false => self.joining_epoch,
+        };
         let seen: SmallVec<[(NodeId, BrokerEpoch); 4]> =
-            self.followers.iter().map(|follower| (follower.node, follower.broker_epoch)).collect();
+            self.followers.iter().map(|follower| (follower.node, epoch_of(follower))).collect();
         let (node, own) = (self.node, self.broker_epoch);
         self.in_sync.take(self.epoch, |member| {
             if member == node {

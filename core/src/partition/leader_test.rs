@@ -408,6 +408,20 @@ fn the_position_of_a_new_process_of_a_rejected_replica_is_checked_at_once() {
 }
 
 #[test]
+fn a_repeated_request_does_not_add_a_new_process_that_lacks_the_records() {
+    let mut leader = leading(&[ONE], 1, 0);
+    fetch(&mut leader, TWO, 10, 10, 10, START);
+    let request = leader.take_alter_partition().unwrap();
+    let next = BrokerEpoch(201);
+    leader.brokers_changed(|node| if node == TWO { Some(next) } else { broker_epoch_of(node) });
+    leader
+        .fetched(follower_fetch(TWO, next, 0, &LastRequest::new(START)), Offset(10), Offset(10), START)
+        .unwrap();
+    let follow_up = leader.complete_alter_partition(&request, &AlterPartitionResult::Unknown, Offset(10));
+    assert_eq!((follow_up, leader.take_alter_partition()), (FollowUp::Retry, Some(request)));
+}
+
+#[test]
 fn a_follower_with_a_full_disk_leaves_the_isr_at_once_and_joins_when_it_appends_again() {
     let mut leader = leading(&[ONE, TWO], 2, 0);
     let mut full = follower_fetch(TWO, BrokerEpoch(200), 5, &LastRequest::new(START));

@@ -8,7 +8,7 @@ use std::{
 
 use quorate_consensus::{
     NodeId,
-    ids::{LeaderEpoch, Offset, PartitionId},
+    ids::{BrokerEpoch, LeaderEpoch, Offset, PartitionId},
     runtime::simulated::Crash,
 };
 use quorate_core::{
@@ -48,6 +48,8 @@ pub(crate) struct Observed {
     durable: BTreeMap<(NodeId, PartitionId), Offset>,
     /// The same on the disk that each node had before its last replacement.
     durable_on_old_disk: BTreeMap<(NodeId, PartitionId), Offset>,
+    /// The broker epoch with which a member of a maximal ISR was first seen outside of the ISR of the metadata.
+    joining: BTreeMap<(NodeId, PartitionId), BrokerEpoch>,
 }
 
 /// A replica of a running process.
@@ -217,8 +219,14 @@ pub(super) fn observe(cluster: &mut SimulatedCluster) {
         let known = cluster.checker.records.max_high_watermark.entry(id).or_default();
         *known = end.max(*known);
     }
+    let joined = std::mem::take(&mut cluster.checker.records.joining);
     for (id, partition) in partitions(&image) {
         let leader = leaders.iter().find(|one| leads(one, id, partition));
+        let maximal = leader.and_then(|one| one.replica.in_sync()).unwrap_or_default().1;
+        for node in maximal.into_iter().filter(|node| !partition.isr.contains(node)) {
+            let epoch = joined.get(&(node, id)).copied().unwrap_or_else(|| image.broker_epoch(node));
+            cluster.checker.records.joining.insert((node, id), epoch);
+        }
         let replicas = running.iter().filter(|one| one.replica.partition == id && one.usable);
         let seen = Sighting {
             stable: leader.map(|one| (one.progress.high_watermark, one.progress.last_stable)),
@@ -303,7 +311,16 @@ fn check_partition(
     let is_damaged = |node: &&NodeId| {
         cluster.checker.restarts.is_corrupted(**node, id) && (!counts(node) || find(**node).is_none())
     };
-    let members = maximal.iter().chain(&partition.isr).filter(has_disk);
+    // The controller rejects the request to add an earlier process.
+    let may_join = |node: &&NodeId| {
+        cluster
+            .checker
+            .records
+            .joining
+            .get(&(**node, id))
+            .is_none_or(|epoch| *epoch == image.broker_epoch(**node))
+    };
+    let members = maximal.iter().filter(may_join).chain(&partition.isr).filter(has_disk);
     // A move to another log directory closes the replica between two checks.
     let is_moving = |node: &NodeId| cluster.shared.world.has(Choice::DirectoryMoves) && find(*node).is_none();
     for member in members.filter(|node| !is_damaged(node) && !is_moving(node)) {
