@@ -5,12 +5,16 @@ use std::ops::Range;
 use quorate_protocol::batch::BatchError;
 
 use super::{
+    error::SegmentError,
     log::Log,
     producer_states::ProducerStates,
     read::ReadError,
     scan::{BatchScanner, SCAN_BYTES, ScanError},
 };
 use crate::ids::Offset;
+
+/// Converts the failed scan of a segment.
+type ErrorHandler = fn(&mut Log, usize, ScanError) -> SegmentError;
 
 impl Log {
     /// Rebuilds the state of all producers from the newest snapshot and the batches after it. Removes snapshots beyond
@@ -58,10 +62,10 @@ impl Log {
         if self.aborted.has_markers() && needed < from {
             let (mut replayed, start) =
                 self.snapshot_before(needed).map_err(|source| self.handle_snapshot_error(source))?;
-            self.replay(start..from, high_watermark, &mut replayed)?;
+            self.replay(start..from, high_watermark, &mut replayed, Self::handle_scan_error)?;
             producers.unstable.restore_decided(replayed.unstable);
         }
-        let bytes = self.replay(from..self.end, high_watermark, &mut producers)?;
+        let bytes = self.replay(from..self.end, high_watermark, &mut producers, Self::handle_scan_error)?;
         self.snapshot.appended(bytes);
         if self.aborted.has_markers() {
             self.aborted.rebuilt(&self.files);
@@ -83,7 +87,7 @@ impl Log {
         Ok(())
     }
 
-    /// Replays at least the batches in `range`. Returns the producers at its end.
+    /// Replays at least the batches in `range`. Returns the producers at its end. It can be repeated after a read error.
     pub(super) fn replay_from_snapshot(
         &mut self,
         range: Range<Offset>,
@@ -91,7 +95,7 @@ impl Log {
     ) -> Result<ProducerStates, ReadError> {
         let (mut producers, from) =
             self.snapshot_before(range.start).map_err(|source| self.failure(source))?;
-        self.replay(from..range.end, high_watermark, &mut producers)?;
+        self.replay(from..range.end, high_watermark, &mut producers, Self::handle_lookup_error)?;
         Ok(producers)
     }
 
@@ -101,6 +105,7 @@ impl Log {
         range: Range<Offset>,
         high_watermark: Offset,
         producers: &mut ProducerStates,
+        handle_error: ErrorHandler,
     ) -> Result<u64, ReadError> {
         let mut bytes = 0;
         for at in self.segment_of(range.start)..=self.segment_of(range.end) {
@@ -109,9 +114,14 @@ impl Log {
                 // Damage in deleted batches loses only their producers.
                 Err(ScanError::Corrupt { .. }) if range.start < self.local_start() => {
                     *producers = ProducerStates::default();
-                    return self.replay(self.local_start()..range.end, high_watermark, producers);
+                    return self.replay(
+                        self.local_start()..range.end,
+                        high_watermark,
+                        producers,
+                        handle_error,
+                    );
                 }
-                Err(error) => return Err(self.handle_scan_error(at, error).into()),
+                Err(error) => return Err(handle_error(self, at, error).into()),
             }
         }
         Ok(bytes)

@@ -54,6 +54,16 @@ async fn an_unreadable_batch_is_not_truncated_and_the_others_can_be_read() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_log_returns_to_service_after_a_read_error_in_a_replay_for_earlier_producers() {
+    let (bench, mut log, _) = written().await;
+    bench.disk.inject(".log", Fault::FailRead, u32::MAX);
+    let range = Offset(30)..Offset(30);
+    assert!(log.replay_from_snapshot(range.clone(), Offset(30)).is_err() && log.resume_reads());
+    bench.disk.heal();
+    log.replay_from_snapshot(range, Offset(30)).unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rebuild_of_indexes_starts_again_after_a_read_error() {
     let (mut bench, log, bytes) = written().await;
     let (mut log, _) = bench.crash(log, Crash::Process, known(BATCHES));
