@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_consensus::{MembershipChange, MembershipError, NodeId, Status, ids::DirectoryId};
 
-use super::{MetadataLogs, Quorum};
+use super::{Location, MetadataLogs, Quorum};
 
 #[derive(Default)]
 pub(crate) struct VoterDisks {
@@ -43,7 +43,10 @@ impl MetadataLogs {
 
     /// Returns whether the other voters can replace a node that loses its disk.
     pub(crate) fn survives_loss_of(&self, node: NodeId) -> bool {
-        !self.is_real || self.first.voters.len() > 2 || !self.first.voters.contains_key(&node)
+        // Only other controllers or a registry show an empty controller that the cluster has left its first generation.
+        let is_first = self.begun().iter().all(|(_, record)| record.id.is_nil());
+        let finds_log = self.first.voters.len() > 1 || self.location == Location::Store || is_first;
+        (!self.is_real && finds_log) || self.first.voters.len() > 2 || !self.first.voters.contains_key(&node)
     }
 
     /// Returns whether no replacement of a voter is due or in progress in a log.

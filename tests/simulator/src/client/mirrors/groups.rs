@@ -72,6 +72,10 @@ pub(super) async fn inspect(mut client: ClusterClient, site: Site) {
 
 async fn fetch(client: &mut ClusterClient, site: &Site) -> Option<()> {
     let floors = site.sites.lock().observed.offsets.floors();
+    // A resync may replace the topic, and a response has no id.
+    let brokers = Vec::from_iter(site.sites.lock().clusters.of(site.side).brokers.values().cloned());
+    let known =
+        Vec::from_iter(brokers.into_iter().filter_map(|broker| Some(broker.image().topic(ORDERS.name)?.id)));
     // All groups have the same coordinator.
     let coordinator = client.group_coordinator(MOVING).await?;
     // A replaced coordinator would return old commits. A write excludes it.
@@ -85,6 +89,10 @@ async fn fetch(client: &mut ClusterClient, site: &Site) -> Option<()> {
     let request = OffsetFetchRequest { groups: names.map(group).into(), require_stable: false };
     let response = coordinator.fetch_offsets(&request, REQUEST_TIMEOUT).await.ok()?;
     let mut state = site.sites.observe();
+    let current = state.clusters.of(site.side).partition_id(ORDERS.name, 0);
+    if current.is_some_and(|current| known.iter().any(|id| *id != current.topic)) {
+        return None;
+    }
     for (name, group) in names.into_iter().zip(&response.groups).filter(|(_, group)| group.error.is_none()) {
         let partitions = group.topics.iter().flat_map(|(_, partitions)| partitions);
         for fetched in partitions.filter(|fetched| fetched.error.is_none()) {
