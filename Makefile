@@ -136,8 +136,8 @@ fix: ## formats, and applies clippy's suggestions
 	$(CARGO) fmt --all
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
-simulate: ## 2,000 fresh seeds of the simulator
-	SIMULATION_SEEDS=$$(date +%s)+2000 $(TEST) --test simulation no_invariant -- --nocapture
+simulate: ## 2,000 fresh seeds of the simulator (FIRST_SEED=N repeats a run)
+	SIMULATION_SEEDS=$(or $(FIRST_SEED),$$(date +%s))+2000 $(TEST) --test simulation no_invariant -- --nocapture
 
 conformance: deps ## the full list of the conformance suite on every backend
 	$(TEST) --no-run

@@ -113,6 +113,34 @@ impl Counts {
     }
 }
 
+impl Report {
+    /// Reads the options and the coverage of the runs without a violation from their printed reports.
+    #[must_use]
+    pub fn read_passed(printed: &str) -> Vec<Self> {
+        let lines = Vec::from_iter(printed.lines().chain([""]));
+        let read = |lines: &[&str]| {
+            let [first, coverage, next] = lines else { return None };
+            let (idle, paths) = coverage.strip_prefix("  without effect: [")?.split_once("]; paths: ")?;
+            let options: Options = first.rsplit("... ").next()?.split_once(':')?.0.parse().ok()?;
+            let has_effect = |choice: &Choice| !idle.split(", ").any(|name| name == format!("{choice:?}"));
+            let has_passed =
+                paths.ends_with('}') && !next.starts_with("  ") && !next.starts_with("invariant");
+            has_passed.then(|| Self {
+                met: options.world.choices().filter(has_effect).collect(),
+                paths: paths.split('"').skip(1).step_by(2).map(str::to_owned).collect(),
+                options,
+                events: Vec::new(),
+                trace: 0,
+                violation: None,
+                counts: Counts::default(),
+                faults: Vec::new(),
+                hits: Vec::new(),
+            })
+        };
+        lines.windows(3).filter_map(read).collect()
+    }
+}
+
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Counts {

@@ -3,7 +3,7 @@
 
 mod parallel;
 
-use std::env;
+use std::{env, process::Command};
 
 use quorate_simulator::{
     Aim,
@@ -16,6 +16,8 @@ const FIXED_SEEDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/seeds.txt"
 const FIXED_COUNT: usize = 80;
 /// The seeds of `make simulate`.
 const SEEDS_FOR_ALL_PAIRS: usize = 2000;
+/// The nodes of a run keep about 16 MB until the process ends.
+const RUNS_PER_PROCESS: usize = 100;
 
 /// Returns the run of `SIMULATION`, or those of `SIMULATION_SEEDS=FIRST+COUNT` with the choices of `SIMULATION_WITH`.
 fn requested() -> Option<Vec<Options>> {
@@ -50,6 +52,29 @@ fn run_all(runs: impl IntoIterator<Item = Options, IntoIter: Send>) -> Vec<Repor
     reports
 }
 
+/// As [`run_all`], in child processes if the runs are many. It skips those that have passed in the output `SIMULATION_RESUME`.
+fn run_many(mut runs: Vec<Options>) -> Vec<Report> {
+    let earlier =
+        env::var("SIMULATION_RESUME").map(|path| std::fs::read_to_string(path).expect("SIMULATION_RESUME"));
+    let mut reports = Report::read_passed(&earlier.unwrap_or_default());
+    reports.retain(|report| runs.extract_if(.., |options| *options == report.options).count() > 0);
+    if runs.len() <= RUNS_PER_PROCESS {
+        return [reports, run_all(runs)].concat();
+    }
+    for chunk in runs.chunks(RUNS_PER_PROCESS) {
+        let mut child = Command::new(env::current_exe().expect("this program"));
+        child.args(["no_invariant", "--nocapture"]).env_remove("UPDATE_SCENARIOS");
+        let lines = String::from_iter(chunk.iter().map(|options| format!("{options}\n")));
+        let output = child.env("SIMULATION", lines).output().expect("a child process");
+        let printed = String::from_utf8_lossy(&output.stdout);
+        println!("{printed}{}", String::from_utf8_lossy(&output.stderr));
+        reports.extend(Report::read_passed(&printed));
+    }
+    runs.retain(|options| reports.iter().all(|report| report.options != *options));
+    assert_eq!(Vec::from_iter(runs.iter().map(|options| options.seed)), [0; 0], "these seeds have failed");
+    reports
+}
+
 fn run_focused(seeds: std::ops::Range<u64>, wanted: Choice) -> Vec<Report> {
     run_all(seeds.map(|seed| Options::focused(seed, &[wanted])))
 }
@@ -58,7 +83,7 @@ fn run_focused(seeds: std::ops::Range<u64>, wanted: Choice) -> Vec<Report> {
 fn no_invariant_is_violated() {
     let fixed = std::fs::read_to_string(FIXED_SEEDS).expect(FIXED_SEEDS);
     let fixed = fixed.split_whitespace().map(|seed| Options::draw(seed.parse().expect("a seed"), &[]));
-    let mut reports = run_all(requested().unwrap_or_else(|| fixed.collect()));
+    let mut reports = run_many(requested().unwrap_or_else(|| fixed.collect()));
     assert!(!reports.is_empty(), "no seed was requested");
     if env::var_os("UPDATE_SCENARIOS").is_some() && reports.len() > FIXED_COUNT {
         let is_replayed =
@@ -72,7 +97,9 @@ fn no_invariant_is_violated() {
         for _ in 0..20 {
             let first = reports.iter().map(|report| report.options.seed + 1).max().unwrap_or(0);
             let missed = (first..).zip(Gaps::of(&reports).pairs);
-            reports.extend(run_all(missed.map(|(seed, (one, other))| Options::draw(seed, &[one, other]))));
+            reports.extend(run_many(
+                missed.map(|(seed, (one, other))| Options::draw(seed, &[one, other])).collect(),
+            ));
         }
     }
     let gaps = Gaps::of(&reports);
@@ -123,6 +150,10 @@ fn a_run_is_repeatable_by_its_text() {
     parallel::map(runs, |options| {
         let (again, first) = (run(options.to_string().parse().expect("its own text")), run(options));
         assert!(first == again, "{first}\n{again}");
+        let read = Report::read_passed(&format!("test ... {first}\n"))
+            .pop()
+            .map(|one| (one.options, one.met, one.paths));
+        assert_eq!(read, Some((first.options, first.met, first.paths)));
     });
 }
 
