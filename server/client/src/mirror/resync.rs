@@ -285,6 +285,9 @@ impl Plan {
                     "Records that are only in a bucket go with their topic: 'quorate topic restore' finds them until \
                      quorate.tiered.topic.delete.delay.ms has passed.",
                 );
+                session.operator.show(
+                    "So do the offsets that groups have committed here: they get those of the source, or start anew.",
+                );
             }
             session.operator.confirm()?;
         }

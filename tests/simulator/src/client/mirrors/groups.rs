@@ -46,12 +46,13 @@ impl Committer {
         let (number, offset, leader_epoch) = {
             let mut state = self.site.sites.observe();
             let cluster = state.clusters.of(side);
-            let leader = cluster.leader(cluster.partition_id(ORDERS.name, index)?)?;
+            let id = cluster.partition_id(ORDERS.name, index)?;
+            let leader = cluster.leader(id)?;
             let offset = leader.progress().high_watermark.0 - lag;
             let epochs = leader.with_log(|log, _| log.epochs().entries().to_vec());
             let last = epochs.iter().rfind(|entry| entry.start.0 < offset);
             let epoch = last.filter(|_| !offsets::are_consumers_stopped(&state, side))?.epoch;
-            (state.observed.offsets.begin(side, offset, self.client.clock.now()), offset, epoch.0)
+            (state.observed.offsets.begin(side, id.topic, offset, self.client.clock.now()), offset, epoch.0)
         };
         let metadata = Some(text(number.to_string()));
         commit(&coordinator, self.group, OffsetCommitPartition { index, offset, leader_epoch, metadata })

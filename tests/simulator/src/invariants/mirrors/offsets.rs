@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::runtime::Moment;
+use quorate_consensus::{ids::TopicId, runtime::Moment};
 use quorate_core::{
     metadata::security::{Operation, PermissionType, WILDCARD_PRINCIPAL},
     protocol::offset_fetch::FetchedOffset,
@@ -46,6 +46,7 @@ pub(crate) enum Floor {
 #[derive(Clone, Copy, Debug)]
 struct Commit {
     side: Side,
+    topic: TopicId,
     offset: i64,
     sent: Moment,
     is_acked: bool,
@@ -53,8 +54,8 @@ struct Commit {
 
 impl Observed {
     /// Returns the number of a new commit.
-    pub(crate) fn begin(&mut self, side: Side, offset: i64, sent: Moment) -> usize {
-        self.commits.push(Commit { side, offset, sent, is_acked: false });
+    pub(crate) fn begin(&mut self, side: Side, topic: TopicId, offset: i64, sent: Moment) -> usize {
+        self.commits.push(Commit { side, topic, offset, sent, is_acked: false });
         self.commits.len() - 1
     }
 
@@ -146,11 +147,15 @@ pub(crate) fn check(
     );
     let key = (side, (group, index));
     match (floors.get(&key), observed.floors.get(&key)) {
-        (Some(Floor::Local(last)), Some(Floor::Local(_))) => ensure!(
-            58,
-            is_local || is_lost(state, index, Some(*last)),
-            "{name} is {fetched:?}, which has replaced a local one"
-        ),
+        (Some(Floor::Local(last)), Some(Floor::Local(_))) => {
+            // A resync that replaces the topic deletes its commits.
+            let is_deleted = observed.commits.get(*last).is_some_and(|last| last.topic != id.topic);
+            ensure!(
+                58,
+                is_local || is_deleted || is_lost(state, index, Some(*last)),
+                "{name} is {fetched:?}, which has replaced a local one"
+            );
+        }
         (Some(Floor::Moved(last)), Some(Floor::Moved(still))) if last == still => {
             // A commit without a response may arrive after later ones.
             let is_recent =
