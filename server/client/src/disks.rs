@@ -1,10 +1,20 @@
 //! The free space in the log directories of a broker.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
-use quorate_metadata::configs::{keys, resource_type::BROKER};
+use quorate_metadata::{
+    configs::{keys, resource_type::BROKER},
+    cordon,
+};
+use quorate_planner::{DiskReport, LoadReport};
 use quorate_protocol::{
-    bodies::{DescribeLogDirsRequest, describe_log_dirs_response::DescribeLogDirsResult},
+    bodies::{
+        DescribeLogDirsRequest, describe_log_dirs_request::DescribableLogDirTopic,
+        describe_log_dirs_response::DescribeLogDirsResult,
+    },
     client::{Client, ClientError},
 };
 
@@ -20,19 +30,39 @@ const FREE_BYTES_MIN: i64 = 16 * MIB;
 pub struct Disks {
     broker: i32,
     required_bytes: i64,
+    /// The value of `cordoned.log.dirs`.
+    cordoned: String,
     pub directories: Vec<DescribeLogDirsResult>,
 }
 
 impl Disks {
     /// `client` is connected to `broker`.
     pub async fn describe(client: &Client, broker: i32) -> Result<Self, ClientError> {
-        let request = configs_request(BROKER, [broker], Some(&[keys::QUORATE_LOG_RESERVE_BYTES.name]));
-        let results = client.call(&request, REQUEST_TIMEOUT).await?.results;
-        let mut configs = results.iter().flat_map(|result| &result.configs);
-        let reserve = configs.find_map(|config| config.value.as_ref()?.parse().ok()).unwrap_or(0);
-        let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
+        Self::read(client, broker, Some(Vec::new())).await
+    }
+
+    /// As [`Disks::describe`], with the sizes of all replicas.
+    pub(crate) async fn with_replicas(client: &Client, broker: i32) -> Result<Self, ClientError> {
+        Self::read(client, broker, None).await
+    }
+
+    async fn read(
+        client: &Client,
+        broker: i32,
+        topics: Option<Vec<DescribableLogDirTopic>>,
+    ) -> Result<Self, ClientError> {
+        let names = [keys::QUORATE_LOG_RESERVE_BYTES.name, keys::CORDONED_LOG_DIRS.name];
+        let results =
+            client.call(&configs_request(BROKER, [broker], Some(&names)), REQUEST_TIMEOUT).await?.results;
+        let [reserve, cordoned] = names.map(|name| {
+            let config =
+                results.iter().flat_map(|result| &result.configs).find(|config| &*config.name == name);
+            config.and_then(|config| config.value.as_deref()).unwrap_or_default()
+        });
+        let required_bytes = FREE_BYTES_MIN.max(reserve.parse().unwrap_or(0));
+        let request = DescribeLogDirsRequest::default().with_topics(topics);
         let directories = client.call(&request, REQUEST_TIMEOUT).await?.results;
-        Ok(Self { broker, required_bytes: FREE_BYTES_MIN.max(reserve), directories })
+        Ok(Self { broker, required_bytes, cordoned: cordoned.to_owned(), directories })
     }
 
     pub fn name(&self, directory: &DescribeLogDirsResult) -> String {
@@ -46,6 +76,30 @@ impl Disks {
     pub fn required_mib(&self) -> i64 {
         self.required_bytes / MIB
     }
+
+    /// Names a full directory.
+    pub(crate) fn full_directory(&self) -> Option<String> {
+        self.directories.iter().find(|directory| self.is_full(directory)).map(|full| self.name(full))
+    }
+
+    /// Returns `None` if the broker has refused the request, or does not know its free space.
+    pub(crate) fn report(&self) -> Option<LoadReport> {
+        let mut report = LoadReport::default();
+        for directory in self.directories.iter().filter(|directory| directory.error_code == 0) {
+            let usable_bytes = u64::try_from(directory.usable_bytes).ok()?;
+            let free_bytes = usable_bytes.saturating_sub(self.required_bytes.cast_unsigned());
+            let is_cordoned = cordon::includes(&self.cordoned, Path::new(&*directory.log_dir));
+            let mut disk = DiskReport::new(directory.log_dir.to_string(), free_bytes, is_cordoned);
+            for topic in &directory.topics {
+                for replica in &topic.partitions {
+                    let bytes = u64::try_from(replica.partition_size).unwrap_or(0);
+                    disk.add((topic.name.as_str(), replica.partition_index), bytes, [0; 2]);
+                }
+            }
+            report.disks.push(disk);
+        }
+        (!report.disks.is_empty()).then_some(report)
+    }
 }
 
 /// Names a full log directory of each broker that has one. Skips brokers that do not respond.
@@ -54,9 +108,9 @@ pub async fn full_directories(cluster: &mut ClusterClient, brokers: BTreeSet<i32
     for node in brokers {
         if let Ok(client) = cluster.broker(node).await
             && let Ok(disks) = Disks::describe(&client, node).await
-            && let Some(full) = disks.directories.iter().find(|directory| disks.is_full(directory))
+            && let Some(full) = disks.full_directory()
         {
-            names.insert(node, disks.name(full));
+            names.insert(node, full);
         }
     }
     names

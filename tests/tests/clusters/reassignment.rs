@@ -116,7 +116,7 @@ fn a_loaded_topic_is_drained_and_rebalanced_while_the_controller_is_killed() {
         assert_contains(&command(&at, "rebalance --dry-run"), "left out: broker 3 is cordoned");
         command(&at, "broker uncordon 3");
         let plan = command(&at, "rebalance --dry-run");
-        assert_contains(&plan, " 4 replicas to copy");
+        assert_contains(&plan, " 4 replicas to copy: ");
         assert_contains(&plan, "\n3       -     0 -> 4 ");
         assert_contains(&command(&at, "rebalance"), " 4 replicas to copy");
     });
@@ -157,6 +157,39 @@ fn a_drain_names_a_full_disk_and_can_be_cancelled() {
     assert_contains(&String::from_utf8(drain.wait_with_output().unwrap().stderr).unwrap(), "has cancelled");
     assert_contains(&command(&at, "topic describe stuck"), "replicas 2 ");
     assert_eq!(command(&at, "rebalance --cancel"), "0 reassignments to cancel\n");
+}
+
+#[test]
+fn a_drain_copies_a_few_replicas_at_a_time_and_stops_at_a_change_by_another_client() {
+    let mut cluster = Cluster::prepare_apart(1, 3, &Backend::Raftrs, "replica.fetch.max.bytes=1000\n");
+    (1..=4).for_each(|id| cluster.node(id).start());
+    let at = cluster.node(2).address();
+    wait_for("the brokers", TIMEOUT, || {
+        let plan = quorate(&["rebalance", "--dry-run", "-b", &at], "").stdout;
+        (plan.contains("\n3 ") && plan.contains("\n4 ")).then_some(())
+    });
+    tool(&at, "TopicCommand", "--create --topic slow --replica-assignment 2,2,2,2,2,2");
+    for partition in (0..6).flat_map(|partition| [partition; 3]) {
+        command(&at, &format!("produce slow --partition {partition} --value {}", "x".repeat(5000)));
+    }
+    let mut drain = Command::new(binary());
+    drain.args(["broker", "drain", "2", "--throttle", "1", "-b", &at]);
+    let mut drain = drain.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(drain.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_contains(&lines.find(|line| line.starts_with("slow ")).unwrap(), "KiB  drain");
+    assert_eq!(
+        lines.find(|line| line.contains("in progress")).unwrap(),
+        "4 reassignments in progress, 2 to start"
+    );
+    command(&at, "topic reassign slow --partition 5 --replicas 2,4 --no-wait");
+    for node in 2..=4 {
+        let rates = "leader.replication.throttled.rate=9999999 follower.replication.throttled.rate=9999999";
+        command(&at, &format!("config set --broker {node} {rates}"));
+    }
+    let problem = String::from_utf8(drain.wait_with_output().unwrap().stderr).unwrap();
+    assert_contains(&problem, "another client has reassigned slow-5 since the plan");
+    assert_contains(&command(&at, "broker drain 2 --throttle 9999999"), "broker 2 has no replicas");
+    assert_eq!(command(&at, "consume slow").lines().count(), 18);
 }
 
 /// Returns a plan that puts the first partitions of each topic into a log directory of broker 1.

@@ -2,18 +2,12 @@
 
 use serde_json::json;
 
-use super::{
-    Context,
-    args::BrokerCommand,
-    can_stop, cordon,
-    partitions::disks,
-    reassign::{Layout, drain},
-};
+use super::{Context, args::BrokerCommand, can_stop, cordon, partitions::disks, reassign::drain};
 use crate::{
     Error, brokers,
     cluster::{AttemptError, ClusterClient},
     quorum,
-    reassign::requests,
+    reassign::{layout::Layout, requests},
     terminal::{plural::plural, table::list},
 };
 

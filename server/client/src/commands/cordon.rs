@@ -6,7 +6,7 @@ use super::{Context, reassign::print_cordoned};
 use crate::{
     Error,
     cluster::ClusterClient,
-    reassign::{cordon, planner::Brokers, requests},
+    reassign::{cordon, layout::Brokers, requests},
 };
 
 pub(super) async fn cordon(nodes: &[i32], cx: &mut Context<'_>) -> Result<(), Error> {

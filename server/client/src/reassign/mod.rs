@@ -2,18 +2,16 @@
 
 pub(crate) mod cordon;
 pub(crate) mod elections;
-mod leaders;
+pub(crate) mod layout;
 pub(crate) mod obstacles;
 mod of_topic;
-pub(crate) mod planner;
-mod replication_factor;
 pub(crate) mod requests;
 pub(crate) mod throttle;
 
 pub use self::{
+    layout::Assignments,
     obstacles::{obstacle, stopped_brokers},
     of_topic::Reassignment,
-    planner::Assignments,
     requests::{Move, adding_replicas, ongoing, require_all_topics, running_brokers, try_cancel},
     throttle::try_remove_throttle,
 };

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_metadata::configs::keys::topic::MIN_INSYNC_REPLICAS;
+use quorate_planner::{Broker, Cluster, Reason, plan_replication_factor};
 
 use super::{
-    planner::{Broker, Brokers},
-    replication_factor,
+    layout::{self, Brokers, Layout},
     requests::{self, Move},
     throttle,
 };
@@ -24,6 +24,8 @@ pub struct Reassignment {
     pub moves: Vec<Move>,
     /// Sentences about risks and delays.
     pub warnings: Vec<String>,
+    /// The same moves with their sizes, the most urgent first.
+    pub(crate) planned: Vec<quorate_planner::Move>,
     brokers: Brokers,
     /// The moves of the topic's other partitions, which share its throttle.
     others: Vec<Move>,
@@ -52,16 +54,10 @@ impl Reassignment {
             return Err(AttemptError::Fatal("the replication factor must be at least 1".to_owned()));
         }
         let mut present = Present::read(cluster, topic).await?;
-        let mut loads = BTreeMap::new();
-        for other in cluster.topics(None, false).await?.iter().filter(|other| other.name != topic) {
-            let replicas = other.partitions.iter().flat_map(|partition| &partition.replicas);
-            replicas.for_each(|node| *loads.entry(*node).or_default() += 1);
-        }
-        requests::mark_full(cluster, &mut present.brokers).await;
-        let Present { topic: described, ongoing, brokers, .. } = &present;
-        let moves =
-            replication_factor::plan((topic, &described.partitions), ongoing, brokers, &loads, factor);
-        present.into_plan(moves?)
+        let mut others = cluster.topics(None, false).await?;
+        others.retain(|other| other.name != topic);
+        let moves = plan_replication_factor(&present.measure(cluster, &others).await, topic, factor);
+        present.into_plan(moves.map_err(|error| AttemptError::Fatal(error.to_string()))?)
     }
 
     /// Plans the move of one partition to `replicas`, the preferred leader first.
@@ -70,7 +66,7 @@ impl Reassignment {
         (topic, index): (&str, i32),
         replicas: &[i32],
     ) -> Result<Self, AttemptError> {
-        let present = Present::read(cluster, topic).await?;
+        let mut present = Present::read(cluster, topic).await?;
         let partition = present.topic.select(Some(index)).map_err(AttemptError::Fatal)?.first();
         let current = partition.map(|partition| partition.replicas.clone()).unwrap_or_default();
         for (at, node) in replicas.iter().enumerate() {
@@ -84,20 +80,28 @@ impl Reassignment {
             };
             return Err(AttemptError::Fatal(format!("broker {node} {problem}")));
         }
-        let ongoing = present.ongoing.get(&index);
-        let from = ongoing.map_or(current, |one| one.from.clone());
-        let is_moving = ongoing.is_some() || from != replicas;
-        let planned = Move { topic: topic.to_owned(), index, from, to: replicas.to_vec() };
-        present.into_plan(Vec::from_iter(is_moving.then_some(planned)))
+        let (measured, to) = (present.measure(cluster, &[]).await, layout::nodes(replicas));
+        let moving = measured
+            .partitions
+            .iter()
+            .find(|one| one.index == index && (one.target.is_some() || one.replicas != to));
+        let planned = moving.map(|partition| {
+            let reason =
+                if partition.target.as_ref() == Some(&to) { Reason::InProgress } else { Reason::Requested };
+            quorate_planner::Move::new(partition, to.clone(), reason)
+        });
+        present.into_plan(Vec::from_iter(planned))
     }
 
     /// Starts the moves, and does not wait for them. A throttle, in bytes per second, stays until it is removed.
     pub async fn try_start(&self, cluster: &mut ClusterClient, throttle: Option<i64>) -> Result<(), Error> {
-        if let Some(rate) = throttle.filter(|_| !self.moves.is_empty()) {
-            throttle::set(cluster, &self.brokers, &[self.others.as_slice(), &self.moves].concat(), rate)
-                .await?;
-        }
+        self.throttle(cluster, throttle).await?;
         requests::start(cluster, &self.moves, true).await
+    }
+
+    pub(crate) async fn throttle(&self, cluster: &mut ClusterClient, rate: Option<i64>) -> Result<(), Error> {
+        let Some(rate) = rate.filter(|_| !self.moves.is_empty()) else { return Ok(()) };
+        throttle::set(cluster, &self.brokers, &[self.others.as_slice(), &self.moves].concat(), rate).await
     }
 }
 
@@ -123,8 +127,17 @@ impl Present {
         Ok(Self { topic, ongoing, brokers: requests::brokers(cluster).await?, min_isr })
     }
 
-    fn into_plan(self, moves: Vec<Move>) -> Result<Reassignment, AttemptError> {
-        let (name, min_isr) = (&self.topic.name, self.min_isr);
+    /// Returns the topic beside the `others`, with the sizes of their partitions. Updates the state of the brokers' disks.
+    async fn measure(&mut self, cluster: &mut ClusterClient, others: &[TopicDescription]) -> Cluster {
+        let mut partitions = layout::partitions(others.iter().chain([&self.topic]), self.ongoing.values());
+        partitions.iter_mut().for_each(|partition| partition.min_isr = self.min_isr);
+        let (measured, _) = Layout { brokers: self.brokers.clone(), partitions }.measure(cluster).await;
+        self.brokers = measured.brokers.iter().map(|(node, broker)| (node.0, broker.clone())).collect();
+        measured
+    }
+
+    fn into_plan(self, planned: Vec<quorate_planner::Move>) -> Result<Reassignment, AttemptError> {
+        let (name, min_isr, moves) = (&self.topic.name, self.min_isr, requests::in_order(&planned));
         if let Some(one) = moves.iter().find(|one| one.to.len() < one.from.len().min(min_isr)) {
             let factor = one.to.len();
             return Err(AttemptError::Fatal(format!(
@@ -132,12 +145,18 @@ impl Present {
                 plural(factor, "replica")
             )));
         }
-        let (warnings, mut others) = (self.warnings(&moves), self.ongoing);
+        let (warnings, mut others) = (self.warnings(&moves, &planned), self.ongoing);
         moves.iter().for_each(|one| drop(others.remove(&one.index)));
-        Ok(Reassignment { moves, warnings, brokers: self.brokers, others: others.into_values().collect() })
+        Ok(Reassignment {
+            moves,
+            warnings,
+            planned,
+            brokers: self.brokers,
+            others: others.into_values().collect(),
+        })
     }
 
-    fn warnings(&self, moves: &[Move]) -> Vec<String> {
+    fn warnings(&self, moves: &[Move], planned: &[quorate_planner::Move]) -> Vec<String> {
         let is_lowered = |one: &Move| one.to.len() < one.from.len();
         let adds = |one: &Move, is_affected: fn(&Broker) -> bool| {
             one.adding().any(|node| self.brokers.get(node).is_some_and(is_affected))
@@ -151,7 +170,8 @@ impl Present {
             BTreeSet::from_iter(nodes.filter_map(|node| self.brokers.get(node)?.rack.as_ref())).len()
         };
         let all_racks = racks(&mut self.brokers.keys());
-        let risks: [Risk<'_>; 6] = [
+        let overfilling = self.overfilling(planned);
+        let risks: [Risk<'_>; 7] = [
             (
                 &|one| is_lowered(one) && one.to.len() == 1,
                 "will have one replica: the loss of its disk loses the records",
@@ -163,6 +183,7 @@ impl Present {
             (&|one| is_lowered(one) && keeps_lagging(one), "will wait for a replica that is not in sync"),
             (&|one| adds(one, |broker| !broker.is_running), "will wait for a broker that is not running"),
             (&|one| adds(one, |broker| broker.is_disk_full), "will wait for a broker with a full disk"),
+            (&|one| overfilling.contains(&one.index), "will fill a broker's disks to over 90 %"),
             (
                 &|one| racks(&mut one.to.iter()) < all_racks.min(one.to.len()),
                 "will have replicas in the same rack: 'quorate rebalance' spreads them when the other racks can take them",
@@ -175,5 +196,24 @@ impl Present {
             Some(format!("{partitions}, first {}-{}, {consequence}", first.topic, first.index))
         });
         warnings.collect()
+    }
+
+    /// Returns the partitions whose new copies do not fit beside those before them, on a broker that is not full yet.
+    fn overfilling(&self, planned: &[quorate_planner::Move]) -> BTreeSet<i32> {
+        let (mut added, mut indexes) = (BTreeMap::<i32, u64>::new(), BTreeSet::new());
+        for one in planned.iter().filter(|one| one.reason != Reason::InProgress) {
+            for node in one.adding() {
+                let (before, bytes) =
+                    (added.entry(node.0).or_default(), one.load.map_or(0, |load| load.bytes));
+                let space = self
+                    .brokers
+                    .get(&node.0)
+                    .filter(|broker| !broker.is_disk_full)
+                    .and_then(|broker| broker.space);
+                indexes.extend(space.filter(|space| !space.fits(*before, bytes)).map(|_| one.index));
+                *before += bytes;
+            }
+        }
+        indexes
     }
 }

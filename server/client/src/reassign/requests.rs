@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_metadata::configs::{keys, resource_type::TOPIC};
+use quorate_planner::Broker;
 use quorate_protocol::{
     bodies::{
         AlterPartitionReassignmentsRequest, BrokerId, DescribeClusterRequest, DescribeClusterResponse,
@@ -14,12 +15,10 @@ use quorate_protocol::{
     tags::{TAG_CORDONED, TAG_HIDDEN_TOPICS, TAG_SHUTTING_DOWN},
 };
 
-use super::planner::{Assignments, Broker, Brokers, MinIsrs, running};
+use super::layout::{Assignments, Brokers, ids, running};
 use crate::{
     Error,
     cluster::{AttemptError, CONTROLLER_TIMEOUT_MS, ClusterClient, TopicDescription, configs_request},
-    disks::full_directories,
-    topics::all_partitions,
 };
 
 /// Limits the time that the controller needs for a request.
@@ -41,6 +40,19 @@ impl Move {
     pub fn adding(&self) -> impl Iterator<Item = &i32> {
         self.to.iter().filter(|node| !self.from.contains(node))
     }
+}
+
+/// Returns planned moves in the order of their partitions.
+pub(crate) fn in_order<'a>(moves: impl IntoIterator<Item = &'a quorate_planner::Move>) -> Vec<Move> {
+    let converted = moves.into_iter().map(|one| Move {
+        topic: one.topic.to_string(),
+        index: one.index,
+        from: ids(&one.from),
+        to: ids(&one.to),
+    });
+    let mut moves = Vec::from_iter(converted);
+    moves.sort_unstable_by(|one, other| (&one.topic, one.index).cmp(&(&other.topic, other.index)));
+    moves
 }
 
 /// Classifies an error code. A topic that was deleted in the meantime needs no change.
@@ -71,11 +83,12 @@ pub(crate) async fn describe_cluster(
 }
 
 pub(crate) async fn brokers(cluster: &mut ClusterClient) -> Result<Brokers, AttemptError> {
-    let brokers = describe_cluster(cluster).await?.brokers.into_iter().map(|broker| {
-        let rack = broker.rack.map(|rack| rack.to_string());
-        let is_running = !broker.is_fenced && !broker.unknown_tagged_fields.contains_key(&TAG_SHUTTING_DOWN);
-        let is_cordoned = broker.unknown_tagged_fields.contains_key(&TAG_CORDONED);
-        (broker.broker_id.0, Broker { rack, is_running, is_cordoned, is_disk_full: false })
+    let brokers = describe_cluster(cluster).await?.brokers.into_iter().map(|described| {
+        let (mut broker, tags) = (Broker::default(), &described.unknown_tagged_fields);
+        broker.rack = described.rack.as_ref().map(ToString::to_string);
+        broker.is_running = !described.is_fenced && !tags.contains_key(&TAG_SHUTTING_DOWN);
+        broker.is_cordoned = tags.contains_key(&TAG_CORDONED);
+        (described.broker_id.0, broker)
     });
     Ok(brokers.collect())
 }
@@ -97,13 +110,6 @@ pub async fn require_all_topics(cluster: &mut ClusterClient) -> Result<(), Attem
 /// Returns the brokers that are neither fenced nor shutting down.
 pub async fn running_brokers(cluster: &mut ClusterClient) -> Result<Vec<i32>, AttemptError> {
     Ok(running(&brokers(cluster).await?).collect())
-}
-
-/// Sets [`Broker::is_disk_full`] of the running brokers, and returns a full log directory of each that has one.
-pub(crate) async fn mark_full(cluster: &mut ClusterClient, brokers: &mut Brokers) -> BTreeMap<i32, String> {
-    let full = full_directories(cluster, running(brokers).collect()).await;
-    brokers.iter_mut().for_each(|(node, broker)| broker.is_disk_full = full.contains_key(node));
-    full
 }
 
 /// Returns the values of some configs of all topics.
@@ -133,7 +139,8 @@ pub(crate) async fn configs_of(
     Ok(values)
 }
 
-pub(crate) async fn min_isrs(cluster: &mut ClusterClient) -> Result<MinIsrs, AttemptError> {
+/// Returns `min.insync.replicas` by topic.
+pub(crate) async fn min_isrs(cluster: &mut ClusterClient) -> Result<BTreeMap<String, usize>, AttemptError> {
     let values = topic_configs(cluster, &[keys::topic::MIN_INSYNC_REPLICAS.name]).await?.into_iter();
     Ok(values.filter_map(|(topic, values)| Some((topic, values.first()?.parse().ok()?))).collect())
 }
@@ -163,26 +170,6 @@ pub async fn adding_replicas(cluster: &mut ClusterClient) -> Result<Assignments,
         ((topic, index), to)
     };
     Ok(ongoing(cluster).await?.into_iter().map(adding).collect())
-}
-
-/// Returns the replicas of all partitions before the reassignments in progress, and after them.
-pub(crate) async fn assignments(
-    cluster: &mut ClusterClient,
-) -> Result<(Assignments, Assignments), AttemptError> {
-    // The first list brings the broker's metadata up to date. The second has reassignments that have started since, whose
-    // replicas in the metadata are more than the replication factor.
-    let mut moves = ongoing(cluster).await?;
-    let topics = cluster.topics(None, false).await?;
-    cluster.check_listeners(&topics)?;
-    let replicas = all_partitions(&topics).map(|(name, partition)| (name, partition.replicas.clone()));
-    let mut original = Assignments::from_iter(replicas);
-    moves.extend(ongoing(cluster).await?);
-    let mut targets = original.clone();
-    for Move { topic, index, from, to } in moves {
-        original.insert((topic.clone(), index), from);
-        targets.insert((topic, index), to);
-    }
-    Ok((original, targets))
 }
 
 /// Without `may_change_factor`, the moves keep the replication factor, also if another client has changed it since the plan.

@@ -9,7 +9,7 @@ use quorate_protocol::bodies::{
 };
 
 use super::{
-    planner::Brokers,
+    layout::Brokers,
     requests::{self, Move, by_topic, check, topic_configs},
 };
 use crate::{

@@ -5,8 +5,9 @@ use serde_json::json;
 use super::report;
 use crate::{
     Error,
+    cluster::ClusterClient,
     commands::{Context, args::ReassignArgs},
-    reassign::{requests, throttle},
+    reassign::{Move, requests, throttle},
     terminal::{Output, plural::plural},
 };
 
@@ -18,7 +19,7 @@ pub(crate) async fn run(args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(),
     if args.dry_run {
         return Ok(());
     }
-    requests::try_cancel(cx.cluster, &moves).await?;
+    cancel_all(cx.cluster, &moves).await?;
     if !moves.is_empty() {
         outputln!("no reassignment is in progress; completed ones stay");
     }
@@ -26,4 +27,18 @@ pub(crate) async fn run(args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(),
         cx.out.print(Output::line(json!({ "throttle_removed": true }), "removed the throttle"));
     }
     cx.cluster.with_retries(requests::require_all_topics).await
+}
+
+/// Also cancels the moves that a running command starts before it notices the cancellation.
+async fn cancel_all(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), Error> {
+    const ROUNDS_MAX: usize = 5;
+    let mut moves = moves.to_vec();
+    for _ in 0..ROUNDS_MAX {
+        requests::try_cancel(cluster, &moves).await?;
+        moves = cluster.with_retries(requests::ongoing).await?;
+        if moves.is_empty() {
+            return Ok(());
+        }
+    }
+    Err("another client keeps starting reassignments: stop it, and repeat the command".into())
 }

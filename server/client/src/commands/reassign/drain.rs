@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::{Goal, Layout, execute, plan, report};
+use super::{Goal, execute, plan, report};
 use crate::{
     Error,
     cluster::{AttemptError, ClusterClient},
@@ -12,7 +12,11 @@ use crate::{
         Context,
         args::{DrainArgs, ReassignArgs},
     },
-    reassign::{cordon, planner::Brokers, requests, throttle},
+    reassign::{
+        cordon,
+        layout::{Brokers, Layout},
+        requests, throttle,
+    },
     terminal::{Printer, table::list},
 };
 

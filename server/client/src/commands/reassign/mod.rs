@@ -4,25 +4,28 @@
 
 pub(super) mod cancel;
 pub(super) mod drain;
-mod layout;
 pub(super) mod of_topic;
 mod progress;
+mod queue;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_consensus::ids::NodeId;
 use quorate_metadata::command::Election;
+use quorate_planner::{Cluster, Goals, Move, Obstacle, Partition, Space, Unplaced};
 use serde_json::json;
 
-pub(super) use self::{layout::Layout, progress::follow, report::print_cordoned};
+use self::queue::Queue;
+pub(super) use self::{progress::follow, report::print_cordoned};
 use super::{Context, args::ReassignArgs};
 use crate::{
     Error,
     cluster::{AttemptError, ClusterClient},
     disks::{FREE_SPACE, full_directories},
     reassign::{
-        Move, elections,
-        planner::{self, Assignments, Brokers, MinIsrs, running},
+        elections,
+        layout::{Brokers, Layout, running},
         requests, throttle,
     },
     topics::all_partitions,
@@ -36,7 +39,6 @@ enum Goal<'a> {
 
 struct Plan {
     brokers: Brokers,
-    planned: Assignments,
     moves: Vec<Move>,
     /// See [`report::lack_of_space`].
     lacks_space: bool,
@@ -61,33 +63,78 @@ pub(super) async fn rebalance(args: &ReassignArgs, cx: &mut Context<'_>) -> Resu
 
 /// Makes a plan, and prints it.
 async fn plan(goal: Goal<'_>, layout: Layout, cx: &mut Context<'_>) -> Result<Plan, Error> {
-    let Layout { mut brokers, original, targets } = layout;
-    for directory in requests::mark_full(cx.cluster, &mut brokers).await.values() {
+    let (mut measured, full) = layout.measure(cx.cluster).await;
+    for directory in &full {
         outputln!(
             "{directory} is full: the plan avoids moves to that broker where it can, also at the cost of the spread over racks; run \
              'quorate rebalance' when it has space for its share of the replicas"
         );
     }
-    let has_full = brokers.values().any(|broker| broker.is_disk_full);
-    let min_isrs = if has_full { cx.cluster.with_retries(requests::min_isrs).await? } else { MinIsrs::new() };
-    let redirected = planner::replace_full_targets(&brokers, &min_isrs, &original, &targets);
-    let planned = match goal {
-        Goal::Drain(nodes) => planner::drain(&brokers, &min_isrs, &redirected, nodes)?,
-        Goal::Rebalance => planner::rebalance(&brokers, &min_isrs, &redirected),
-    };
-    let moves = moves(&original, &targets, &planned);
-    report::print_moves(&moves, cx.out);
-    report::print_loads(&brokers, &original, &planned, cx.out);
-    report::print_totals(&moves);
-    if let Goal::Rebalance = goal {
-        report::print_imbalances(&brokers, &planned);
+    if !full.is_empty() || measured.partitions.iter().any(|one| one.isr.len() < one.replicas.len()) {
+        // Without a full disk, they only refine the order of the moves.
+        let min_isrs = cx.cluster.with_retries(requests::min_isrs).await;
+        let min_isrs = if full.is_empty() { min_isrs.unwrap_or_default() } else { min_isrs? };
+        for partition in &mut measured.partitions {
+            partition.min_isr = min_isrs.get(&*partition.topic).copied().unwrap_or(1);
+        }
     }
-    let lack_of_space = report::lack_of_space(&brokers, &min_isrs, &planned);
+    let plan = quorate_planner::plan(&measured, &goal.of(&measured));
+    if let (Goal::Drain(nodes), Some(unplaced)) = (goal, plan.unplaced.first()) {
+        return Err(no_destination(&measured, nodes, unplaced).into());
+    }
+    let brokers = Brokers::from_iter(measured.brokers.iter().map(|(node, broker)| (node.0, broker.clone())));
+    report::print_plan(&plan.moves, cx.out);
+    report::print_loads(&measured, &plan, cx.out);
+    report::print_totals(&plan.moves);
+    report::print_unknown_sizes(&brokers);
+    if let Goal::Rebalance = goal {
+        report::print_imbalances(&brokers, &measured, &plan);
+    }
+    let lack_of_space = report::lack_of_space(&measured, &plan);
     cx.out.set(json!({ "lacks_space": lack_of_space.is_some() }));
     if let Some(lack_of_space) = &lack_of_space {
         outputln!("{lack_of_space}");
     }
-    Ok(Plan { brokers, planned, moves, lacks_space: lack_of_space.is_some() })
+    Ok(Plan { brokers, moves: plan.moves, lacks_space: lack_of_space.is_some() })
+}
+
+impl Goal<'_> {
+    fn of(self, cluster: &Cluster) -> Goals {
+        let mut goals = Goals::default();
+        goals.is_requested = true;
+        match self {
+            Self::Drain(nodes) => goals.evacuate = nodes.iter().copied().map(NodeId).collect(),
+            Self::Rebalance => {
+                let filling = cluster
+                    .brokers
+                    .iter()
+                    .filter(|(_, one)| !one.is_cordoned && one.space.is_some_and(Space::needs_relief));
+                goals.relieve = filling.map(|(node, _)| *node).collect();
+                (goals.balances_replicas, goals.balances_leaders) = (true, true);
+            }
+        }
+        goals
+    }
+}
+
+/// Describes a replica that a drain of `nodes` cannot move, with the remedy.
+fn no_destination(
+    cluster: &Cluster,
+    nodes: &[i32],
+    Unplaced { topic, index, obstacle, .. }: &Unplaced,
+) -> String {
+    let has_cordons =
+        cluster.brokers.iter().any(|(node, broker)| broker.is_cordoned && !nodes.contains(&node.0));
+    let (cordoned, uncordon) = if has_cordons { ("is cordoned or ", "uncordon or ") } else { ("", "") };
+    match obstacle {
+        Obstacle::NoSpace => format!(
+            "no other broker has space for {topic}-{index} beside the other moves: {uncordon}add a broker, {FREE_SPACE}"
+        ),
+        _ => format!(
+            "every other running broker {cordoned}already has a replica of {topic}-{index}: {uncordon}add a broker, or \
+             lower the replication factor with 'quorate topic alter {topic} --replication-factor N'"
+        ),
+    }
 }
 
 /// Starts the moves, and waits for them. Returns a full directory of each broker that has one at the end.
@@ -97,61 +144,44 @@ async fn execute(
     args: &ReassignArgs,
     cluster: &mut ClusterClient,
 ) -> Result<BTreeMap<i32, String>, Error> {
-    let Plan { brokers, planned, moves, .. } = plan;
-    let executed = async {
-        if let Some(rate) = args.throttle {
-            throttle::set(cluster, brokers, moves, rate).await?;
-        } else if let Some(topic) = cluster.with_retries(throttle::throttled_topics).await?.first() {
-            outputln!(
-                "topic '{topic}' has an earlier throttle, which stays: --throttle replaces it, and removes it at the end"
-            );
-        }
-        requests::start(cluster, moves, false).await?;
-        progress::wait(cluster, None).await?;
+    let Plan { brokers, moves, .. } = plan;
+    if let Some(rate) = args.throttle {
+        throttle::set(cluster, brokers, &requests::in_order(moves), rate).await.map_err(unfinished)?;
+    } else if let Some(topic) = cluster.with_retries(throttle::throttled_topics).await?.first() {
+        outputln!(
+            "topic '{topic}' has an earlier throttle, which stays: --throttle replaces it, and removes it at the end"
+        );
+    }
+    Box::pin(Queue::of_cluster(moves, args.throttle).run(cluster)).await?;
+    let finished = async {
         if args.throttle.is_some() {
             throttle::remove(cluster, brokers).await?;
         }
         // The moves of an interrupted rebalance may have completed, and be in no plan.
         let topics = cluster.with_retries(async |cluster| cluster.topics(None, false).await).await?;
-        let displaced = all_partitions(&topics).filter(|(_, one)| one.replicas.first() != Some(&one.leader));
+        // The controller would take the leaderships of full brokers back.
+        let full = full_directories(cluster, running(brokers).collect()).await;
+        let displaced = all_partitions(&topics).filter(|(_, one)| {
+            one.replicas.first().is_some_and(|first| *first != one.leader && !full.contains_key(first))
+        });
         let mut displaced = Vec::from_iter(displaced.map(|(partition, _)| partition));
         if let Goal::Drain(_) = goal {
-            let moved: BTreeSet<_> = moves.iter().map(|one| (one.topic.as_str(), one.index)).collect();
+            let moved: BTreeSet<_> = moves.iter().map(|one| (&*one.topic, one.index)).collect();
             displaced.retain(|(topic, index)| moved.contains(&(topic.as_str(), *index)));
         }
-        // The controller would take these leaderships back.
-        let full = full_directories(cluster, running(brokers).collect()).await;
-        displaced.retain(|partition| {
-            !planned.get(partition).and_then(|to| to.first()).is_some_and(|node| full.contains_key(node))
-        });
         // The controller elects a preferred leader that is out of sync when it is in the ISR again.
         elections::elect(cluster, Election::Preferred, &displaced).await?;
-        cluster.with_retries(requests::require_all_topics).await?;
-        verify(cluster, moves).await.map(|()| full)
+        cluster.with_retries(requests::require_all_topics).await.map(|()| full)
     };
-    executed.await.map_err(|error| error.map(|problem| format!("{problem}; repeat the command to continue")))
+    finished.await.map_err(unfinished)
+}
+
+fn unfinished(error: Error) -> Error {
+    error.map(|problem| format!("{problem}; repeat the command to continue"))
 }
 
 /// See [`report::unavailable_brokers`].
 pub(super) async fn unavailable_brokers(cluster: &mut ClusterClient) -> Result<Vec<String>, AttemptError> {
-    let (_, targets) = requests::assignments(cluster).await?;
-    Ok(report::unavailable_brokers(&requests::brokers(cluster).await?, &targets))
-}
-
-/// Returns the new reassignments, and those in progress.
-fn moves(original: &Assignments, targets: &Assignments, planned: &Assignments) -> Vec<Move> {
-    let moves = planned.iter().filter_map(|(partition @ (topic, index), to)| {
-        let from = original.get(partition)?;
-        let is_moving = from != to || targets.get(partition) != Some(to);
-        is_moving.then(|| Move { topic: topic.clone(), index: *index, from: from.clone(), to: to.clone() })
-    });
-    moves.collect()
-}
-
-/// Detects cancellations by other clients.
-async fn verify(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), Error> {
-    let (now, _) = cluster.with_retries(requests::assignments).await?;
-    let is_lost = |one: &&Move| now.get(&(one.topic.clone(), one.index)).is_some_and(|to| *to != one.to);
-    let Some(Move { topic, index, .. }) = moves.iter().find(is_lost) else { return Ok(()) };
-    Err(format!("another client has cancelled or replaced the reassignment of {topic}-{index}").into())
+    let Layout { brokers, partitions } = Layout::visible(cluster).await?;
+    Ok(report::unavailable_brokers(&brokers, partitions.iter().map(Partition::next_replicas)))
 }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{progress, report, verify};
+use super::{queue::Queue, report, unfinished};
 use crate::{
     Error,
     cluster::ClusterClient,
@@ -10,7 +10,7 @@ use crate::{
         Context,
         args::{MoveOptions, TopicAlterArgs, TopicReassignArgs},
     },
-    reassign::{Move, Reassignment, requests, throttle},
+    reassign::{Reassignment, requests, throttle},
     terminal::table::list,
 };
 
@@ -49,37 +49,36 @@ async fn execute(
     options: &MoveOptions,
     cx: &mut Context<'_>,
 ) -> Result<bool, Error> {
-    let Reassignment { moves, warnings, .. } = plan;
+    let Reassignment { moves, warnings, planned, .. } = plan;
     cx.out.set(json!({
         "topic": topic, "dry_run": options.dry_run, "moves": [], "warnings": warnings, "complete": moves.is_empty(),
     }));
-    report::print_moves(moves, cx.out);
-    report::print_totals(moves);
+    report::print_plan(planned, cx.out);
+    report::print_totals(planned);
     warnings.iter().for_each(|warning| outputln!("warning: {warning}"));
     if options.dry_run {
         return Ok(false);
     }
-    plan.try_start(cx.cluster, options.throttle).await?;
     if options.no_wait && !moves.is_empty() {
+        plan.try_start(cx.cluster, options.throttle).await?;
         let throttle = if options.throttle.is_some() { " and to remove the throttle" } else { "" };
         cx.out.line(format!(
             "the reassignments are in progress: to wait for them{throttle}, repeat the command without --no-wait"
         ));
         return Ok(false);
     }
-    let finished = finish(topic, moves, options, cx.cluster).await;
-    finished.map_err(|problem| format!("{problem}; repeat the command to continue"))?;
+    plan.throttle(cx.cluster, options.throttle).await?;
+    Box::pin(Queue::of_topic(planned, options.throttle).run(cx.cluster)).await?;
+    finish_throttle(topic, options, cx.cluster).await.map_err(unfinished)?;
     cx.out.set(json!({ "complete": true }));
     Ok(true)
 }
 
-async fn finish(
+async fn finish_throttle(
     topic: &str,
-    moves: &[Move],
     options: &MoveOptions,
     cluster: &mut ClusterClient,
 ) -> Result<(), Error> {
-    progress::wait(cluster, Some(moves)).await?;
     let is_throttled =
         cluster.with_retries(async |cluster| throttle::is_throttled(cluster, topic).await).await?;
     if is_throttled && cluster.with_retries(requests::ongoing).await?.iter().any(|one| one.topic == topic) {
@@ -94,5 +93,5 @@ async fn finish(
             "topic '{topic}' has an earlier throttle, which stays: repeat the command with --throttle to remove it"
         );
     }
-    verify(cluster, moves).await
+    Ok(())
 }

@@ -3,18 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_metadata::internal_topics::is_internal;
-use serde_json::json;
+use quorate_planner::{Cluster, Nodes, Plan, Space, Totals};
+use serde_json::{Value, json};
 
 use crate::{
     disks::FREE_SPACE,
     reassign::{
         Move,
-        planner::{Assignments, Brokers, MinIsrs, eligible, lacks_space},
+        layout::{Brokers, ids},
     },
     terminal::{
         Printer,
         plural::plural,
-        table::{cell_or, tabulate},
+        table::{cell_or, list, tabulate},
+        units::size,
     },
 };
 
@@ -26,51 +28,85 @@ pub(super) fn begin_json(is_dry_run: bool, out: &mut Printer) {
     out.set(json!({ "dry_run": is_dry_run, "moves": [], "loads": [], "lacks_space": false }));
 }
 
-/// Prints the replicas and preferred leaders of each broker, before and after a plan.
-pub(super) fn print_loads(
-    brokers: &Brokers,
-    original: &Assignments,
-    planned: &Assignments,
-    out: &mut Printer,
-) {
-    let count = |counts: &dyn Fn(&Vec<i32>) -> bool| {
-        [original, planned].map(|one| one.values().filter(|replicas| counts(replicas)).count())
-    };
-    let change = |before: usize, after: usize| {
-        if before == after { before.to_string() } else { format!("{before} -> {after}") }
-    };
-    let rows = brokers.iter().map(|(node, broker)| {
-        let [replicas, target_replicas] = count(&|replicas| replicas.contains(node));
-        let [leaders, target_leaders] = count(&|replicas| replicas.first() == Some(node));
+/// Prints the replicas, preferred leaders and bytes of each broker, before and after a plan.
+pub(super) fn print_loads(cluster: &Cluster, plan: &Plan, out: &mut Printer) {
+    let before = Totals::of(cluster.partitions.iter().map(|partition| (partition, &partition.replicas)));
+    let after = Totals::of(cluster.partitions.iter().zip(&plan.replicas));
+    let change =
+        |[before, after]: [String; 2]| if before == after { before } else { format!("{before} -> {after}") };
+    let rows = cluster.brokers.iter().map(|(node, broker)| {
+        let both @ [now, target] = [&before, &after].map(|totals| totals.get(node).copied().unwrap_or_default());
+        let capacity = broker.space.map(Space::capacity_bytes);
+        let fill = broker.space.map(|space| change(both.map(|one| format!("{:.0} %", 100.0 * space.fill(one.bytes)))));
         let row = row! {
-            "broker": node, "rack": broker.rack => cell_or(broker.rack.as_ref(), "-"),
-            "replica_count": replicas => change(replicas, target_replicas),
-            "preferred_leader_count": leaders => change(leaders, target_leaders),
+            "broker": node.0, "rack": broker.rack => cell_or(broker.rack.as_ref(), "-"),
+            "replica_count": now.replicas => change(both.map(|one| one.replicas.to_string())),
+            "preferred_leader_count": now.preferred_leaders => change(both.map(|one| one.preferred_leaders.to_string())),
+            "size_bytes": now.bytes => change(both.map(|one| size(one.bytes))),
+            "capacity_bytes": capacity => cell_or(fill, "-"),
         };
         row.with(json!({
             "running": broker.is_running, "cordoned": broker.is_cordoned, "disk_full": broker.is_disk_full,
-            "target_replica_count": target_replicas, "target_preferred_leader_count": target_leaders,
+            "target_replica_count": target.replicas, "target_preferred_leader_count": target.preferred_leaders,
+            "target_size_bytes": target.bytes,
         }))
     });
-    let (items, table) = tabulate(["BROKER", "RACK", "REPLICAS", "PREFERRED LEADERS"], rows);
+    let (items, table) = tabulate(["BROKER", "RACK", "REPLICAS", "PREFERRED LEADERS", "SIZE", "FILL"], rows);
     out.set(json!({ "loads": items }));
     output!("{table}\n");
 }
 
+/// Prints planned moves, in the order in which they start.
+pub(super) fn print_plan(moves: &[quorate_planner::Move], out: &mut Printer) {
+    let rows = moves.iter().map(|one| {
+        row! {
+            "topic": &*one.topic, "partition": one.index, "replicas": ids(&one.from), "target_replicas": ids(&one.to),
+            "copied_bytes": one.bytes() => cell_or(one.bytes().map(size), "unknown"), "reason": one.reason.name(),
+        }
+    });
+    push_moves(tabulate(["TOPIC", "PARTITION", "REPLICAS", "TARGET", "TO COPY", "REASON"], rows), out);
+}
+
+/// Prints moves in progress.
 pub(super) fn print_moves(moves: &[Move], out: &mut Printer) {
     let rows = moves.iter().map(|Move { topic, index, from, to }| {
         row! { "topic": topic, "partition": index, "replicas": from, "target_replicas": to }
     });
-    let (items, table) = tabulate(["TOPIC", "PARTITION", "REPLICAS", "TARGET"], rows);
-    items.into_iter().for_each(|item| out.push("moves", item));
-    if !moves.is_empty() {
-        output!("{table}\n");
-    }
+    push_moves(tabulate(["TOPIC", "PARTITION", "REPLICAS", "TARGET"], rows), out);
 }
 
-pub(super) fn print_totals(moves: &[Move]) {
-    let copies = moves.iter().flat_map(Move::adding).count();
-    outputln!("{} to reassign, {} to copy", plural(moves.len(), "partition"), plural(copies, "replica"));
+fn push_moves((items, table): (Vec<Value>, String), out: &mut Printer) {
+    if !items.is_empty() {
+        output!("{table}\n");
+    }
+    items.into_iter().for_each(|item| out.push("moves", item));
+}
+
+pub(super) fn print_totals(moves: &[quorate_planner::Move]) {
+    let copies = moves.iter().flat_map(quorate_planner::Move::adding).count();
+    let sizes = || moves.iter().map(quorate_planner::Move::bytes);
+    let bytes = match (sizes().flatten().sum::<u64>(), sizes().any(|bytes| bytes.is_none())) {
+        (0, _) => String::new(),
+        (bytes, true) => format!(": at least {}", size(bytes)),
+        (bytes, false) => format!(": {}", size(bytes)),
+    };
+    outputln!(
+        "{} to reassign, {} to copy{bytes}",
+        plural(moves.len(), "partition"),
+        plural(copies, "replica")
+    );
+}
+
+/// Warns of the running brokers that have not described their disks.
+pub(super) fn print_unknown_sizes(brokers: &Brokers) {
+    let unknown = brokers.iter().filter(|(_, broker)| broker.is_running && broker.space.is_none());
+    let unknown = Vec::from_iter(unknown.map(|(node, _)| node));
+    if !unknown.is_empty() {
+        outputln!(
+            "warning: the plan does not know the disks of broker {}: 'quorate broker disks' has the reason",
+            list(unknown)
+        );
+    }
 }
 
 /// Prints the `nodes` that were cordoned, and warns if few of the `brokers` are left for new topics.
@@ -96,8 +132,11 @@ pub(super) fn cordoned(node: i32) -> String {
 }
 
 /// Describes the brokers that are registered or have replicas, and are cordoned or not running, each with its remedy.
-pub(super) fn unavailable_brokers(brokers: &Brokers, assignments: &Assignments) -> Vec<String> {
-    let nodes: BTreeSet<&i32> = brokers.keys().chain(assignments.values().flatten()).collect();
+pub(super) fn unavailable_brokers<'a>(
+    brokers: &Brokers,
+    replicas: impl Iterator<Item = &'a Nodes>,
+) -> Vec<String> {
+    let nodes: BTreeSet<&i32> = brokers.keys().chain(replicas.flatten().map(|node| &node.0)).collect();
     let describe = |node| match brokers.get(node) {
         Some(broker) if broker.is_running => {
             broker.is_cordoned.then(|| format!("broker {node} is {}", cordoned(*node)))
@@ -111,11 +150,16 @@ pub(super) fn unavailable_brokers(brokers: &Brokers, assignments: &Assignments) 
 }
 
 /// Prints what a rebalance leaves uneven, beyond the totals of [`print_loads`].
-pub(super) fn print_imbalances(brokers: &Brokers, planned: &Assignments) {
-    for broker in unavailable_brokers(brokers, planned) {
+pub(super) fn print_imbalances(brokers: &Brokers, cluster: &Cluster, plan: &Plan) {
+    for broker in unavailable_brokers(brokers, plan.replicas.iter()) {
         outputln!("left out: {broker}");
     }
-    if let Some((topic, fewest, most)) = most_uneven_topic(brokers, planned) {
+    for node in &plan.unrelieved {
+        outputln!(
+            "broker {node} stays over 80 % full, because no other has space for its replicas: add a broker, {FREE_SPACE}"
+        );
+    }
+    if let Some((topic, fewest, most)) = most_uneven_topic(cluster, plan) {
         outputln!(
             "topic '{topic}' is the most uneven, with {fewest} to {most} preferred leaders on a broker: racks, full disks and \
              the brokers' totals come first"
@@ -124,11 +168,11 @@ pub(super) fn print_imbalances(brokers: &Brokers, planned: &Assignments) {
 }
 
 /// Describes the partitions that stay without enough replicas on brokers with free space. Internal topics use the reserve.
-pub(super) fn lack_of_space(brokers: &Brokers, min_isrs: &MinIsrs, planned: &Assignments) -> Option<String> {
-    let mut lacking = planned.iter().filter(|((topic, _), replicas)| {
-        !is_internal(topic) && lacks_space(brokers, min_isrs, topic, replicas)
-    });
-    let ((topic, index), _) = lacking.next()?;
+pub(super) fn lack_of_space(cluster: &Cluster, plan: &Plan) -> Option<String> {
+    let planned = cluster.partitions.iter().zip(&plan.replicas);
+    let mut lacking =
+        planned.filter(|(one, replicas)| !is_internal(&one.topic) && cluster.lacks_space(one, replicas));
+    let (topic, index) = lacking.next().map(|(one, _)| (&one.topic, one.index))?;
     Some(format!(
         "the plan leaves {} with fewer than min.insync.replicas on running brokers with space, first {topic}-{index}: producers \
          with acks=all are rejected there. If the moves do not free enough, {FREE_SPACE}; or add brokers, and rebalance or \
@@ -146,8 +190,7 @@ pub(super) fn print_drained(brokers: &Brokers, nodes: &[i32], lacks_space: bool)
                     .to_owned()
             }
             Some(broker) if broker.is_disk_full => format!(
-                ": to keep it, enlarge its disk, add brokers or reduce the retention before 'quorate rebalance' gives it its share \
-                 again; to remove it, stop it, and run 'quorate broker unregister {node}'"
+                ": to keep it, free space on its disk; to remove it, stop it, and run 'quorate broker unregister {node}'"
             ),
             Some(broker) if broker.is_running => {
                 format!(": stop it, and run 'quorate broker unregister {node}'")
@@ -163,12 +206,15 @@ pub(super) fn print_drained(brokers: &Brokers, nodes: &[i32], lacks_space: bool)
 }
 
 /// Returns a topic with the fewest and the most preferred leaders on a running broker.
-fn most_uneven_topic<'a>(brokers: &Brokers, planned: &'a Assignments) -> Option<(&'a str, usize, usize)> {
+fn most_uneven_topic<'a>(cluster: &'a Cluster, plan: &Plan) -> Option<(&'a str, usize, usize)> {
+    let eligible = || cluster.brokers.iter().filter(|(_, broker)| broker.is_running && !broker.is_cordoned);
     let mut topics: BTreeMap<&str, BTreeMap<i32, usize>> = BTreeMap::new();
-    for ((topic, _), replicas) in planned {
+    for (partition, replicas) in cluster.partitions.iter().zip(&plan.replicas) {
         let Some(leader) = replicas.first() else { continue };
-        let led = topics.entry(topic).or_insert_with(|| eligible(brokers).map(|node| (node, 0)).collect());
-        led.entry(*leader).and_modify(|count| *count += 1);
+        let led = topics
+            .entry(&partition.topic)
+            .or_insert_with(|| eligible().map(|(node, _)| (node.0, 0)).collect());
+        led.entry(leader.0).and_modify(|count| *count += 1);
     }
     let ranges =
         topics.iter().filter_map(|(topic, led)| Some((*topic, *led.values().min()?, *led.values().max()?)));

@@ -1,0 +1,71 @@
+//! One measure of the load of brokers, and the rules that keep its moves from oscillating.
+//!
+//! ```text
+//!   mean − band          mean          mean + band
+//!   ─────┼────────────────┼────────────────┼─────    moves begin for a broker outside,
+//!                ├───── band ─────┤                  and end when no other is further away than this
+//! ```
+//! No move increases the excess beyond the band of its own measure, or of an earlier one.
+
+pub(crate) struct Scale {
+    /// The amount and the capacity of each broker.
+    brokers: Vec<(f64, f64)>,
+    mean: f64,
+    band: f64,
+    was_outside: Vec<bool>,
+}
+
+impl Scale {
+    /// `band` returns the band for the mean of `members`.
+    pub(crate) fn new(brokers: Vec<(f64, f64)>, members: &[usize], band: impl Fn(f64) -> f64) -> Self {
+        let sum =
+            |part: fn(&(f64, f64)) -> f64| members.iter().map(|place| part(&brokers[*place])).sum::<f64>();
+        let mean = sum(|broker| broker.0) / sum(|broker| broker.1).max(1.0);
+        let band = band(mean);
+        let is_outside = |(amount, capacity): &(f64, f64)| (amount / capacity - mean).abs() > band;
+        Self { was_outside: brokers.iter().map(is_outside).collect(), brokers, mean, band }
+    }
+
+    pub(crate) fn level(&self, place: usize) -> f64 {
+        let (amount, capacity) = self.brokers[place];
+        amount / capacity
+    }
+
+    pub(crate) fn is_below_mean(&self, place: usize) -> bool {
+        self.level(place) < self.mean
+    }
+
+    /// Returns whether two brokers differ enough for moves.
+    pub(crate) fn is_uneven(&self, from: usize, to: usize) -> bool {
+        (self.was_outside[from] || self.was_outside[to]) && self.level(from) - self.level(to) > self.band
+    }
+
+    /// Returns whether a move brings uneven brokers closer, and does not make them uneven the other way.
+    pub(crate) fn narrows(&self, (from, to): (usize, usize), amount: f64) -> bool {
+        let gap = self.level(from) - self.level(to);
+        let change = amount / self.brokers[from].1 + amount / self.brokers[to].1;
+        amount > 0.0
+            && self.is_uneven(from, to)
+            && change <= gap + self.band.min(gap / 2.0)
+            && !self.worsens((from, to), amount)
+    }
+
+    /// Returns whether a move increases the excess.
+    pub(crate) fn worsens(&self, (from, to): (usize, usize), amount: f64) -> bool {
+        let excess = |place: usize, added: f64| {
+            let (amount, capacity) = self.brokers[place];
+            (((amount + added) / capacity - self.mean).abs() - self.band).max(0.0).powi(2) * capacity
+        };
+        amount > 0.0 && excess(from, -amount) + excess(to, amount) > excess(from, 0.0) + excess(to, 0.0)
+    }
+
+    pub(crate) fn shift(&mut self, (from, to): (usize, usize), amount: f64) {
+        self.brokers[from].0 -= amount;
+        self.brokers[to].0 += amount;
+    }
+}
+
+/// Returns the band of a rate in bytes per second. It is wide, because traffic varies.
+pub(crate) fn band_of_rate(mean: f64) -> f64 {
+    (mean / 4.0).max(1e6)
+}
