@@ -97,7 +97,7 @@ impl Log {
         self.aborted.write(&self.files).map_err(|error| self.failure(error))?;
         let rolled = self.roll_for(&extent)?;
         let file = self.open_active();
-        let file = file.map_err(|error| self.handle_scan_error(self.segments.len() - 1, error.into()))?;
+        let file = file.map_err(|error| self.handle_lookup_error(self.segments.len() - 1, error.into()))?;
         let position = self.active().0.size();
         let (pinned, is_buffered) = self.write_batches(file, pieces, extent.size, buffers)?;
         let bytes = u64::from(extent.size);
@@ -262,7 +262,7 @@ impl Log {
                 let far = last_offset.0.saturating_sub(self.end.0) > i64::from(i32::MAX);
                 Ok(Some(self.roll(if far { first_offset } else { self.end })?))
             }
-            Err(error) => Err(self.handle_scan_error(self.segments.len() - 1, error).into()),
+            Err(error) => Err(self.handle_lookup_error(self.segments.len() - 1, error).into()),
         }
     }
 
@@ -286,7 +286,7 @@ impl Log {
         let at = self.segments.len().saturating_sub(1);
         let (active, files, config) = self.active();
         if let Err(error) = active.write_indexes(files, config, true) {
-            return Err(match self.handle_scan_error(at, error) {
+            return Err(match self.handle_lookup_error(at, error) {
                 SegmentError::Disk(failure) => failure,
                 SegmentError::Damaged(damage) => self.failure(io::Error::other(damage)),
             });

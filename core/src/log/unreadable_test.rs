@@ -64,6 +64,18 @@ async fn a_log_returns_to_service_after_a_read_error_in_a_replay_for_earlier_pro
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_log_returns_to_service_after_a_read_error_before_an_append() {
+    let (mut bench, log, _) = written().await;
+    bench.config.segment_bytes *= 2;
+    let (mut log, _) = bench.crash(log, Crash::Process, known(BATCHES));
+    let next = batch(BATCHES, 1, 1, 2000, 10);
+    bench.disk.inject(".log", Fault::FailRead, u32::MAX);
+    assert!(append(&mut log, &[&next]).is_err() && log.resume_reads());
+    bench.disk.heal();
+    append(&mut log, &[&next]).unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rebuild_of_indexes_starts_again_after_a_read_error() {
     let (mut bench, log, bytes) = written().await;
     let (mut log, _) = bench.crash(log, Crash::Process, known(BATCHES));
