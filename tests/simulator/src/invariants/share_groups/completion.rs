@@ -44,7 +44,12 @@ fn lagging(cluster: &SimulatedCluster) -> Option<String> {
         group.topics.iter().flat_map(|topic| partitions_of(cluster, topic)).find_map(|id| {
             let described = history.described.get(&(group.name, id));
             let (end, since) = cluster.checker.shares.log_ends.get(&id).copied().unwrap_or_default();
-            let is_done = described.is_some_and(|(start, lag, at)| *start <= end && *lag == 0 && *at > since);
+            // A reset names no leader epoch, so an unclean election does not lower it.
+            let reset = cluster.checker.shares.deliveries.get(&(group.name, id)).and_then(|one| one.reset);
+            let stale = reset.filter(|reset| cluster.expected.losses.of(id).contains(reset - 1));
+            let is_done = described.is_some_and(|(start, lag, at)| {
+                *at > since && if *start <= end { *lag == 0 } else { stale == Some(*start) }
+            });
             (!is_done).then(|| {
                 let name = name_of(cluster, group.name, id);
                 format!("{name} ends at {end}, and has the start offset and the lag {described:?}")
