@@ -166,11 +166,13 @@ fn survivors(nodes: &[Description], image: &Image) -> Result<Vec<NodeReport>, Co
 /// Adds the nodes on which a waiting generation was prepared: they are stopped, and will follow its replacement.
 pub(super) fn add_participants(reports: &mut Vec<NodeReport>, waiting: &Generation, without: &[i32]) {
     let Some(loss) = &waiting.loss else { return };
-    if loss.is_from_backup {
-        return reports.push(lower_bound(waiting));
-    }
     let (number, losses) = (waiting.number.saturating_sub(1), waiting.losses.saturating_sub(1));
-    reports.push(lower_bound(&Generation { number, losses, loss: None, ..waiting.clone() }));
+    let replaced = Generation { number, losses, loss: None, ..waiting.clone() };
+    reports.push(lower_bound(if loss.is_from_backup { waiting } else { &replaced }));
+    // A restore knows no survivors. A recovery that continues its backup does.
+    if loss.is_from_backup && loss.survivors.is_empty() {
+        return;
+    }
     for &node in loss.survivors.iter().chain(waiting.voters.keys()) {
         if !without.contains(&node.0) && reports.iter().all(|report| report.node != node.0) {
             let cluster = if loss.survivors.contains(&node) { waiting.cluster.into() } else { Vec::new() };
@@ -184,4 +186,23 @@ pub(super) fn add_participants(reports: &mut Vec<NodeReport>, waiting: &Generati
 pub(super) fn lower_bound(record: &Generation) -> NodeReport {
     let (node, number, generation) = (NodeId::NONE.0, record.number, Some(record.clone()));
     NodeReport { node, number, generation, stage: Stage::Recovery, ..NodeReport::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::generation::Loss;
+
+    #[test]
+    fn a_recovery_of_a_restored_backup_keeps_its_participants_and_a_restore_has_none() {
+        let participants = |survivors: &[i32]| {
+            let survivors = survivors.iter().copied().map(NodeId).collect();
+            let loss = Some(Loss { survivors, is_from_backup: true, ..Loss::default() });
+            let (voters, mut reports) = ([(NodeId(1), String::new())].into(), Vec::new());
+            add_participants(&mut reports, &Generation { loss, voters, ..Generation::default() }, &[]);
+            Vec::from_iter(reports.iter().skip(1).map(|report| (report.node, report.is_controller)))
+        };
+        assert_eq!(participants(&[1, 6]), [(1, true), (6, false)]);
+        assert_eq!(participants(&[]), []);
+    }
 }
