@@ -83,7 +83,10 @@ impl Observed {
         ensure!(70, keys::manifest(place.0, place.1) == key, "{key} is the manifest of {place:?}");
         tracing::debug!("{key} has the offsets {} to {}", log.log_start(), log.end());
         let before = self.manifests.insert(place, log.clone());
-        self.has_rebuilds |= log.takeover() != 0;
+        // The restore of a topic adds the segments that its manifest lacks.
+        let is_extended =
+            |before: &RemoteLog| before.revision().writer < log.revision().writer && before.end() < log.end();
+        self.has_rebuilds |= log.takeover() != 0 || before.as_ref().is_some_and(is_extended);
         check_chain(key, before.as_ref(), &log)?;
         let known = before.as_ref().map_or(&[][..], RemoteLog::segments);
         let mut count = 0;
