@@ -19,12 +19,13 @@ use imports::{Uses, module_path};
 use test_code::is_test;
 
 /// The modules and crates of `core` from the bottom up with their permitted imports. Each module may also import `ids`.
-const MODULES: [(&str, &[&str]); 17] = [
+const MODULES: [(&str, &[&str]); 18] = [
     ("protocol", &["quorate_consensus"]),
     ("tiered", &["quorate_consensus", "protocol"]),
     ("log", &["runtime", "protocol", "tiered"]),
     ("metadata", &["quorate_consensus"]),
     ("metrics", &["quorate_consensus", "protocol"]),
+    ("planner", &["quorate_consensus"]),
     ("telemetry", &["quorate_consensus", "protocol", "metadata", "metrics"]),
     ("security", &["quorate_consensus", "protocol", "metadata"]),
     ("controller", &["quorate_consensus", "protocol", "metadata", "security", "telemetry"]),
