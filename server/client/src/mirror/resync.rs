@@ -286,7 +286,7 @@ impl Plan {
                      quorate.tiered.topic.delete.delay.ms has passed.",
                 );
                 session.operator.show(
-                    "So do the offsets that groups have committed here: they get those of the source, or start anew.",
+                    "So do the offsets that groups have committed here: they get those of the source, or have none.",
                 );
             }
             session.operator.confirm()?;
