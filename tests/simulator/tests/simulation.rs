@@ -14,8 +14,8 @@ use quorate_simulator::{
 /// Together they have every choice and path, and most of the pairs. `UPDATE_SCENARIOS=1` selects them from `SIMULATION_SEEDS`.
 const FIXED_SEEDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/seeds.txt");
 const FIXED_COUNT: usize = 80;
-/// The seeds of `make simulate`.
-const SEEDS_FOR_ALL_PAIRS: usize = 2000;
+/// A run of so many seeds, such as `make simulate`, must have all pairs.
+const SEEDS_FOR_ALL_PAIRS: usize = 500;
 /// The nodes of a run keep about 16 MB until the process ends.
 const RUNS_PER_PROCESS: usize = 100;
 
