@@ -20,6 +20,7 @@ pub use quorate_controller as controller;
 pub use quorate_coordinator as coordinator;
 pub use quorate_metadata as metadata;
 pub use quorate_metrics as metrics;
+pub use quorate_planner as planner;
 pub use quorate_security as security;
 pub use quorate_telemetry as telemetry;
 pub use quorate_tiered as tiered;

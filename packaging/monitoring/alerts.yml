@@ -177,6 +177,16 @@ groups:
           summary: "Syncs in {{ $labels.directory }} of {{ $labels.instance }} take more than 500 ms"
           runbook: docs/runbooks.md#quorateslowsyncs
 
+      - alert: QuorateRepairBlocked
+        expr: |
+          quorate_balancer_blockers{job=~"quorate.*"} > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The balancer cannot repair the cluster: {{ $labels.cause }}"
+          runbook: docs/runbooks.md#quoraterepairblocked
+
       - alert: QuorateUncleanablePartitions
         expr: |
           kafka_log_logcleanermanager_uncleanable_partitions_count{job=~"quorate.*"} > 0

@@ -14,8 +14,9 @@ test("a throttled move shows its progress, and is cancelled", { tag: "@main" }, 
   await drain.stop("SIGKILL");
 
   await page.goto("/reassignments");
-  const cells = ["moved-0", source, /^\d$/, source, /^\d\d? %$/, /of 3\.8 MiB$/];
+  const cells = ["moved-0", source, /^\d$/, source, /^\d\d? %$/, /of 3\.8 MiB$/, "operator"];
   await expect(tableRows(page, "Reassignments").getByRole("cell")).toHaveText(cells);
+  await expect(page.getByText("the mode is repair")).toBeVisible();
   await follow(page, "Cancel all");
   await confirm(page, "all");
   await expect(page.getByRole("status")).toContainText("Cancelled 1 reassignment.");

@@ -93,8 +93,12 @@ impl ConfigPlanner<'_> {
         }
         if plan.deletes_others {
             // The pause after a loss ends only by its name, and the others are no settings of the operator.
-            let kept =
-                [keys::QUORATE_LOG_CLEANUP_PAUSED.name, keys::QUORATE_TIERED_DRILL.name, ownership::TOKENS];
+            let kept = [
+                keys::QUORATE_LOG_CLEANUP_PAUSED.name,
+                keys::QUORATE_TIERED_DRILL.name,
+                ownership::TOKENS,
+                quorate_metadata::balancer::NEW_CLUSTER,
+            ];
             let set = self.overrides(&target).into_iter().flat_map(Configs::keys);
             let set = set.filter(|name| !kept.contains(&name.as_str()));
             let others = set.filter(|name| !plan.changes.iter().any(|(changed, ..)| changed == *name));

@@ -10,21 +10,15 @@ use quorate_consensus::{
 };
 use quorate_metadata::{
     Command, Image,
-    command::{
-        BrokerShuttingDown, ControllerIsolated, ControllerUp, ElectLeaders, Election, FenceBroker,
-        PartitionKey, UnfenceBroker,
-    },
+    command::{BrokerShuttingDown, ControllerIsolated, ControllerUp, FenceBroker, UnfenceBroker},
     image::BrokerRegistration,
-    version::{self, MetadataVersion},
 };
 use uuid::Uuid;
 
-use super::{BrokerSession, Liveness, liveness::index_of};
+use super::{BrokerSession, Demotions, Liveness, demotions::ELECTIONS_MAX, liveness::index_of};
 
 /// Number of producer ids in a block (KIP-730).
 pub const PRODUCER_ID_BLOCK: i32 = 1000;
-/// Maximum number of partitions in one command that elects preferred leaders. The next decision elects the rest.
-const ELECTIONS_MAX: usize = 1000;
 
 /// The replicas in full log directories, for each broker that also has a directory with space.
 pub type FullReplicas = BTreeMap<NodeId, BTreeSet<PartitionId>>;
@@ -82,6 +76,14 @@ pub fn decide_by_directory(
     now: Moment,
     rebalance: bool,
 ) -> Decision {
+    let mut decision = decide_sessions(image, liveness, now);
+    decision.commands.extend(Demotions::of(image, liveness).elect(image, full, rebalance));
+    decision
+}
+
+/// As [`decide`], without the elections of [`Demotions`]. It visits no partition.
+#[must_use]
+pub fn decide_sessions(image: &Image, liveness: &Liveness, now: Moment) -> Decision {
     let mut decision = Decision::default();
     if image.bootstrap.is_none() {
         return decision;
@@ -114,10 +116,6 @@ pub fn decide_by_directory(
         }
     }
     handle_expired_sessions(image, liveness, now, &expired, &mut decision);
-    let demoted = demoted_brokers(image, liveness);
-    if rebalance || !demoted.is_empty() {
-        decision.commands.extend(elect_preferred_leaders(image, liveness, (&demoted, full), rebalance));
-    }
     decision
 }
 
@@ -197,48 +195,4 @@ fn handle_expired_sessions(
         let (node, broker_epoch) = (broker.node.0, broker.epoch.0);
         decision.commands.push(Command::FenceBroker(FenceBroker { node, broker_epoch }));
     }
-}
-
-/// Returns the brokers that should not lead, because they reject records for lack of disk space.
-fn demoted_brokers(image: &Image, liveness: &Liveness) -> Vec<NodeId> {
-    if version::of(image) < MetadataVersion::DemotedBrokers {
-        return Vec::new();
-    }
-    let full =
-        liveness.sessions.iter().filter(|(node, session)| session.is_disk_full && image.is_active(**node));
-    full.map(|(node, _)| *node).collect()
-}
-
-/// Replaces demoted leaders. With `rebalance`, also elects preferred leaders that are in the ISR but do not lead.
-fn elect_preferred_leaders(
-    image: &Image,
-    liveness: &Liveness,
-    (brokers, full): (&[NodeId], &FullReplicas),
-    rebalance: bool,
-) -> impl Iterator<Item = Command> {
-    let partitions = image.topics.values().flat_map(|topic| {
-        (0..).zip(&topic.partitions).map(|(index, one)| (PartitionId { topic: topic.id, index }, one))
-    });
-    let due = partitions
-        .filter(|(_, partition)| rebalance || brokers.contains(&partition.leader))
-        .filter_map(|(id, partition)| {
-            let lacks_space = |node: &NodeId| full.get(node).is_none_or(|replicas| replicas.contains(&id));
-            let demoted = Vec::from_iter(brokers.iter().copied().filter(lacks_space));
-            let successor = image
-                .preferred_successor(partition, &demoted)
-                .filter(|_| rebalance || demoted.contains(&partition.leader))?;
-            // Before its first heartbeat, the disk of the successor may be full too.
-            liveness.sessions.contains_key(&successor).then_some((demoted, id))
-        });
-    let mut by_demoted = BTreeMap::<_, Vec<_>>::new();
-    for (demoted, id) in due.take(ELECTIONS_MAX) {
-        by_demoted
-            .entry(demoted)
-            .or_default()
-            .push(PartitionKey { topic: Some(id.topic.0.into()), partition: id.index });
-    }
-    by_demoted.into_iter().map(|(demoted, partitions)| {
-        let (election, demoted) = (Election::Preferred.into(), demoted.iter().map(|node| node.0).collect());
-        Command::ElectLeaders(ElectLeaders { election, partitions, demoted })
-    })
 }

@@ -3,10 +3,12 @@
 #![forbid(unsafe_code)]
 
 mod acls;
+pub mod balancer;
 mod client_metrics;
 mod configs;
 mod cordons;
 mod decide;
+mod demotions;
 mod duplicates;
 mod elections;
 mod liveness;
@@ -32,7 +34,10 @@ mod topics_test;
 pub use acls::{acl_filter, acls_to_delete, no_authorizer, requested_acls};
 pub use configs::{ConfigPlan, ConfigPlanner, plan_configs};
 pub use cordons::check_uncordoned;
-pub use decide::{Decision, FullReplicas, PRODUCER_ID_BLOCK, controller_up, decide, decide_by_directory};
+pub use decide::{
+    Decision, FullReplicas, PRODUCER_ID_BLOCK, controller_up, decide, decide_by_directory, decide_sessions,
+};
+pub use demotions::Demotions;
 pub use duplicates::{distinct, duplicates};
 pub use elections::{RequestedElection, needed_elections, plan_elections};
 pub use liveness::{BrokerSession, Heartbeat, HeartbeatResponse, Liveness};
@@ -42,6 +47,6 @@ pub use request_error::{RequestError, alter_partition_code, election_code, not_c
 pub use shutdown::DeferredShutdowns;
 pub use topics::{
     METADATA_TOPIC, PartitionsRequest, PlannedTopic, TopicPlanner, TopicRequest, check_added_partitions,
-    plan_deletion, plan_partitions, plan_topics,
+    plan_deletion, plan_partitions, plan_partitions_with, plan_topics, plan_topics_with,
 };
 pub use upgrade::{UpgradeStep, next_upgrade_step, nodes_below};

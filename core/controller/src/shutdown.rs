@@ -30,6 +30,12 @@ impl DeferredShutdowns {
         self.unsettled.insert(node, settled);
     }
 
+    /// Returns whether a running broker has requested its shutdown.
+    #[must_use]
+    pub fn is_any_waiting(&self, image: &Image) -> bool {
+        self.waiting.iter().any(|(node, epoch)| image.is_active(*node) && image.broker_epoch(*node) == *epoch)
+    }
+
     /// Decides on a heartbeat that requests a shutdown if it is safe, on the node `controller`. Returns the first partitions that
     /// defer it; without any, `liveness` must record the heartbeat before the next decision.
     pub fn request(

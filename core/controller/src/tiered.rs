@@ -17,6 +17,7 @@ use quorate_protocol::errors::ErrorCode;
 
 use crate::{
     RequestError, TopicPlanner,
+    placement::placer_without_loads,
     topics::{assignment, check_name},
 };
 
@@ -122,7 +123,11 @@ pub fn plan_restore(
     let wanted = retired.deleted.as_ref().map_or(1, |deleted| deleted.replication_factor as usize);
     let replicas = wanted.min(brokers).max(1);
     let mut command = RestoreTopic::new(Prefix::new(*key), name, planner.rng.uuid());
-    command.partitions = planner.place_replicas(heads.len(), replicas)?.iter().map(assignment).collect();
+    command.partitions = planner
+        .place_replicas(&mut placer_without_loads(planner.image), heads.len(), replicas)?
+        .iter()
+        .map(assignment)
+        .collect();
     command.ends = heads.iter().map(|(end, _)| end.0).collect();
     command.leader_epoch = heads.iter().map(|(_, epoch)| epoch.0).max().unwrap_or(0);
     let command = TieredAction::RestoreTopic(command).command();

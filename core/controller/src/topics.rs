@@ -16,9 +16,14 @@ use quorate_metadata::{
     settings::cluster_durability,
     version::{self, MetadataVersion},
 };
+use quorate_planner::Placer;
 use quorate_protocol::{errors::ErrorCode, topics::NAME_LENGTH_MAX};
 
-use super::{PlacementError, RequestError, check_uncordoned, place, tiered};
+use super::{
+    PlacementError, RequestError, check_uncordoned,
+    placement::{place_with, placer_without_loads},
+    tiered,
+};
 
 /// Kafka's name of the metadata log. No topic may have it.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -74,13 +79,22 @@ pub fn plan_topics(
     topics: TopicPlanner<'_>,
     requests: &[TopicRequest],
 ) -> impl Iterator<Item = Result<(PlannedTopic, Command), RequestError>> {
+    plan_topics_with(topics, placer_without_loads(topics.image), requests)
+}
+
+/// As [`plan_topics`], on brokers with known loads.
+pub fn plan_topics_with(
+    topics: TopicPlanner<'_>,
+    mut placer: Placer,
+    requests: &[TopicRequest],
+) -> impl Iterator<Item = Result<(PlannedTopic, Command), RequestError>> {
     let repeated = super::duplicates(requests.iter().map(|request| &request.name));
     let mut partitions = 0;
     requests.iter().map(move |request| {
         if repeated.contains(&request.name) {
             return Err(RequestError::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name."));
         }
-        let plan = topics.plan(request, PARTITIONS_MAX - partitions);
+        let plan = topics.plan(&mut placer, request, PARTITIONS_MAX - partitions);
         partitions += plan.as_ref().map_or(0, |(plan, _)| plan.partitions);
         plan
     })
@@ -116,6 +130,18 @@ pub fn plan_partitions(
     topics: &TopicPlanner<'_>,
     request: &PartitionsRequest,
 ) -> Result<Command, RequestError> {
+    plan_partitions_with(topics, &mut placer_without_loads(topics.image), request)
+}
+
+/// As [`plan_partitions`], on brokers with known loads.
+///
+/// # Errors
+/// The same.
+pub fn plan_partitions_with(
+    topics: &TopicPlanner<'_>,
+    placer: &mut Placer,
+    request: &PartitionsRequest,
+) -> Result<Command, RequestError> {
     let invalid = |message: String| Err(RequestError::new(ErrorCode::INVALID_PARTITIONS, message));
     let (name, wanted) = (&request.topic, request.count);
     let Some(topic) = topics.image.topic(name) else {
@@ -144,7 +170,7 @@ pub fn plan_partitions(
     let additional = usize::try_from(wanted - first).unwrap_or_default();
     check_count(additional, PARTITIONS_MAX)?;
     let assignments =
-        topics.additional_partitions(topic, first, additional, request.assignments.as_deref())?;
+        topics.additional_partitions(placer, topic, first, additional, request.assignments.as_deref())?;
     let partitions = assignments.iter().map(assignment).collect();
     Ok(Command::CreatePartitions(CreatePartitions { topic: Some(topic.id.0.into()), first, partitions }))
 }
@@ -191,6 +217,7 @@ pub fn plan_deletion(
 impl TopicPlanner<'_> {
     fn plan(
         &self,
+        placer: &mut Placer,
         request: &TopicRequest,
         partitions_left: usize,
     ) -> Result<(PlannedTopic, Command), RequestError> {
@@ -199,7 +226,7 @@ impl TopicPlanner<'_> {
         let configs = topic_configs(self.image, &request.configs)?;
         tiered::check_configs((self.image, self.node, self.file), &Configs::new(), &configs)?;
         let assignments = if request.assignments.is_empty() {
-            self.place(request, partitions_left)?
+            self.place(placer, request, partitions_left)?
         } else {
             self.manual_assignment(request, partitions_left)?
         };
@@ -247,6 +274,7 @@ impl TopicPlanner<'_> {
 
     pub(super) fn place(
         &self,
+        placer: &mut Placer,
         request: &TopicRequest,
         partitions_left: usize,
     ) -> Result<Vec<Nodes>, RequestError> {
@@ -267,15 +295,16 @@ impl TopicPlanner<'_> {
             }
         };
         check_count(partitions, partitions_left)?;
-        self.place_replicas(partitions, replicas)
+        self.place_replicas(placer, partitions, replicas)
     }
 
     pub(super) fn place_replicas(
         &self,
+        placer: &mut Placer,
         partitions: usize,
         replicas: usize,
     ) -> Result<Vec<Nodes>, RequestError> {
-        place(self.image, partitions, replicas, self.rng).map_err(|error| {
+        place_with(placer, partitions, replicas, self.rng).map_err(|error| {
             let mut message = format!("Unable to replicate the partition {replicas} time(s): {error}");
             if self.image.brokers.keys().any(|node| is_cordoned(self.image, *node)) {
                 message.pop();
@@ -294,6 +323,7 @@ impl TopicPlanner<'_> {
     /// reassignment, that suffices for both the completion and a cancellation.
     pub(super) fn additional_partitions(
         &self,
+        placer: &mut Placer,
         topic: &Topic,
         first: i32,
         additional: usize,
@@ -304,7 +334,7 @@ impl TopicPlanner<'_> {
             None => topic.partition(0).map_or(1, |partition| partition.replicas.len()),
         };
         let Some(assignments) = assignments else {
-            return self.place_replicas(additional, replicas);
+            return self.place_replicas(placer, additional, replicas);
         };
         let invalid = |message: String| RequestError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message);
         if assignments.len() != additional {

@@ -9,6 +9,7 @@ pub mod adoption;
 mod after_loss;
 pub mod apply;
 pub mod backup;
+pub mod balancer;
 pub mod check;
 pub mod command;
 mod config_change;
@@ -37,6 +38,7 @@ pub mod settings;
 pub mod share;
 pub mod snapshot;
 pub mod switch;
+pub mod tally;
 pub mod tiered;
 pub mod version;
 

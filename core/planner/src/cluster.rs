@@ -102,6 +102,12 @@ impl Space {
         self.fill(self.used_bytes) > FILL_HIGH
     }
 
+    /// Returns whether a new replica should go elsewhere.
+    #[must_use]
+    pub fn is_filling(self) -> bool {
+        self.fill(self.used_bytes) > FILL_LOW
+    }
+
     /// Returns whether a copy, beside `pending_bytes` of other copies, stays below the limit for a repair.
     #[must_use]
     pub fn fits(self, pending_bytes: u64, bytes: u64) -> bool {

@@ -1,4 +1,4 @@
-//! Plans the places of replicas; pure.
+//! Plans the places of replicas, for the commands, for new partitions and for the controller's balancer; pure.
 //!
 //! The goals have one order: replication factor, disk space, racks, bytes, writes, numbers of replicas, and then the preferred
 //! leaders. No move for a later goal undoes an earlier one, so a constant load ends in an empty plan.
@@ -12,9 +12,11 @@
 
 mod balance;
 mod cluster;
+mod disks;
 mod layout;
 mod leaders;
 mod pacing;
+mod placement;
 mod plan;
 mod repair;
 mod replication_factor;
@@ -31,7 +33,9 @@ mod replication_factor_test;
 mod testing;
 
 pub use cluster::{Broker, Cluster, Load, Nodes, Partition, Space};
+pub use disks::{DiskMove, relieve_disks};
 pub use pacing::Pacing;
+pub use placement::Placer;
 pub use plan::{Goals, Move, Obstacle, Plan, Reason, Totals, Unplaced, plan};
 pub use replication_factor::{FactorError, plan_replication_factor};
 pub use report::{DiskReport, LoadReport, ReplicaReport, TopicReport};

@@ -7,7 +7,7 @@ use crate::{Load, Space};
 #[derive(Clone, PartialEq, Eq, Message)]
 #[non_exhaustive]
 pub struct LoadReport {
-    /// The log directories that are not offline.
+    /// The file systems of the log directories that are not offline.
     #[prost(message, repeated, tag = "1")]
     pub disks: Vec<DiskReport>,
 }
@@ -15,6 +15,7 @@ pub struct LoadReport {
 #[derive(Clone, PartialEq, Eq, Message)]
 #[non_exhaustive]
 pub struct DiskReport {
+    /// One of its log directories.
     #[prost(string, tag = "1")]
     pub path: String,
     /// The size of the replicas.
@@ -25,7 +26,7 @@ pub struct DiskReport {
     pub free_bytes: u64,
     #[prost(bool, tag = "4")]
     pub is_cordoned: bool,
-    /// The replicas with records or traffic.
+    /// The replicas with records or traffic; none in a summary.
     #[prost(message, repeated, tag = "5")]
     pub topics: Vec<TopicReport>,
 }
@@ -73,6 +74,13 @@ impl LoadReport {
     #[must_use]
     pub fn has_full_disk(&self) -> bool {
         self.disks.iter().any(|disk| disk.free_bytes == 0)
+    }
+
+    /// Returns the report without its replicas.
+    #[must_use]
+    pub fn summary(&self) -> Self {
+        let summary = |disk: &DiskReport| DiskReport { path: disk.path.clone(), topics: Vec::new(), ..*disk };
+        Self { disks: self.disks.iter().map(summary).collect() }
     }
 }
 

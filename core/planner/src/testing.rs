@@ -10,6 +10,10 @@ pub(crate) fn nodes<T: FromIterator<NodeId>>(ids: &[i32]) -> T {
     ids.iter().copied().map(NodeId).collect()
 }
 
+pub(crate) fn space(used_bytes: u64, capacity: u64) -> crate::Space {
+    crate::Space { used_bytes, free_bytes: capacity - used_bytes, largest_free_bytes: capacity - used_bytes }
+}
+
 pub(crate) fn partition(topic: &str, index: i32, replicas: &[i32], isr: &[i32]) -> Partition {
     let (replicas, isr): (Nodes, Nodes) = (nodes(replicas), nodes(isr));
     Partition {

@@ -21,6 +21,10 @@ pub const TAG_HIDDEN_TOPICS: i32 = 10_000;
 pub const TAG_CORDONED: i32 = 10_001;
 /// In the response to DescribeCluster, without content: the node sends [`TAG_CORDONED`], which earlier releases do not.
 pub const TAG_REPORTS_CORDONS: i32 = 10_001;
+/// In the request DescribeLogDirs, without content, and then in its response: the broker's latest `LoadReport`.
+pub const TAG_LOAD: i32 = 10_000;
+/// In the request ListPartitionReassignments, without content, and then in its response: the `BalancerStatus`.
+pub const TAG_BALANCER: i32 = 10_000;
 /// In the request ApiVersions, without content: the response also lists Quorate's own APIs. A node that ignores the tag lacks
 /// those from DescribeStatus on.
 pub const TAG_OWN_APIS: i32 = 10_000;

@@ -1,6 +1,7 @@
 //! The interface of a node for request handlers and for the process around it. No part depends on it.
 
 mod backups;
+mod balancer;
 mod lags;
 mod remote_reads;
 mod shares;

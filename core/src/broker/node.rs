@@ -31,6 +31,7 @@ use crate::{
         configs::{TypedKey, Value, Values, broker_key, broker_setting, keys},
         generation::Generation,
         image::Endpoint,
+        tally::Tally,
     },
     partition::durable_metadata::DurableMetadata,
     runtime::{Elapsed, Moment, Runtime, watch},
@@ -67,6 +68,7 @@ pub struct NodeContext {
     /// The nodes of another cluster that have connected before this one had a topic.
     pub(super) foreign_nodes: Mutex<BTreeSet<NodeId>>,
     image: PublishedImage,
+    tally: Mutex<Tally>,
     /// True once a controller's image has caught up with the metadata log. That of a broker has when it is unfenced.
     pub(super) has_caught_up: watch::Sender<bool>,
     pub(super) generation: watch::Sender<Option<Arc<Generation>>>,
@@ -172,6 +174,7 @@ impl NodeContext {
             Arc::new(MonitoredDisk::new(runtime.disk, config.log_dirs.iter().chain([&config.metadata_dir])));
         runtime.disk = disk.clone();
         Arc::new(Self {
+            tally: Mutex::new(Tally::new(config.node, &Arc::default())),
             quotas: QuotaTable::new(Values::of(&config.file).trimmed()),
             config,
             security,
@@ -193,6 +196,14 @@ impl NodeContext {
 
     pub(crate) fn id(&self) -> NodeId {
         self.config.node
+    }
+
+    /// Passes the counts of the current image to `read`, which must not call this function. It costs as much as the changes
+    /// since the last call.
+    pub fn count<T>(&self, read: impl FnOnce(&Tally) -> T) -> T {
+        let mut tally = self.tally.lock();
+        tally.advance(&self.image_arc());
+        read(&tally)
     }
 
     /// The bucket of tiered storage; `None` on a node without `quorate.tiered.url`.

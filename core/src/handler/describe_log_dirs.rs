@@ -13,6 +13,7 @@ use quorate_protocol::{
     },
     errors::ErrorCode,
     newer_bodies,
+    tags::TAG_LOAD,
 };
 
 use super::{
@@ -120,10 +121,22 @@ fn respond(handlers: &Handlers, request: &Request, requested: &DescribeLogDirsRe
             .with_total_bytes(total.map_or(UNKNOWN_BYTES, saturated))
             .with_usable_bytes(free.map_or(UNKNOWN_BYTES, saturated))
     });
-    encode(handlers, request, &DescribeLogDirsResponse::default().with_results(results.collect()))
+    encode(handlers, request, requested, results.collect())
 }
 
-fn encode(handlers: &Handlers, request: &Request, response: &DescribeLogDirsResponse) -> Response {
+fn encode(
+    handlers: &Handlers,
+    request: &Request,
+    requested: &DescribeLogDirsRequest,
+    results: Vec<DescribeLogDirsResult>,
+) -> Response {
+    let load = requested
+        .unknown_tagged_fields
+        .get(&TAG_LOAD)
+        .and_then(|_| Some((TAG_LOAD, handlers.broker.load_report()?)));
+    let response = &DescribeLogDirsResponse::default()
+        .with_results(results)
+        .with_unknown_tagged_fields(load.into_iter().collect());
     if request.version <= GENERATED_MAX {
         return request.respond(response);
     }

@@ -224,7 +224,7 @@ impl Bench {
         let mirrored = Arc::make_mut(Arc::make_mut(&mut image.mirrors).topics.entry(self.topic).or_default());
         (mirrored.mirror, mirrored.state) = ("old".to_owned(), state.into());
         let mirror = crate::partition::replica::PartitionMirror::of(&image, self.replica.partition);
-        self.replica.apply_with_mirror(&self.state, mirror, |_| None);
+        self.replica.apply_with_mirror(&self.state, mirror, &[], |_| None);
         self.handlers.broker.publish(Arc::new(image));
     }
 

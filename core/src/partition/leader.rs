@@ -2,6 +2,9 @@
 //!
 //! All functions are pure: the caller passes time and offsets. Decisions use the ack end offset, see [`super`].
 
+#[path = "demoted_followers.rs"]
+mod demoted_followers;
+
 use std::time::Duration;
 
 use smallvec::SmallVec;
@@ -73,6 +76,7 @@ struct Follower {
     broker_epoch: BrokerEpoch,
     /// Broker epoch in the metadata; `None` while the broker is fenced or shutting down.
     active: Option<BrokerEpoch>,
+    is_demoted: bool,
 }
 
 /// A Fetch request of a follower.
@@ -227,6 +231,7 @@ impl LeaderState {
                 caught_up_at: state.isr.contains(&node).then_some(now),
                 broker_epoch: BrokerEpoch::NONE,
                 active: active(node),
+                is_demoted: false,
             });
         }
     }
@@ -324,7 +329,7 @@ impl LeaderState {
 
     fn counts(&self, follower: &Follower, ack_end: Offset, now: Moment) -> bool {
         self.in_sync.may_contain(follower.node)
-            || (follower.is_eligible() && follower.is_caught_up(ack_end, now, self.limits.lag_max))
+            || (self.is_wanted(follower) && follower.is_caught_up(ack_end, now, self.limits.lag_max))
     }
 
     /// Updates followers after an append up to `end`. A member of the ISR that had all records before was caught up at
@@ -448,7 +453,7 @@ impl LeaderState {
     fn could_join(&self, node: NodeId, high_watermark: Offset) -> bool {
         let Some(follower) = self.follower(node) else { return false };
         let in_sync = follower.end.is_some_and(|end| end >= high_watermark && end >= self.epoch_start);
-        in_sync && follower.is_eligible()
+        in_sync && self.is_wanted(follower)
     }
 
     /// Requests to remove members of the ISR that have not caught up for longer than `replica.lag.time.max.ms`.
@@ -458,7 +463,8 @@ impl LeaderState {
             *node != self.node
                 && !follower.is_some_and(|follower| follower.is_caught_up(ack_end, now, self.limits.lag_max))
         };
-        let leaving: Nodes = self.in_sync.current().iter().copied().filter(behind).collect();
+        let mut leaving: Nodes = self.in_sync.current().iter().copied().filter(behind).collect();
+        self.add_demoted(&mut leaving, ack_end);
         self.in_sync.shrink(&leaving)
     }
 

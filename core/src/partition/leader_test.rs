@@ -455,3 +455,30 @@ fn a_follower_that_joins_at_the_high_watermark_has_time_to_reach_the_log_end() {
     assert!(!leader.shrink(Offset(100), after(129)));
     assert!(leader.shrink(Offset(100), after(131)));
 }
+
+#[test]
+fn a_demoted_follower_leaves_with_the_next_append_and_returns_when_it_is_needed() {
+    let mut leader = leading(&[ONE, TWO, THREE], 2, 0);
+    leader.set_demoted(&[THREE]);
+    [TWO, THREE].into_iter().for_each(|node| fetch(&mut leader, node, 5, 5, 5, START));
+    assert!(!leader.shrink(Offset(5), START));
+    leader.appended(Offset(5), Offset(6), START);
+    accept_alter_partition(&mut leader, &[ONE, TWO], 8);
+    fetch(&mut leader, TWO, 7, 7, 6, START);
+    fetch(&mut leader, THREE, 6, 7, 6, START);
+    assert!(!leader.has_alter_partition());
+    assert_eq!(leader.high_watermark(Offset(6), Offset(7), START), Offset(7));
+    leader.apply_partition_state(&state(&[ONE], 9), START, broker_epoch_of);
+    fetch(&mut leader, THREE, 7, 7, 7, START);
+    assert!(leader.in_sync().may_contain(THREE));
+}
+
+#[test]
+fn a_demotion_leaves_two_replicas_and_the_minimum_in_the_isr() {
+    for (isr, min_isr) in [(&[ONE, THREE][..], 1), (&[ONE, TWO, THREE], 3)] {
+        let mut leader = leading(isr, min_isr, 0);
+        leader.set_demoted(&[THREE]);
+        fetch(&mut leader, THREE, 5, 5, 5, START);
+        assert!(!leader.shrink(Offset(6), START), "{isr:?}");
+    }
+}

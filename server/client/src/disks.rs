@@ -5,6 +5,8 @@ use std::{
     path::Path,
 };
 
+use bytes::Bytes;
+use prost::Message as _;
 use quorate_metadata::{
     configs::{keys, resource_type::BROKER},
     cordon,
@@ -16,6 +18,7 @@ use quorate_protocol::{
         describe_log_dirs_response::DescribeLogDirsResult,
     },
     client::{Client, ClientError},
+    tags::TAG_LOAD,
 };
 
 use crate::cluster::{ClusterClient, REQUEST_TIMEOUT, configs_request};
@@ -32,6 +35,8 @@ pub struct Disks {
     required_bytes: i64,
     /// The value of `cordoned.log.dirs`.
     cordoned: String,
+    /// The broker's own report, which is some seconds old and has the traffic.
+    measured: Option<LoadReport>,
     pub directories: Vec<DescribeLogDirsResult>,
 }
 
@@ -60,9 +65,20 @@ impl Disks {
             config.and_then(|config| config.value.as_deref()).unwrap_or_default()
         });
         let required_bytes = FREE_BYTES_MIN.max(reserve.parse().unwrap_or(0));
-        let request = DescribeLogDirsRequest::default().with_topics(topics);
-        let directories = client.call(&request, REQUEST_TIMEOUT).await?.results;
-        Ok(Self { broker, required_bytes, cordoned: cordoned.to_owned(), directories })
+        let tags = topics.is_none().then(|| (TAG_LOAD, Bytes::new()));
+        let request = DescribeLogDirsRequest::default()
+            .with_topics(topics)
+            .with_unknown_tagged_fields(tags.into_iter().collect());
+        let mut response = client.call(&request, REQUEST_TIMEOUT).await?;
+        let measured =
+            response.unknown_tagged_fields.remove(&TAG_LOAD).and_then(|bytes| LoadReport::decode(bytes).ok());
+        Ok(Self {
+            broker,
+            required_bytes,
+            cordoned: cordoned.to_owned(),
+            measured,
+            directories: response.results,
+        })
     }
 
     pub fn name(&self, directory: &DescribeLogDirsResult) -> String {
@@ -84,7 +100,15 @@ impl Disks {
 
     /// Returns `None` if the broker has refused the request, or does not know its free space.
     pub(crate) fn report(&self) -> Option<LoadReport> {
-        let mut report = LoadReport::default();
+        let (mut report, measured) =
+            (LoadReport::default(), self.measured.iter().flat_map(|report| &report.disks));
+        let rates = measured.flat_map(|disk| &disk.topics).flat_map(|topic| {
+            topic
+                .replicas
+                .iter()
+                .map(|one| ((topic.name.as_str(), one.index.cast_signed()), [one.write_rate, one.read_rate]))
+        });
+        let rates = BTreeMap::from_iter(rates);
         for directory in self.directories.iter().filter(|directory| directory.error_code == 0) {
             let usable_bytes = u64::try_from(directory.usable_bytes).ok()?;
             let free_bytes = usable_bytes.saturating_sub(self.required_bytes.cast_unsigned());
@@ -93,7 +117,8 @@ impl Disks {
             for topic in &directory.topics {
                 for replica in &topic.partitions {
                     let bytes = u64::try_from(replica.partition_size).unwrap_or(0);
-                    disk.add((topic.name.as_str(), replica.partition_index), bytes, [0; 2]);
+                    let name = (topic.name.as_str(), replica.partition_index);
+                    disk.add(name, bytes, rates.get(&name).copied().unwrap_or_default());
                 }
             }
             report.disks.push(disk);

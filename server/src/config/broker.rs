@@ -19,6 +19,16 @@ use super::{consensus_keys, server_config::ServerConfig};
 const ELECTION_CONFIGS: [&str; 2] =
     [keys::MIN_INSYNC_REPLICAS.key.name, keys::UNCLEAN_LEADER_ELECTION_ENABLE.key.name];
 
+/// These exist only for the whole cluster.
+const BALANCER_CONFIGS: [&str; 6] = [
+    keys::QUORATE_BALANCER_BROKER_TIMEOUT_MS.key.name,
+    keys::QUORATE_BALANCER_HOLD_UNTIL_MS.key.name,
+    keys::QUORATE_BALANCER_INTERVAL_MS.key.name,
+    keys::QUORATE_BALANCER_MODE.key.name,
+    keys::QUORATE_BALANCER_PROBATION_MS.key.name,
+    keys::QUORATE_BALANCER_THROTTLED_RATE.key.name,
+];
+
 impl ServerConfig {
     pub(crate) fn broker_config(&self) -> BrokerConfig {
         let listeners = self.listeners.iter().map(|listener| ListenerConfig {
@@ -62,7 +72,9 @@ impl ServerConfig {
 
     fn cluster_defaults(&self) -> ClusterDefaults {
         let replicated = Values::of(&self.file).get(keys::QUORATE_DURABILITY) == "replicated";
-        let configs = self.file.iter().filter(|(name, _)| ELECTION_CONFIGS.contains(&name.as_str()));
+        let configs = self.file.iter().filter(|(name, _)| {
+            ELECTION_CONFIGS.contains(&name.as_str()) || BALANCER_CONFIGS.contains(&name.as_str())
+        });
         ClusterDefaults {
             durability: if replicated { DurabilityLevel::Replicated } else { DurabilityLevel::Synced },
             defaults: configs.map(|(name, value)| (name.clone(), value.clone())).collect(),

@@ -6,7 +6,10 @@ use quorate_consensus::{
     Status,
     ids::{NodeId, PartitionId},
 };
-use quorate_core::{broker::Broker, metadata::Image};
+use quorate_core::{
+    broker::Broker,
+    metadata::{Image, balancer},
+};
 use uuid::Uuid;
 
 /// Limits the text, which must fit into the response of the health socket.
@@ -35,6 +38,10 @@ fn awaited_replicas(
     // The registration takes the previous process out of every ISR. An image before it may still show that one.
     if !image.brokers.get(&node).is_some_and(|own| own.incarnation == incarnation && own.is_active()) {
         return Some("waiting for the active controller to register and unfence this broker".to_owned());
+    }
+    // A demoted broker joins only the ISRs that need it.
+    if balancer::is_demoted(image, node) {
+        return None;
     }
     let (mut count, mut leaders) = (0, BTreeSet::new());
     for topic in image.topics.values() {

@@ -7,9 +7,10 @@ use quorate_consensus::ids::NodeId;
 use quorate_core::{
     broker::{Broker, BrokerState},
     metadata::{
-        Image,
+        Image, balancer,
         configs::{ConfigScope, broker_keys, broker_setting},
         settings,
+        tally::Tally,
     },
 };
 
@@ -45,10 +46,11 @@ pub(crate) fn with_runbooks(conditions: Vec<(Runbook, Option<String>)>) -> impl 
 }
 
 /// Describes the replicas of `node` that have not caught up with their leaders.
-pub(crate) fn out_of_sync_replicas(image: &Image, node: NodeId) -> Option<String> {
-    let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
-    let own = partitions.filter(|partition| partition.has_replica(node) && partition.has_leader());
-    let count = own.filter(|partition| !partition.isr.contains(&node)).count();
+pub(crate) fn out_of_sync_replicas(tally: &Tally, node: NodeId) -> Option<String> {
+    if let Some(own) = balancer::demoted(tally.image()).find(|broker| broker.node == node.0) {
+        return Some(own.describe());
+    }
+    let count = tally.broker(node).out_of_sync;
     (count > 0)
         .then(|| format!("{count} replica(s) of this node are not in the ISR: do not stop another broker"))
 }

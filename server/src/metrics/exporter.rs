@@ -11,7 +11,7 @@ use quorate_core::{
 };
 
 use super::{
-    ConnectionCounter, Format, PartitionCounter, Sample,
+    ConnectionCounter, Format, PartitionCounts, Sample,
     clients::ClientsPage,
     encoding,
     history::History,
@@ -34,7 +34,6 @@ pub(crate) struct Exporter {
     certificates: Arc<Certificates>,
     audit: Arc<AuditLog>,
     listeners: Mutex<BTreeMap<String, Arc<ConnectionCounter>>>,
-    partition_counter: PartitionCounter,
     window: Mutex<LatencyWindow>,
 }
 
@@ -55,7 +54,6 @@ impl Exporter {
             certificates: certificates.clone(),
             audit,
             listeners: Mutex::default(),
-            partition_counter: PartitionCounter::default(),
             window: Mutex::default(),
         });
         scope.spawn(exporter.clone().advance_window(scope.clone()));
@@ -86,6 +84,8 @@ impl Exporter {
             mirrors: broker.mirror_metrics(),
             tiers: Tiers::read(broker),
             image: broker.image_arc(),
+            counts: broker.count(|tally| PartitionCounts::of(tally, broker.node())),
+            balancer: broker.balancer_status(),
             leader,
             status: broker.consensus().map(|consensus| consensus.status()),
             base_index: broker
@@ -110,12 +110,12 @@ impl Exporter {
             transactions,
             listeners: self.listeners.lock().clone(),
         };
-        super::render(&self.partition_counter, sample, format)
+        super::render(sample, format)
     }
 
     /// See [`summary::read`].
     pub(crate) fn summary(&self) -> NodeStatus {
-        summary::read(&self.handlers, &self.partition_counter)
+        summary::read(&self.handlers)
     }
 
     /// Renders `/metrics/clients`; `None` if telemetry is disabled.

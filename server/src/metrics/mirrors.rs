@@ -99,7 +99,7 @@ mod tests {
     use quorate_core::metadata::mirror::{Halt, Mirror, MirroredTopic, Notice};
 
     use super::*;
-    use crate::metrics::{Format, PartitionCounter, Sample, render};
+    use crate::metrics::{Format, Sample, render};
 
     #[test]
     fn a_mirror_is_reported_with_its_lag_and_the_states_of_the_image() {
@@ -113,7 +113,7 @@ mod tests {
         let mut metrics = MirrorMetrics::default();
         (metrics.name, metrics.lag, metrics.skipped_offsets) = ("m".into(), Duration::from_millis(1500), 7);
         let sample = Sample { image: Arc::new(image), mirrors: vec![metrics], ..Sample::default() };
-        let page = render(&PartitionCounter::default(), sample, Format::OpenMetrics).unwrap();
+        let page = render(sample, Format::OpenMetrics).unwrap();
         for line in [
             r#"quorate_mirror_lag_seconds{mirror="m"} 1.5"#,
             r#"quorate_mirror_skipped_offsets_total{mirror="m"} 7"#,

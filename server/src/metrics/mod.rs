@@ -1,6 +1,7 @@
 //! `/metrics`: Kafka's metrics by the names that Strimzi's rules for the JMX exporter give them, and Quorate's own. A
 //! test generates `docs/metrics.md` from the page.
 
+mod balancer;
 mod certificates;
 mod clients;
 mod connections;
@@ -23,19 +24,19 @@ mod transactions;
 
 use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc};
 
-use parking_lot::Mutex;
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
-use quorate_consensus::{
-    Status,
-    ids::{LogIndex, NodeId},
-};
+use quorate_consensus::{Status, ids::NodeId};
 use quorate_core::{
     broker::{
         CleanerStatus, GroupMetrics, MirrorMetrics, ReplicaMetrics, ShareMetrics, ShareStateMetrics,
         TransactionMetrics,
     },
     handler::HandlerMetrics,
-    metadata::{Image, settings},
+    metadata::{
+        Image,
+        balancer::BalancerStatus,
+        tally::{BrokerCounts, Tally},
+    },
     metrics::HistogramSnapshot,
     telemetry::TelemetryStatus,
 };
@@ -66,6 +67,9 @@ struct Sample {
     mirrors: Vec<MirrorMetrics>,
     tiers: Option<Tiers>,
     image: Arc<Image>,
+    counts: PartitionCounts,
+    /// `None` unless the node is the active controller.
+    balancer: Option<BalancerStatus>,
     leader: LeaderStatus,
     /// The status of the consensus backend; `None` before its start.
     status: Option<Status>,
@@ -89,10 +93,6 @@ struct Sample {
     listeners: BTreeMap<String, Arc<ConnectionCounter>>,
 }
 
-/// Caches the partition counts by the index of their image, as counting a large one takes a while.
-#[derive(Debug, Default)]
-pub(crate) struct PartitionCounter(Mutex<Option<(LogIndex, PartitionCounts)>>);
-
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PartitionCounts {
     pub(crate) replicas: i64,
@@ -106,47 +106,31 @@ pub(crate) struct PartitionCounts {
     pub(crate) offline: i64,
 }
 
-impl PartitionCounter {
-    fn counts(&self, image: &Image, node: NodeId) -> PartitionCounts {
-        let mut kept = self.0.lock();
-        match kept.as_ref() {
-            Some((counted, counts)) if *counted == image.index => *counts,
-            _ => kept.insert((image.index, count(image, node))).1,
+impl PartitionCounts {
+    fn of(tally: &Tally, node: NodeId) -> Self {
+        let (BrokerCounts { replicas, leaders, under_replicated, under_min_isr, .. }, cluster) =
+            (tally.broker(node), tally.cluster());
+        Self {
+            replicas,
+            led: leaders,
+            under_replicated,
+            under_min_isr,
+            partitions: cluster.partitions,
+            offline: cluster.offline,
         }
     }
-}
-
-fn count(image: &Image, node: NodeId) -> PartitionCounts {
-    let mut counts = PartitionCounts::default();
-    for topic in image.topics.values() {
-        let min_isr = settings::min_isr(image, topic);
-        for partition in &topic.partitions {
-            counts.partitions += 1;
-            counts.offline += i64::from(!partition.has_leader());
-            counts.replicas += i64::from(partition.has_replica(node));
-            if partition.leader == node {
-                counts.led += 1;
-                counts.under_replicated += i64::from(partition.isr.len() < partition.replication_factor());
-                counts.under_min_isr +=
-                    i64::from(partition.isr.len() < min_isr.min(partition.replication_factor()));
-            }
-        }
-    }
-    counts
 }
 
 /// Renders all metrics.
 ///
 /// # Errors
 /// If a metric cannot be encoded.
-fn render(counter: &PartitionCounter, sample: Sample, format: Format) -> Result<String, fmt::Error> {
-    let counts = counter.counts(&sample.image, sample.node);
-    encoding::render(Page { counts, sample }, format)
+fn render(sample: Sample, format: Format) -> Result<String, fmt::Error> {
+    encoding::render(Page { sample }, format)
 }
 
 #[derive(Debug)]
 struct Page {
-    counts: PartitionCounts,
     sample: Sample,
 }
 
@@ -163,6 +147,7 @@ impl Collector for Page {
         self.encode_partitions(&mut encoder)?;
         self.encode_log_cleaner(&mut encoder)?;
         self.encode_controller(&mut encoder)?;
+        balancer::encode(&mut encoder, self.sample.balancer.as_ref())?;
         groups::encode(&mut encoder, &self.sample.groups)?;
         shares::encode_deliveries(&mut encoder, &self.sample.shares)?;
         shares::encode_states(&mut encoder, &self.sample.share_states)?;
@@ -177,7 +162,7 @@ impl Collector for Page {
 
 impl Page {
     fn encode_partitions(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let counts = &self.counts;
+        let counts = &self.sample.counts;
         for (name, help, value) in [
             ("partitioncount", "Replicas on this broker", counts.replicas),
             (
@@ -260,8 +245,16 @@ impl Page {
         let fenced = image.brokers.values().filter(|broker| broker.fenced).count();
         for (name, help, value) in [
             ("activecontrollercount", "1 on the active controller", i64::from(is_active)),
-            ("offlinepartitionscount", "Partitions without a leader", cluster_value(self.counts.offline)),
-            ("globalpartitioncount", "Partitions of the cluster", cluster_value(self.counts.partitions)),
+            (
+                "offlinepartitionscount",
+                "Partitions without a leader",
+                cluster_value(self.sample.counts.offline),
+            ),
+            (
+                "globalpartitioncount",
+                "Partitions of the cluster",
+                cluster_value(self.sample.counts.partitions),
+            ),
             ("globaltopiccount", "Topics of the cluster", cluster_value(size(image.topics.len()))),
             (
                 "activebrokercount",
@@ -347,7 +340,10 @@ fn wide(number: u64) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_consensus::{StoreSpace, ids::TopicId};
+    use quorate_consensus::{
+        StoreSpace,
+        ids::{LogIndex, TopicId},
+    };
     use quorate_core::{
         metadata::image::{Partition, Topic},
         partition::traffic::TrafficCounts,
@@ -385,20 +381,22 @@ mod tests {
         };
         let replicas = ReplicaMetrics { topics: vec![("t".into(), traffic)], ..ReplicaMetrics::default() };
         let disks = vec![("/data".into(), Some((5, 10)))];
-        Sample { node: NodeId(1), image: Arc::new(image), leader, replicas, disks, ..Sample::default() }
+        let image = Arc::new(image);
+        let counts = PartitionCounts::of(&Tally::new(NodeId(1), &image), NodeId(1));
+        Sample { node: NodeId(1), image, counts, leader, replicas, disks, ..Sample::default() }
     }
 
     #[test]
     fn the_gap_between_generations_is_no_lag() {
         let status = Some(Status { committed: LogIndex(1003), ..Status::default() });
         let sample = Sample { status, base_index: 1000, ..sample(1) };
-        let page = render(&PartitionCounter::default(), sample, Format::OpenMetrics).unwrap();
+        let page = render(sample, Format::OpenMetrics).unwrap();
         assert!(page.contains("quorate_consensus_apply_lag 3\n"), "{page}");
     }
 
     #[test]
     fn partitions_are_counted_by_their_leader() {
-        let counted = count(&sample(1).image, NodeId(1));
+        let counted = sample(1).counts;
         let expected = PartitionCounts {
             replicas: 2,
             led: 1,
@@ -412,8 +410,7 @@ mod tests {
 
     #[test]
     fn only_the_active_controller_reports_cluster_wide_values() {
-        let counter = PartitionCounter::default();
-        let page = render(&counter, sample(1), Format::OpenMetrics).unwrap();
+        let page = render(sample(1), Format::OpenMetrics).unwrap();
         for line in [
             "kafka_controller_kafkacontroller_activecontrollercount 1",
             "kafka_controller_kafkacontroller_offlinepartitionscount 1",
@@ -428,7 +425,7 @@ mod tests {
         ] {
             assert!(page.lines().any(|have| have == line), "{line} is missing in\n{page}");
         }
-        let page = render(&counter, sample(2), Format::OpenMetrics).unwrap();
+        let page = render(sample(2), Format::OpenMetrics).unwrap();
         assert!(!page.contains("quorate_consensus_store"), "{page}");
         assert!(page.contains("kafka_controller_kafkacontroller_activecontrollercount 0"), "{page}");
         assert!(page.contains("kafka_controller_kafkacontroller_offlinepartitionscount 0"), "{page}");
@@ -438,8 +435,7 @@ mod tests {
     fn the_quota_of_an_external_store_is_reported() {
         let store = Some(StoreSpace { used_bytes: 80, quota_bytes: 100, warning_percent: 75 });
         let status = Some(Status { store, ..Status::default() });
-        let page = render(&PartitionCounter::default(), Sample { status, ..sample(1) }, Format::OpenMetrics)
-            .unwrap();
+        let page = render(Sample { status, ..sample(1) }, Format::OpenMetrics).unwrap();
         for line in ["used_bytes 80", "quota_bytes 100", "warning_percent 75"] {
             let line = format!("quorate_consensus_store_{line}");
             assert!(page.lines().any(|have| have == line), "{line} is missing in\n{page}");

@@ -74,14 +74,14 @@ pub(super) fn encode_states(encoder: &mut DescriptorEncoder<'_>, metrics: &Share
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::{Format, PartitionCounter, Sample, render};
+    use crate::metrics::{Format, Sample, render};
 
     #[test]
     fn the_groups_with_the_most_pending_dead_letters_are_named() {
         let series = |groups: u64| {
             let mut sample = Sample::default();
             sample.shares.dead_letters_pending = (1..=groups).map(|n| (format!("g{n}").into(), n)).collect();
-            let page = render(&PartitionCounter::default(), sample, Format::OpenMetrics).unwrap();
+            let page = render(sample, Format::OpenMetrics).unwrap();
             let lines =
                 page.lines().filter_map(|line| line.strip_prefix("quorate_share_dead_letters_pending"));
             Vec::from_iter(lines.map(str::to_owned))

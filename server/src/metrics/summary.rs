@@ -10,17 +10,17 @@ use quorate_core::{
     protocol::apis::ApiKey,
 };
 
-use super::{PartitionCounter, PartitionCounts, size, transactions::BlockedPartitions};
+use super::{PartitionCounts, size, transactions::BlockedPartitions};
 
 /// Returns a status that has only the metrics. Calls the disks.
-pub(super) fn read(handlers: &Handlers, counter: &PartitionCounter) -> NodeStatus {
+pub(super) fn read(handlers: &Handlers) -> NodeStatus {
     let broker = handlers.broker();
     let disks = broker.disk_space().into_iter().map(|(path, space)| {
         let (free_bytes, total_bytes) = space.unwrap_or_default();
         Disk { path: path.display().to_string(), free_bytes, total_bytes }
     });
     NodeStatus {
-        counts: counts(broker, counter),
+        counts: counts(broker),
         disks: disks.collect(),
         blocked: BlockedPartitions::read(broker).into_longest(),
         traffic: traffic(handlers),
@@ -28,10 +28,10 @@ pub(super) fn read(handlers: &Handlers, counter: &PartitionCounter) -> NodeStatu
     }
 }
 
-fn counts(broker: &Broker, counter: &PartitionCounter) -> Counts {
-    let image = broker.image_arc();
-    let PartitionCounts { replicas, led, under_replicated, under_min_isr, partitions, offline } =
-        counter.counts(&image, broker.node());
+fn counts(broker: &Broker) -> Counts {
+    let (image, counts) =
+        broker.count(|tally| (tally.image().clone(), PartitionCounts::of(tally, broker.node())));
+    let PartitionCounts { replicas, led, under_replicated, under_min_isr, partitions, offline } = counts;
     let internal = [CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE]
         .into_iter()
         .filter_map(|name| image.topic(name));

@@ -119,9 +119,11 @@ impl NodeStatus {
         let image = self.broker.image_arc();
         let mut described = self.partition_warnings.lock();
         if described.0 != image.index {
-            let out_of_sync = warnings::out_of_sync_replicas(&image, self.broker.node());
+            let (out_of_sync, has_offline) = self.broker.count(|tally| {
+                (warnings::out_of_sync_replicas(tally, self.broker.node()), tally.cluster().offline > 0)
+            });
             let all = warnings::with_runbooks(vec![
-                (Runbook::OfflinePartitions, offline::summary(&image)),
+                (Runbook::OfflinePartitions, has_offline.then(|| offline::summary(&image)).flatten()),
                 (Runbook::UnderReplicated, out_of_sync),
                 (Runbook::UnderMinIsr, warnings::lowered_min_isr(&image)),
                 (Runbook::PausedCleanup, warnings::paused_cleanup(&image)),

@@ -5,6 +5,7 @@
 mod admin_logging;
 mod auto_join;
 mod backend_names;
+mod balancer;
 mod clients;
 mod compaction;
 mod configs;

@@ -21,6 +21,7 @@ use quorate_metadata::{
 use super::configs::{Merged, merge, min_isr_config, tiering_configs_if};
 use crate::{
     TopicPlanner, TopicRequest,
+    placement::placer_without_loads,
     topics::{PARTITIONS_MAX, assignment, check_name},
 };
 
@@ -111,14 +112,16 @@ pub fn plan_copy(
         check_no_lost_logs(planner.image)?;
     }
     let count = check_count(source.leader_epochs.len())?;
+    let placer = &mut placer_without_loads(planner.image);
     let assignments = match replaced {
-        Some(old) => planner.additional_partitions(old, 0, count, None),
+        Some(old) => planner.additional_partitions(placer, old, 0, count, None),
         None => {
             let partitions = i32::try_from(count).unwrap_or(0);
             let replication_factor =
                 replication_factor(planner, spec, source.name.as_str(), source.replication_factor);
             let replication_factor = i16::try_from(replication_factor).unwrap_or(i16::MAX);
             planner.place(
+                placer,
                 &TopicRequest { partitions, replication_factor, ..TopicRequest::default() },
                 PARTITIONS_MAX,
             )
@@ -200,7 +203,13 @@ pub fn plan_update(
             0 => Vec::new(),
             count => {
                 check_no_lost_logs(planner.image)?;
-                let added = planner.additional_partitions(topic, first, count, None);
+                let added = planner.additional_partitions(
+                    &mut placer_without_loads(planner.image),
+                    topic,
+                    first,
+                    count,
+                    None,
+                );
                 added.map_err(|error| error.message)?.iter().map(assignment).collect()
             }
         };

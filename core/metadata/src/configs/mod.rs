@@ -30,8 +30,8 @@ pub use group_limits::{group_conflict, group_value};
 pub use group_texts::invalid_group_text;
 pub use internal_keys::is_internal_key;
 use keys::{
-    BROKER_KEYS, COORDINATOR_KEYS, SECURITY_KEYS, SHARE_KEYS, STORE_KEYS, STREAMS_KEYS, TIERED_KEYS,
-    TOPIC_DEFAULT_KEYS, TRANSACTION_KEYS, group::GROUP_KEYS, topic::TOPIC_KEYS,
+    BALANCER_KEYS, BROKER_KEYS, COORDINATOR_KEYS, SECURITY_KEYS, SHARE_KEYS, STORE_KEYS, STREAMS_KEYS,
+    TIERED_KEYS, TOPIC_DEFAULT_KEYS, TRANSACTION_KEYS, group::GROUP_KEYS, topic::TOPIC_KEYS,
 };
 pub use kind::{Kind, items};
 pub use listener_keys::{LISTENER_PREFIX, listener_key};
@@ -115,7 +115,7 @@ pub enum ConfigError {
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
     let keys = BROKER_KEYS.iter().chain(TOPIC_DEFAULT_KEYS).chain(COORDINATOR_KEYS).chain(SECURITY_KEYS);
     let keys = keys.chain(TRANSACTION_KEYS).chain(SHARE_KEYS).chain(STREAMS_KEYS).chain(STORE_KEYS);
-    keys.chain(TIERED_KEYS).chain(ignored::BROKER_KEYS.into_iter().flatten())
+    keys.chain(TIERED_KEYS).chain(BALANCER_KEYS).chain(ignored::BROKER_KEYS.into_iter().flatten())
 }
 
 /// Iterates over the broker keys of encryption, authentication and authorization.
@@ -243,6 +243,7 @@ mod tests {
             STORE_KEYS,
             STREAMS_KEYS,
             TIERED_KEYS,
+            BALANCER_KEYS,
             ignored::TOPIC_KEYS,
             ignored::GROUP_KEYS,
         ]);

@@ -115,6 +115,9 @@ pub(super) fn broker_value<'a>(
     {
         return (Some("replicated"), Source::DynamicCluster);
     }
+    if key.name == super::keys::QUORATE_BALANCER_MODE.name && crate::balancer::is_mode_unset(image) {
+        return (Some("off"), Source::Default);
+    }
     (key.default, Source::Default)
 }
 

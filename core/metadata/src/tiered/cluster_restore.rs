@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::{PendingRestore, is_backed_up, ownership};
 use crate::{
+    balancer::{NEW_CLUSTER, STATE_NODE},
     configs::{Configs, Key, broker_key, listener_key},
     diff::{self, TopicChange},
     generation,
@@ -73,12 +74,16 @@ pub fn without_credentials(image: &Image) -> (Image, usize) {
     let mut omitted = users.names().len() + tokens.len();
     let mut public = |configs: &Configs| {
         let mut kept = configs.clone();
-        kept.retain(|name, _| name == ownership::TOKENS || !is_secret(name));
+        kept.retain(|name, _| [ownership::TOKENS, NEW_CLUSTER].contains(&name.as_str()) || !is_secret(name));
         omitted += configs.len() - kept.len();
         Arc::new(kept)
     };
     let cluster_configs = public(&image.cluster_configs);
-    let broker_configs = image.broker_configs.iter().map(|(node, configs)| (*node, public(configs)));
+    let broker_configs = image
+        .broker_configs
+        .iter()
+        .filter(|(node, _)| **node != STATE_NODE)
+        .map(|(node, configs)| (*node, public(configs)));
     let broker_configs = broker_configs.filter(|(_, configs)| !configs.is_empty()).collect();
     let (version, acls, quotas) = (*version, acls.clone(), quotas.clone());
     let security = Arc::new(SecurityMetadata { version, acls, quotas, ..SecurityMetadata::default() });

@@ -3,11 +3,14 @@
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, RwLock};
 
-use super::{accept_loss::WaitingBrokers, mirrors::Turns};
+use super::{accept_loss::WaitingBrokers, full_disks::FullDisks, mirrors::Turns};
 use crate::{
-    controller::{DeferredShutdowns, FullReplicas, Liveness},
+    controller::{
+        DeferredShutdowns, Liveness,
+        balancer::{Balancer, SlowDisks},
+    },
     ids::{Epoch, NodeId},
 };
 
@@ -19,8 +22,12 @@ pub(crate) struct ActiveController {
     pub(crate) liveness: Mutex<Liveness>,
     /// Locked after `liveness`.
     pub(super) deferred_shutdowns: Mutex<DeferredShutdowns>,
-    /// Locked after `liveness`.
-    pub(super) full_replicas: Mutex<FullReplicas>,
+    pub(super) full_disks: Mutex<FullDisks>,
+    pub(super) slow_disks: Mutex<SlowDisks>,
+    /// Locked after the node's tally.
+    pub(super) balancer: Mutex<Balancer>,
+    /// The requests of operators share it, and the balancer holds it while it starts moves.
+    pub(super) reassigning: RwLock<()>,
     /// Wakes the driver when a decision may be due.
     pub(crate) wake: Notify,
     /// The problems that delay the preparation of a switch.
@@ -34,12 +41,15 @@ pub(crate) struct ActiveController {
 }
 
 impl ActiveController {
-    pub(super) fn new(epoch: Epoch, liveness: Liveness) -> Self {
+    pub(super) fn new(epoch: Epoch, liveness: Liveness, balancer: Balancer) -> Self {
         Self {
             epoch,
             liveness: Mutex::new(liveness),
             deferred_shutdowns: Mutex::default(),
-            full_replicas: Mutex::default(),
+            full_disks: Mutex::default(),
+            slow_disks: Mutex::default(),
+            balancer: Mutex::new(balancer),
+            reassigning: RwLock::default(),
             wake: Notify::new(),
             switch_waits_for: Mutex::default(),
             mirror_turns: Turns::default(),

@@ -8,6 +8,7 @@ use quorate_protocol::{
         alter_partition_reassignments_response::{ReassignablePartitionResponse, ReassignableTopicResponse},
         text,
     },
+    errors::ErrorCode,
 };
 
 use super::{
@@ -40,6 +41,16 @@ const PARTITIONS_PER_ENTRY: usize = 5000;
 
 impl Forwarded for AlterPartitionReassignmentsRequest {
     async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
+        let (controller, node) = (&client.context.controller, &client.context.server.node);
+        let left = client.deadline.since(node.runtime.clock.now());
+        let Ok(_turn) = node.runtime.clock.timeout(left, controller.reassigning.read()).await else {
+            let error = RequestError::new(
+                ErrorCode::REQUEST_TIMED_OUT,
+                "No quorum committed an earlier change in time.",
+            );
+            return ControllerResponse { body: request.error_response(&error), index: None };
+        };
+        controller.balancer.lock().yield_to_operator(&client.context.image, node.runtime.clock.now());
         let mut requested = Vec::new();
         for topic in &request.topics {
             requested.extend(topic.partitions.iter().map(|partition| (topic.name.as_str(), partition)));

@@ -1,6 +1,8 @@
 //! BrokerHeartbeat (KIP-631): renews a broker's session, and fences, unfences or shuts the broker down.
 
-use prost::Message as _;
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
 use quorate_protocol::{
     apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     bodies::{BrokerHeartbeatRequest, BrokerHeartbeatResponse},
@@ -14,7 +16,6 @@ use super::{
 use crate::{
     controller::Heartbeat,
     ids::{BrokerEpoch, LogIndex, NodeId},
-    metadata::command::ReplicaBitmap,
 };
 
 pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
@@ -27,13 +28,21 @@ pub(super) const API: Declaration<BrokerRequestHandler> = Declaration {
     handler: BrokerRequestHandler::of::<BrokerHeartbeatRequest>(),
 };
 
-/// Tagged field: a log directory of the broker is full. It has the [`ReplicaBitmap`] of the replicas in such directories, or no
+/// Tagged field: a log directory of the broker is full. It has the `ReplicaBitmap` of the replicas in such directories, or no
 /// content if that concerns all.
 pub(crate) const TAG_DISK_FULL: i32 = 10_000;
 /// Tagged field without content: see [`Heartbeat::delays_fencing`].
 pub(crate) const TAG_DELAYS_FENCING: i32 = 10_001;
 /// Tagged field without content: the requested shutdown must keep the minimum ISRs. A controller of an earlier release ignores it.
 pub(crate) const TAG_DEFERRABLE: i32 = 10_002;
+/// Tagged field: the median time of the recent syncs on the slowest disk, as UINT64 in microseconds.
+pub(crate) const TAG_SYNC_TIME: i32 = 10_003;
+/// Tagged field: a recent `LoadReport` without its replicas.
+pub(crate) const TAG_LOAD_SUMMARY: i32 = 10_004;
+/// Tagged field: the whole `LoadReport`, after [`TAG_NEEDS_LOAD_REPORT`].
+pub(crate) const TAG_LOAD_REPORT: i32 = 10_005;
+/// Tagged field of the response, without content: the balancer is about to plan.
+pub(crate) const TAG_NEEDS_LOAD_REPORT: i32 = 10_001;
 /// Tagged field of the response: the first partitions that defer the shutdown, as text.
 pub(crate) const TAG_DEFERRED: i32 = 10_000;
 
@@ -53,10 +62,10 @@ impl BrokerRequest for BrokerHeartbeatRequest {
             delays_fencing: request.unknown_tagged_fields.contains_key(&TAG_DELAYS_FENCING),
             is_disk_full: request.unknown_tagged_fields.contains_key(&TAG_DISK_FULL),
         };
-        let mut endangered = Vec::new();
+        let (mut endangered, mut needs_report) = (Vec::new(), false);
         let result = if node == peer.node {
             let (controller, now) = (&context.controller, context.server.node.runtime.clock.now());
-            record_full_replicas(context, node, &request);
+            needs_report = record_disks(context, &heartbeat, &request.unknown_tagged_fields);
             let mut liveness = controller.liveness.lock();
             if heartbeat.wants_shutdown && request.unknown_tagged_fields.contains_key(&TAG_DEFERRABLE) {
                 let (mut shutdowns, own) = (controller.deferred_shutdowns.lock(), context.server.node.id());
@@ -78,6 +87,7 @@ impl BrokerRequest for BrokerHeartbeatRequest {
         if !endangered.is_empty() {
             response.unknown_tagged_fields.insert(TAG_DEFERRED, endangered.join(", ").into());
         }
+        response.unknown_tagged_fields.extend(needs_report.then(|| (TAG_NEEDS_LOAD_REPORT, Bytes::new())));
         Ok(ControllerResponse { body: response, index: None })
     }
 
@@ -86,16 +96,21 @@ impl BrokerRequest for BrokerHeartbeatRequest {
     }
 }
 
-/// The last report stays while the broker's image has other replicas than the controller's.
-fn record_full_replicas(context: &RequestContext<'_>, node: NodeId, request: &BrokerHeartbeatRequest) {
-    let Some(bytes) = request.unknown_tagged_fields.get(&TAG_DISK_FULL).filter(|bytes| !bytes.is_empty())
-    else {
-        context.controller.full_replicas.lock().remove(&node);
-        return;
-    };
-    if let Some(replicas) =
-        ReplicaBitmap::decode(bytes.clone()).ok().and_then(|bitmap| bitmap.replicas(&context.image, node))
-    {
-        context.controller.full_replicas.lock().insert(node, replicas);
+/// Returns whether the broker should send the report of its replicas.
+fn record_disks(context: &RequestContext<'_>, heartbeat: &Heartbeat, tags: &BTreeMap<i32, Bytes>) -> bool {
+    let (controller, Heartbeat { node, epoch, .. }) = (&context.controller, *heartbeat);
+    if context.image.broker_epoch(node) != epoch {
+        return false;
     }
+    let bitmap = tags.get(&TAG_DISK_FULL).filter(|bytes| !bytes.is_empty());
+    controller.full_disks.lock().record(&context.image, node, bitmap);
+    let micros = tags
+        .get(&TAG_SYNC_TIME)
+        .and_then(|bytes| bytes.first_chunk())
+        .map(|bytes| u64::from_be_bytes(*bytes));
+    controller.slow_disks.lock().record(node, micros.map(Duration::from_micros));
+    let Some(summary) = tags.get(&TAG_LOAD_SUMMARY) else { return false };
+    let (mut balancer, now) = (controller.balancer.lock(), context.server.node.runtime.clock.now());
+    balancer.record_load((node, epoch), summary.clone(), tags.get(&TAG_LOAD_REPORT).cloned(), now);
+    balancer.needs_replicas(node)
 }

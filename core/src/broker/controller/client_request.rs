@@ -16,6 +16,7 @@ use crate::{
     controller::{RequestError, TopicPlanner},
     ids::LogIndex,
     metadata::{ApplyResult, Command, CommandOutput, Image, apply::validate},
+    planner::Placer,
     runtime::Moment,
     security::{audit::Event, authorizer::Caller},
 };
@@ -90,6 +91,11 @@ impl ClientRequest<'_> {
             file: &server.node.config.file,
             rng: &server.node.runtime.rng,
         }
+    }
+
+    /// The brokers for new partitions, with their present loads.
+    pub(super) fn placer(&self) -> Placer {
+        self.context.server.placer(&self.context.controller)
     }
 
     /// Applies one part of the request. `plan` is based on the image of the context. If the command conflicts with an entry

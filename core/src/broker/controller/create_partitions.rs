@@ -20,7 +20,7 @@ use super::{
     request::{ControllerResponse, denied},
 };
 use crate::{
-    controller::{PartitionsRequest, RequestError, check_added_partitions, duplicates, plan_partitions},
+    controller::{PartitionsRequest, RequestError, check_added_partitions, duplicates, plan_partitions_with},
     ids::{LogIndex, NodeId},
     metadata::{Command, Image},
     security::authorizer::{Allowed, Operation},
@@ -56,7 +56,7 @@ impl Forwarded for CreatePartitionsRequest {
             let wanted = &wanted?;
             let plan = |image: &Image| -> Plan<()> {
                 within_limit.clone()?;
-                Ok(((), plan_partitions(&client.topics(image), wanted)?))
+                Ok(((), plan_partitions_with(&client.topics(image), &mut client.placer(), wanted)?))
             };
             let planned = plan(&client.context.image);
             if let Ok(((), Command::CreatePartitions(added))) = &planned {

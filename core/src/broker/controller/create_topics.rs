@@ -20,7 +20,7 @@ use super::{
     request::{ControllerResponse, RequestContext, unexpected_result},
 };
 use crate::{
-    controller::{METADATA_TOPIC, PlannedTopic, RequestError, TopicRequest, duplicates, plan_topics},
+    controller::{METADATA_TOPIC, PlannedTopic, RequestError, TopicRequest, duplicates, plan_topics_with},
     ids::{LogIndex, NodeId, TopicId},
     metadata::{
         Image,
@@ -51,7 +51,8 @@ impl Forwarded for CreateTopicsRequest {
         let context = client.context;
         let quota = &MutationQuota::of(client, STRICT_QUOTA_VERSION);
         let (admitted, requests) = admit(client, request);
-        let mut plans = requests.iter().zip(plan_topics(client.topics(&context.image), &requests));
+        let mut plans =
+            requests.iter().zip(plan_topics_with(client.topics(&context.image), client.placer(), &requests));
         let plans = admitted
             .into_iter()
             .map(|admitted| admitted.and_then(|()| plans.next().ok_or_else(unexpected_result)));
@@ -62,7 +63,8 @@ impl Forwarded for CreateTopicsRequest {
                 return Ok((Some(plan?.0), None));
             }
             let replan = |image: &Image| -> Plan<PlannedTopic> {
-                let mut plans = plan_topics(client.topics(image), std::slice::from_ref(wanted));
+                let mut plans =
+                    plan_topics_with(client.topics(image), client.placer(), std::slice::from_ref(wanted));
                 plans.next().unwrap_or_else(|| Err(unexpected_result()))
             };
             if let Some(error) = plan.as_ref().err().filter(|error| error.code == ErrorCode::INVALID_CONFIG) {

@@ -10,15 +10,16 @@ use quorate_consensus::{
 };
 
 use super::{
-    ControllerServer, active_controller::ActiveController, expired_tokens, first_users, mirrors,
+    ControllerServer, active_controller::ActiveController, balancer, expired_tokens, first_users, mirrors,
     offline_partitions, switch_driver, tiering, upgrade,
 };
 use crate::{
     broker::node::{ControllerLocation, NodeContext},
-    controller::{self, Decision, Liveness},
-    ids::{BrokerEpoch, Epoch, NodeId},
+    controller::{self, Decision, Demotions, Liveness, balancer::Balancer},
+    ids::{BrokerEpoch, Epoch, LogIndex, NodeId},
     metadata::{
         ApplyResult, Command, Image,
+        balancer::NEW_CLUSTER,
         command::{BootstrapCluster, ConfigEntry, FeatureLevel},
         configs::{self, keys},
         version::{self, MetadataVersion},
@@ -73,7 +74,8 @@ pub(crate) async fn lead(server: &Arc<ControllerServer>, leading: Leading) {
     first_users::create(server, epoch).await;
     tracing::info!(controller_epoch = %epoch, "this node is the active controller");
     let liveness = Liveness::new(node.runtime.clock.now(), node.config.timings.session);
-    let controller = Arc::new(ActiveController::new(epoch, liveness));
+    let balancer = Balancer::new(liveness.since, node.value(keys::AUTO_LEADER_REBALANCE_ENABLE));
+    let controller = Arc::new(ActiveController::new(epoch, liveness, balancer));
     let _role = ControllerRole(server);
     server.active.store(Some(controller.clone()));
     node.controller_location.send_replace(ControllerLocation::Local { epoch });
@@ -84,6 +86,8 @@ pub(crate) async fn lead(server: &Arc<ControllerServer>, leading: Leading) {
         () = expired_tokens::remove(server, epoch) => {}
         () = mirrors::run(server, &controller) => {}
         () = tiering::run(server, epoch) => {}
+        () = balancer::move_replicas(server, &controller) => {}
+        () = balancer::demote_slow_disks(server, &controller) => {}
         () = offline_partitions::log_changes(server) => {}
     }
 }
@@ -145,12 +149,13 @@ fn bootstrap(node: &NodeContext) -> Command {
     // The log of the first generation has the cluster's id.
     let cluster = uuid::Uuid::from_bytes(node.image().log_id.0);
     let is_known = |(name, _): &(&String, &String)| configs::broker_key(name).is_ok();
+    let new_cluster = ConfigEntry { name: NEW_CLUSTER.to_owned(), value: String::new() };
     Command::BootstrapCluster(BootstrapCluster {
         cluster: Some(cluster.into()),
         generation: 1,
         durability: config.durability.into(),
         features: features.into_iter().map(feature).collect(),
-        defaults: config.defaults.iter().filter(is_known).map(entry).collect(),
+        defaults: config.defaults.iter().filter(is_known).map(entry).chain([new_cluster]).collect(),
     })
 }
 
@@ -160,18 +165,14 @@ async fn decide_until_lost(server: &Arc<ControllerServer>, controller: &Arc<Acti
     let mut applied = node.applied();
     let mut rebalance_at = clock.now().plus(node.config.timings.rebalance);
     let rebalances = node.value(keys::AUTO_LEADER_REBALANCE_ENABLE);
+    let mut settled = None;
     loop {
         applied.borrow_and_update();
         let now = clock.now();
         let rebalance = rebalances && now >= rebalance_at;
         let image = node.image_arc();
-        let decision = controller::decide_by_directory(
-            &image,
-            &controller.liveness.lock(),
-            &controller.full_replicas.lock(),
-            now,
-            rebalance,
-        );
+        let mut decision = controller::decide_sessions(&image, &controller.liveness.lock(), now);
+        decision.commands.extend(elections(node, controller, rebalance, &mut settled));
         if now >= rebalance_at && !decision.has_more_elections() {
             rebalance_at = now.plus(node.config.timings.rebalance);
         }
@@ -195,6 +196,28 @@ async fn decide_until_lost(server: &Arc<ControllerServer>, controller: &Arc<Acti
     }
 }
 
+/// Returns the elections that are due. `settled` has the inputs of the last search that has found none.
+fn elections(
+    node: &NodeContext,
+    controller: &ActiveController,
+    rebalance: bool,
+    settled: &mut Option<(LogIndex, u64, Demotions)>,
+) -> Vec<Command> {
+    let image = node.image_arc();
+    let demotions = Demotions::of(&image, &controller.liveness.lock());
+    if !node.count(|tally| demotions.may_elect(tally, rebalance)) {
+        return Vec::new();
+    }
+    let full = controller.full_disks.lock();
+    let inputs = (image.index, full.version, demotions);
+    if !rebalance && settled.as_ref() == Some(&inputs) {
+        return Vec::new();
+    }
+    let commands = inputs.2.elect(&image, &full.replicas, rebalance);
+    *settled = commands.is_empty().then_some(inputs);
+    commands
+}
+
 /// Proposes the commands of a decision at once and in order. False if the epoch is lost.
 async fn perform(server: &Arc<ControllerServer>, epoch: Epoch, decision: &Decision) -> bool {
     let commands = decision.commands.iter();
@@ -207,8 +230,8 @@ async fn perform(server: &Arc<ControllerServer>, epoch: Epoch, decision: &Decisi
             }
             Ok((index, _)) => match command {
                 Command::ElectLeaders(elected) => {
-                    let (partitions, full_disks) = (elected.partitions.len(), &elected.demoted);
-                    tracing::info!(%index, partitions, ?full_disks, "preferred leaders elected");
+                    let (partitions, demoted) = (elected.partitions.len(), &elected.demoted);
+                    tracing::info!(%index, partitions, ?demoted, "preferred leaders elected");
                 }
                 _ => tracing::info!(%index, ?command, "controller command applied"),
             },

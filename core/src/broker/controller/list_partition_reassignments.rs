@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use prost::Message as _;
 use quorate_protocol::{
     apis::{ApiKey, ClusterOperation, Declaration, ListenerPurposes, Permission, Pipelining, StartupWait},
     bodies::{
@@ -10,6 +11,7 @@ use quorate_protocol::{
         text, topic_name,
     },
     errors::ErrorCode,
+    tags::TAG_BALANCER,
 };
 
 use super::{
@@ -35,13 +37,18 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
 
 impl Forwarded for ListPartitionReassignmentsRequest {
     async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
-        let body = ListPartitionReassignmentsResponse::with_nulls();
+        let mut body = ListPartitionReassignmentsResponse::with_nulls();
         // A deposed controller would omit new reassignments, and tools would take them for complete.
         if !client.is_active_controller().await {
             let code = ErrorCode::NOT_CONTROLLER.0;
             return ControllerResponse { body: body.with_error_code(code), index: None };
         }
         let image = client.context.server.node.image_arc();
+        if request.unknown_tagged_fields.contains_key(&TAG_BALANCER) {
+            let status = client.context.server.balancer_status();
+            body.unknown_tagged_fields
+                .extend(status.map(|status| (TAG_BALANCER, status.encode_to_vec().into())));
+        }
         let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
         for (topic, partition) in requested(&image, request).into_iter().filter_map(|id| describe(&image, id))
         {

@@ -12,7 +12,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) async fn log_changes(server: &Arc<ControllerServer>) {
     let (mut logged, mut before) = (None, None);
     loop {
-        let present = offline::summary(&server.node.image());
+        let has_offline = server.node.count(|tally| tally.cluster().offline > 0);
+        let present = has_offline.then(|| offline::summary(&server.node.image())).flatten();
         if present == before && present != logged {
             match &present {
                 Some(offline) => tracing::warn!("{offline}"),

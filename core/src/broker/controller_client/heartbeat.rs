@@ -7,21 +7,25 @@ use std::{
 };
 
 use bytes::Bytes;
-use prost::Message as _;
 use quorate_protocol::{
     bodies::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId},
     errors::ErrorCode,
 };
 
-use super::{ControllerClient, channel::ControllerChannel, lifecycle::BrokerState, registration::register};
+use super::{
+    ControllerClient, channel::ControllerChannel, disk_reports::DiskReports, lifecycle::BrokerState,
+    registration::register,
+};
 use crate::{
     broker::{
-        controller::broker_heartbeat::{TAG_DEFERRABLE, TAG_DEFERRED, TAG_DELAYS_FENCING, TAG_DISK_FULL},
+        controller::broker_heartbeat::{
+            TAG_DEFERRABLE, TAG_DEFERRED, TAG_DELAYS_FENCING, TAG_NEEDS_LOAD_REPORT,
+        },
         node::{ControllerLocation, NodeContext},
         storage::identity::offline_epochs,
     },
     ids::BrokerEpoch,
-    metadata::{command::ReplicaBitmap, configs::keys},
+    metadata::configs::keys,
     runtime::{Moment, Runtime},
 };
 
@@ -38,6 +42,7 @@ pub(crate) async fn run(client: Arc<ControllerClient>) {
         is_epoch_stored: false,
         shutdown_requested: None,
         is_deferral_logged: false,
+        disks: DiskReports::default(),
         client: client.clone(),
     };
     let mut applied = node.applied();
@@ -80,6 +85,7 @@ struct BrokerSession {
     /// The time of the first heartbeat that requested the controlled shutdown unconditionally.
     shutdown_requested: Option<Moment>,
     is_deferral_logged: bool,
+    disks: DiskReports,
 }
 
 impl BrokerSession {
@@ -190,7 +196,7 @@ impl BrokerSession {
             wants_shutdown && lifecycle.fencing_delay.applies(node, self.shutdown_requested.unwrap_or(now));
         let tags = [(TAG_DELAYS_FENCING, delays_fencing), (TAG_DEFERRABLE, is_deferrable)];
         let tags = tags.into_iter().filter(|(_, is_set)| *is_set).map(|(tag, _)| (tag, Bytes::new()));
-        let tags = tags.chain(self.full_replicas().map(|replicas| (TAG_DISK_FULL, replicas)));
+        let tags = tags.chain(self.disks.tags(&self.client.storage, now));
         BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(node.id().0))
             .with_broker_epoch(self.epoch.0)
@@ -198,15 +204,6 @@ impl BrokerSession {
             .with_want_fence(false)
             .with_want_shut_down(wants_shutdown)
             .with_unknown_tagged_fields(tags.collect())
-    }
-
-    /// Returns the content of [`TAG_DISK_FULL`]. A dormant replica is activated in a directory with space.
-    fn full_replicas(&self) -> Option<Bytes> {
-        let storage = &self.client.storage;
-        storage.full_directories().next()?;
-        let bitmap =
-            storage.full_replicas().map(|full| ReplicaBitmap::of(&self.node.image(), self.node.id(), &full));
-        Some(bitmap.map(|bitmap| bitmap.encode_to_vec().into()).unwrap_or_default())
     }
 
     async fn heartbeat(&mut self, interval: Duration) -> Option<Duration> {
@@ -230,6 +227,8 @@ impl BrokerSession {
                 if !response.is_fenced {
                     client.lifecycle.record_heartbeat(sent);
                 }
+                self.disks.needs_replicas =
+                    response.unknown_tagged_fields.contains_key(&TAG_NEEDS_LOAD_REPORT);
                 let endangered = response.unknown_tagged_fields.get(&TAG_DEFERRED);
                 if let Some(partitions) = endangered
                     && !std::mem::replace(&mut self.is_deferral_logged, true)

@@ -4,6 +4,7 @@
 pub(crate) mod auto_join;
 pub(crate) mod channel;
 pub(crate) mod deferred_shutdown;
+mod disk_reports;
 mod fencing_delay;
 pub(crate) mod forwarding;
 pub(crate) mod heartbeat;

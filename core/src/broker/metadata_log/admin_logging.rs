@@ -7,6 +7,7 @@ use crate::{
     ids::{NodeId, TopicId},
     metadata::{
         ApplyResult, Command, CommandOutput, Image,
+        balancer::STATE_NODE,
         command::{ConfigTarget, Election, Id, SetConfigs, uuid},
         configs::broker_keys,
         reassignment::TargetAssignment,
@@ -125,6 +126,8 @@ fn configs(after: &Image, set: &SetConfigs) -> Option<String> {
             let topic = after.topics.get(&TopicId((*id).into()))?;
             (format!("topic {}", topic.name), Some(&topic.configs))
         }
+        // The controller logs these changes with their reasons.
+        ConfigTarget::Broker(node) if *node == STATE_NODE.0 => return None,
         ConfigTarget::Broker(node) => (format!("broker {node}"), after.broker_configs.get(&NodeId(*node))),
         ConfigTarget::Cluster(_) => ("all brokers".to_owned(), Some(&after.cluster_configs)),
         ConfigTarget::Group(group) => (format!("group {group:?}"), after.group_configs.get(group.as_str())),

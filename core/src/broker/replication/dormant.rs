@@ -103,7 +103,8 @@ impl DormantReplicas {
             replication.node.id(),
             &replication.node.config.file,
         ));
-        replica.apply_with_mirror(state, PartitionMirror::of(image, partition), active(image));
+        let demoted = crate::metadata::balancer::demoted_followers(image, topic, partition.index);
+        replica.apply_with_mirror(state, PartitionMirror::of(image, partition), &demoted, active(image));
         replication.partitions.insert(replica.clone());
         self.remove(partition);
         Some(replica)

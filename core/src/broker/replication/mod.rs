@@ -5,6 +5,7 @@ mod dormant;
 mod durability_changes;
 mod fetcher;
 mod isr_joins;
+mod load;
 mod load_queue;
 mod loader;
 pub(crate) mod moves;
@@ -80,6 +81,7 @@ impl Replication {
         tasks.spawn_thread("fetcher-manager", fetcher::run(self.clone()));
         tasks.spawn_thread("alter-partition", alter_partition::run(self.clone()));
         self.node.spawn_disk_thread("durability", durability_changes::run(self.clone()));
+        self.node.spawn_disk_thread("load", load::run(self.clone()));
         self.node.spawn_disk_thread("log-repair", repairs::run(self.clone()));
     }
 }

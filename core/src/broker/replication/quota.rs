@@ -14,6 +14,7 @@ use crate::{
     ids::{LogIndex, NodeId, PartitionId, TopicId},
     metadata::{
         Image,
+        balancer::{AutomaticMove, Settings},
         configs::{TypedKey, items, keys},
     },
     runtime::RateLimiter,
@@ -24,7 +25,18 @@ use crate::{
 pub(crate) struct ReplicationQuota {
     rate_key: &'static TypedKey<i64>,
     replicas_key: Option<&'static TypedKey<String>>,
+    automatic: Automatic,
     state: Mutex<State>,
+}
+
+/// The moves of the balancer that a quota limits, unless the operator has set its rate.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Automatic {
+    None,
+    /// The replicas that it adds to this broker.
+    Followers,
+    /// One move between the disks, at this rate.
+    Move(u64),
 }
 
 struct State {
@@ -47,6 +59,7 @@ impl ReplicationQuota {
         Self {
             rate_key: keys::LEADER_REPLICATION_THROTTLED_RATE,
             replicas_key: Some(keys::topic::LEADER_REPLICATION_THROTTLED_REPLICAS),
+            automatic: Automatic::None,
             state: Mutex::default(),
         }
     }
@@ -55,14 +68,16 @@ impl ReplicationQuota {
         Self {
             rate_key: keys::FOLLOWER_REPLICATION_THROTTLED_RATE,
             replicas_key: Some(keys::topic::FOLLOWER_REPLICATION_THROTTLED_REPLICAS),
+            automatic: Automatic::Followers,
             state: Mutex::default(),
         }
     }
 
-    pub(super) fn of_moves() -> Self {
+    pub(super) fn of_move(automatic_rate: Option<u64>) -> Self {
         Self {
             rate_key: keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND,
             replicas_key: None,
+            automatic: automatic_rate.map_or(Automatic::None, Automatic::Move),
             state: Mutex::default(),
         }
     }
@@ -70,6 +85,9 @@ impl ReplicationQuota {
     /// Returns whether this broker's replica is throttled, and `follower` is outside of the ISR.
     pub(crate) fn applies(&self, node: &NodeContext, id: PartitionId, follower: NodeId) -> bool {
         let image = node.image();
+        if self.automatic == Automatic::Followers && automatic_copy(&image, id, follower).is_some() {
+            return true;
+        }
         let Some(topic) = image.topics.get(&id.topic) else { return false };
         let Some(replicas) = self.replicas_key.and_then(|key| topic.configs.get(key.name)) else {
             return false;
@@ -96,16 +114,39 @@ impl ReplicationQuota {
         self.refilled(node, node.image().index).limiter.record(bytes);
     }
 
+    /// A copy has to outrun the producers of its partition.
+    fn automatic_rate(&self, node: &NodeContext) -> Option<u64> {
+        let image = node.image();
+        match self.automatic {
+            Automatic::None => None,
+            Automatic::Move(rate) => Some(rate),
+            Automatic::Followers => {
+                let copies =
+                    AutomaticMove::all(&image).filter_map(|(id, _)| automatic_copy(&image, id, node.id()));
+                let writes = copies.map(|one| one.write_rate).reduce(u64::saturating_add)?;
+                Some(Settings::of(&image).throttled_rate.saturating_add(writes))
+            }
+        }
+    }
+
     fn refilled(&self, node: &NodeContext, image: LogIndex) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.image, image) != image {
-            let rate = node.value(self.rate_key) as f64;
-            state.limiter.set_bytes_per_second(rate);
+            let rate = node.value(self.rate_key);
+            let automatic = (rate == i64::MAX).then(|| self.automatic_rate(node)).flatten();
+            state.limiter.set_bytes_per_second(automatic.map_or(rate as f64, |rate| rate as f64));
             state.listed.clear();
         }
         state.limiter.refill(node.runtime.clock.now());
         state
     }
+}
+
+/// Returns the move of the balancer for which `follower` is copying a partition.
+fn automatic_copy(image: &Image, id: PartitionId, follower: NodeId) -> Option<AutomaticMove> {
+    image.reassignments.get(&id)?.adding().find(|node| *node == follower)?;
+    image.partition(id).filter(|partition| !partition.isr.contains(&follower))?;
+    AutomaticMove::of(image, id)
 }
 
 /// Returns whether the quota of the leader or of `follower` may apply to a partition.
@@ -115,8 +156,10 @@ pub(super) fn may_apply(image: &Image, id: PartitionId, follower: NodeId) -> boo
         keys::topic::LEADER_REPLICATION_THROTTLED_REPLICAS,
         keys::topic::FOLLOWER_REPLICATION_THROTTLED_REPLICAS,
     ];
-    lists.iter().any(|key| topic.configs.get(key.name).is_some_and(|replicas| !replicas.is_empty()))
-        && topic.partition(id.index).is_some_and(|partition| !partition.isr.contains(&follower))
+    let is_listed =
+        lists.iter().any(|key| topic.configs.get(key.name).is_some_and(|replicas| !replicas.is_empty()));
+    (is_listed && topic.partition(id.index).is_some_and(|partition| !partition.isr.contains(&follower)))
+        || automatic_copy(image, id, follower).is_some()
 }
 
 /// Returns the partitions of `node` in a list of `partition:broker`.

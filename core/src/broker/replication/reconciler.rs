@@ -32,7 +32,7 @@ use crate::{
     ids::{BrokerEpoch, LogIndex, NodeId, PartitionId, TopicId},
     log::wal::WalEntries,
     metadata::{
-        Image,
+        Image, balancer,
         diff::{self, TopicChange},
         image::{Partition, Topic},
         mirror::MirrorState,
@@ -74,7 +74,7 @@ pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName
         reconciler.apply(&node.image_arc());
         reconciler.begin_joins();
         for partition in reconciler.replacements.take_due(node.runtime.clock.now()) {
-            reconciler.continue_repair(partition);
+            reconciler.apply_again(partition);
         }
         tokio::select! { biased;
             () = node.runtime.tasks.stopping() => return,
@@ -91,7 +91,7 @@ pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName
                 }
             }
             switch = replication.partitions.moves.switches.next() => reconciler.switch(switch),
-            partition = replication.partitions.repairs.copied.next() => reconciler.continue_repair(partition),
+            partition = replication.partitions.repairs.copied.next() => reconciler.apply_again(partition),
             evictions = replication.partitions.evictions.take() => {
                 evictions.into_iter().flatten().for_each(|partition| reconciler.evict(partition));
             }
@@ -219,6 +219,12 @@ impl Reconciler {
                     }
                 }
             }
+        }
+        let has_demotions = balancer::demoted(image).next().is_some();
+        if balancer::demoted(before).ne(balancer::demoted(image))
+            || (has_demotions && self.configs_index == image.index)
+        {
+            self.replication.partitions.all().iter().for_each(|replica| self.apply_again(replica.partition));
         }
         if diff::brokers(before, image).next().is_some() {
             for replica in self.replication.partitions.all() {
@@ -466,6 +472,7 @@ impl Reconciler {
         replica.apply_with_mirror(
             placed.partition,
             PartitionMirror::of(placed.image, placed.id),
+            &balancer::demoted_followers(placed.image, placed.topic, placed.id.index),
             active(placed.image),
         );
         if replica.is_replaceable() {
@@ -490,7 +497,7 @@ impl Reconciler {
         self.handle(&(topic.clone(), index), Event::Replaceable(placed));
     }
 
-    fn continue_repair(&mut self, id: PartitionId) {
+    fn apply_again(&mut self, id: PartitionId) {
         let image = self.applied.clone();
         if let Some(replica) = self.replication.partitions.get(id)
             && let Some(topic) = image.topics.get(&id.topic)

@@ -23,6 +23,8 @@ use std::{
     },
 };
 
+use arc_swap::ArcSwapOption;
+use bytes::Bytes;
 pub use identity::{backend_dirs, directory_lock, generation_file, log_dirs, meta_properties};
 pub use layout::stored_logs::stored_logs;
 
@@ -36,6 +38,7 @@ use crate::{
     ids::PartitionId,
     metadata::{Image, generation},
     partition::replica::Replica,
+    runtime::Moment,
 };
 
 /// The open directories of a node. A node that is only a controller has no log directories here.
@@ -49,8 +52,17 @@ pub(crate) struct Storage {
     pub(super) previous_epoch: Option<crate::ids::BrokerEpoch>,
     /// A log directory has gone offline.
     pub(super) went_offline: tokio::sync::Notify,
+    /// `None` until the logs are loaded.
+    pub(super) load: ArcSwapOption<MeasuredLoad>,
     /// The losses of metadata at the last call of [`Self::record_reconciled`].
     reconciled_losses: AtomicU64,
+}
+
+/// An encoded `LoadReport`, with and without its replicas.
+pub(crate) struct MeasuredLoad {
+    pub(super) measured: Moment,
+    pub(crate) report: Bytes,
+    pub(super) summary: Bytes,
 }
 
 /// The replicas whose logs the storage maintains. It opens and closes none of them.

@@ -145,6 +145,7 @@ impl Storage {
             dirs: Arc::new(dirs),
             replicas,
             previous_epoch,
+            load: arc_swap::ArcSwapOption::empty(),
             went_offline: tokio::sync::Notify::new(),
             reconciled_losses: 0.into(),
         })

@@ -199,7 +199,7 @@ fn apply_as_copy(tiered: &Tiered) {
     tiered
         .replicas
         .iter()
-        .for_each(|replica| replica.apply_with_mirror(&tiered.state, mirror, broker_epoch_of));
+        .for_each(|replica| replica.apply_with_mirror(&tiered.state, mirror, &[], broker_epoch_of));
 }
 
 fn tiered_copy() -> Tiered {

@@ -44,7 +44,7 @@ impl Mirrored {
     }
 
     fn apply(&self, node: NodeId) {
-        self.at(node).apply_with_mirror(&self.state, self.mirror, broker_epoch_of);
+        self.at(node).apply_with_mirror(&self.state, self.mirror, &[], broker_epoch_of);
     }
 
     fn elect(&mut self, leader: NodeId) {

@@ -279,14 +279,16 @@ impl Replica {
         wanted: &Partition,
         active: impl Fn(NodeId) -> Option<BrokerEpoch>,
     ) {
-        self.apply_with_mirror(wanted, PartitionMirror::default(), active);
+        self.apply_with_mirror(wanted, PartitionMirror::default(), &[], active);
     }
 
-    /// As [`Replica::apply_partition_state`], for any topic. `mirror` is from the same image as `wanted`.
+    /// As [`Replica::apply_partition_state`], for any topic. `mirror` and the `demoted` followers are from the same image as
+    /// `wanted`.
     pub(crate) fn apply_with_mirror(
         self: &Arc<Self>,
         wanted: &Partition,
         mirror: PartitionMirror,
+        demoted: &[NodeId],
         active: impl Fn(NodeId) -> Option<BrokerEpoch>,
     ) {
         let now = self.clock.now();
@@ -307,6 +309,7 @@ impl Replica {
         match &mut state.role {
             Role::Leader(leader) if wanted.leader == self.node && leader.epoch() == wanted.leader_epoch => {
                 leader.apply_partition_state(wanted, now, active);
+                leader.set_demoted(demoted);
                 leader.check_positions(state.high_watermark);
             }
             _ if wanted.leader == self.node && !may_lead => {
@@ -317,6 +320,7 @@ impl Replica {
                 state.log.assign_epoch_start_offset(wanted.leader_epoch);
                 let limits = self.settings.load().leader;
                 let mut leader = LeaderState::begin(self.node, wanted, start, limits, now, active);
+                leader.set_demoted(demoted);
                 if state.awaits_manifest(wanted) || state.awaits_backup(wanted, &self.settings.load()) {
                     leader.hold();
                 }

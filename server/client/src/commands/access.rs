@@ -65,7 +65,8 @@ impl Access {
                 Self::altering(cluster).destructive(!dry_run)
             }
             C::Rebalance(args) => {
-                Self::of_reassignment(&args.reassign.cluster).destructive(!args.reassign.dry_run)
+                let is_harmless = args.reassign.dry_run || args.status || args.resume || args.hold.is_some();
+                Self::of_reassignment(&args.reassign.cluster).destructive(!is_harmless)
             }
             C::User(UserCommand::Create { args, .. }) => Self::altering(&args.cluster),
             C::User(UserCommand::Password(args)) => Self::altering(&args.cluster).destructive(true),

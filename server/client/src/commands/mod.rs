@@ -72,6 +72,10 @@ pub fn run(command: &ClientCommand) -> Result<(), String> {
             ClientCommand::Group(command) => group::run(command, cx).await,
             ClientCommand::Transaction(command) => transaction::run(command, cx).await,
             ClientCommand::Broker(command) => broker::run(command, cx).await,
+            ClientCommand::Rebalance(args) if args.status => reassign::balancer::status(cx).await,
+            ClientCommand::Rebalance(args) if args.hold.is_some() || args.resume => {
+                reassign::balancer::hold(args.hold, cx).await
+            }
             ClientCommand::Rebalance(args) if args.cancel => reassign::cancel::run(&args.reassign, cx).await,
             ClientCommand::Rebalance(args) => reassign::rebalance(&args.reassign, cx).await,
             ClientCommand::User(command) => user::run(command, cx).await,

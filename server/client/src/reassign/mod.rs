@@ -1,5 +1,6 @@
 //! Reassignments of replicas: their plans, requests and throttles.
 
+pub(crate) mod balancer;
 pub(crate) mod cordon;
 pub(crate) mod elections;
 pub(crate) mod layout;
@@ -9,6 +10,7 @@ pub(crate) mod requests;
 pub(crate) mod throttle;
 
 pub use self::{
+    balancer::{balancer_status, balancer_summary},
     layout::Assignments,
     obstacles::{obstacle, stopped_brokers},
     of_topic::Reassignment,

@@ -13,6 +13,7 @@ use quorate_client::{
     status,
     terminal::plural::plural,
 };
+use quorate_metadata::balancer::BalancerStatus;
 use quorate_protocol::status::TOPICS_MAX;
 
 use super::{
@@ -46,6 +47,8 @@ struct Details {
     sizes: BTreeMap<TopicPartition, BTreeMap<i32, u64>>,
     /// The brokers of the reassignments that are not running.
     stopped: BTreeSet<i32>,
+    /// The reasons of the balancer's moves.
+    reasons: BTreeMap<TopicPartition, String>,
     /// The reason why the topics are missing.
     problem: Option<Error>,
 }
@@ -79,12 +82,24 @@ async fn view(context: &mut Context) -> Result<Page, Error> {
     let page = Page::new(Section::Reassignments, "Reassignments");
     let list = Paced::request(context, async |cluster| read(cluster, &params, wait).await).await?;
     let Some(list) = list else { return Ok(page.denial(denied(context, "list reassignments", "Describe"))) };
+    let status = context.cluster.with_retries(reassign::balancer_status).await?;
+    let page = page.live("balancer", html! { @if let Some(status) = &status { (balancer(status)) } });
     if list.entries == 0 {
         return Ok(page.live("reassignments", empty(context)));
     }
     Ok(page
         .fixed(Search::field(&params, "/reassignments", "Search by topic", &[]))
         .live("reassignments", &*list))
+}
+
+fn balancer(status: &BalancerStatus) -> Markup {
+    let body = html! {
+        p { (ui::message(&reassign::balancer_summary(status))) }
+        @for broker in &status.demoted { (ui::notice(Tone::Warning, ui::message(&broker.describe()))) }
+        @for blocker in &status.blockers { (ui::notice(Tone::Warning, ui::message(&blocker.text))) }
+        @for wait in &status.waits { (ui::notice(Tone::Info, ui::message(wait))) }
+    };
+    ui::card("Balancer", body)
 }
 
 fn empty(context: &Context) -> Markup {
@@ -108,6 +123,8 @@ async fn read(
     let described = columns(params, &moves, &none).to_describe().to_vec();
     let mut details = describe(cluster, &described, wait).await?;
     details.stopped = reassign::stopped_brokers(&moves, &reassign::running_brokers(cluster).await?);
+    let automatic = reassign::balancer_status(cluster).await?.into_iter().flat_map(|status| status.moves);
+    details.reasons = automatic.map(|one| ((one.topic, one.index), one.reason)).collect();
     let list = columns(params, &moves, &details);
     let obstacles = list.page().iter().filter_map(|one| details.obstacle(one));
     let body = html! {
@@ -133,6 +150,9 @@ fn columns<'a>(params: &'a Params, moves: &'a [Move], details: &'a Details) -> L
         .sorted_by(|one| Some(float_key(details.progress(one)?.fraction())))
         .cell("#Copied", |one| ui::or_absent(details.progress(one).map(copied)))
         .sorted_by(|one| Some(details.progress(one)?.copied_bytes))
+        .cell("Reason", |one| {
+            ui::text(details.reasons.get(&(one.topic.clone(), one.index)).map_or("operator", String::as_str))
+        })
 }
 
 async fn describe(

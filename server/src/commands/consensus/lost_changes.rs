@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use quorate_client::terminal::Printer;
 use quorate_core::metadata::{
     Image,
+    balancer::STATE_NODE,
     configs::keys::QUORATE_LOG_CLEANUP_PAUSED,
     generation::Generation,
     image::{Configs, Topic},
@@ -61,7 +62,7 @@ type Subject<'a> = (&'a str, Option<&'a str>);
 fn differences(own: &Image, current: &Image) -> Vec<Change> {
     let mut changes: Vec<_> = own.topics.values().flat_map(|topic| of_topic(topic, current)).collect();
     changes.extend(of_configs(("cluster", None), &own.cluster_configs, Some(&current.cluster_configs)));
-    for (node, configs) in &own.broker_configs {
+    for (node, configs) in own.broker_configs.iter().filter(|(node, _)| **node != STATE_NODE) {
         let others = current.broker_configs.get(node).map(AsRef::as_ref);
         changes.extend(of_configs(("broker", Some(&node.to_string())), configs, others));
     }

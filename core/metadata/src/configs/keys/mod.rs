@@ -23,6 +23,7 @@ macro_rules! keys {
     };
 }
 
+mod balancer;
 mod broker;
 pub mod client_metrics;
 mod coordinator;
@@ -36,6 +37,7 @@ pub mod topic;
 mod topic_defaults;
 mod transaction;
 
+pub use balancer::*;
 pub use broker::*;
 pub use coordinator::*;
 pub use security::*;

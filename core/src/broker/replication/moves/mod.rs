@@ -60,6 +60,8 @@ struct Move {
     replica: Arc<Replica>,
     source: Arc<LogDirectory>,
     destination: Arc<LogDirectory>,
+    /// The throttle of the balancer's move, in bytes per second; `None` for that of an operator.
+    automatic_rate: Option<u64>,
     status: Mutex<Status>,
 }
 
@@ -110,6 +112,10 @@ impl Moves {
     /// Returns whether the log cleaner has to skip the partition: the copy could keep a record and miss its tombstone.
     pub(crate) fn is_copying(&self, partition: PartitionId) -> bool {
         self.moves.lock().get(&partition).is_some_and(|one| one.phase() != Phase::Queued)
+    }
+
+    pub(super) fn is_any_requested(&self) -> bool {
+        !self.moves.lock().is_empty()
     }
 
     /// Returns whether a replica may be closed, so that a shutdown does not sync it.
@@ -192,17 +198,30 @@ impl Replication {
             }
         }
         self.partitions.moves.prefer(name.clone(), destination);
-        let result = self.request_move(partition.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?, destination);
+        let result =
+            self.request_move(partition.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?, destination, None);
         if result != Err(ErrorCode::REPLICA_NOT_AVAILABLE) {
             self.partitions.moves.take_preferred(name);
         }
         result
     }
 
-    fn request_move(&self, partition: PartitionId, destination: &Arc<LogDirectory>) -> Result<(), ErrorCode> {
+    /// Requests a move for the balancer, unless the replica has one. `rate` is in bytes per second.
+    pub(super) fn relieve_log_dir(&self, (topic, index): (&str, i32), path: &Path, rate: u64) -> Option<()> {
+        let destination = self.storage.dirs.online().find(|one| one.path == path)?;
+        let partition = PartitionId { topic: self.node.image().topic(topic)?.id, index };
+        self.request_move(partition, destination, Some(rate)).ok()
+    }
+
+    fn request_move(
+        &self,
+        partition: PartitionId,
+        destination: &Arc<LogDirectory>,
+        automatic_rate: Option<u64>,
+    ) -> Result<(), ErrorCode> {
         let mut moves = self.partitions.moves.moves.lock();
         let earlier = moves.get(&partition);
-        if earlier.is_some_and(|one| one.phase() == Phase::Switching) {
+        if earlier.is_some_and(|one| one.phase() == Phase::Switching || automatic_rate.is_some()) {
             return Err(ErrorCode::REPLICA_NOT_AVAILABLE);
         }
         let replica = self.replica(partition).ok_or(ErrorCode::REPLICA_NOT_AVAILABLE)?;
@@ -217,8 +236,13 @@ impl Replication {
         } else if destination.shared.health.is_full() {
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         } else if !is_repeated {
-            let requested =
-                Move { replica, source, destination: destination.clone(), status: Mutex::default() };
+            let requested = Move {
+                replica,
+                source,
+                destination: destination.clone(),
+                automatic_rate,
+                status: Mutex::default(),
+            };
             moves.insert(partition, Arc::new(requested));
             self.partitions.moves.changes.send_replace(());
         }

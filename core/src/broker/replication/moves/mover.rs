@@ -43,7 +43,6 @@ enum MoveError {
 
 /// Performs the requested moves until the node stops.
 pub(crate) async fn run(replication: Arc<Replication>) {
-    let quota = ReplicationQuota::of_moves();
     let mut changes = replication.partitions.moves.changes.subscribe();
     loop {
         let Some(request) = replication.partitions.moves.next_queued() else {
@@ -55,6 +54,7 @@ pub(crate) async fn run(replication: Arc<Replication>) {
         let name = partition_dir_name(&request.replica.topic, request.replica.partition.index);
         let (from, to) = (request.source.path.display(), request.destination.path.display());
         tracing::info!("{name}: moving from {from} to {to}");
+        let quota = ReplicationQuota::of_move(request.automatic_rate);
         let result = Mover::new(&replication, &quota, &request).run().await;
         request.replica.with_log(|log, _| log.bypass_wal(false));
         match result {

@@ -8,6 +8,7 @@ use crate::{
     broker::{cluster_test::SimulatedCluster, replication::replication_test::values},
     ids::{NodeId, Offset},
     log::ReadRequest,
+    metadata::configs::resource_type::BROKER,
     runtime::{Disk as _, read_file},
 };
 
@@ -119,6 +120,8 @@ async fn a_repair_waits_for_space_and_fetches_its_records_into_the_reserve() {
     for (bytes, free) in [(50_000, 400_000), (140_000, 2 << 20)] {
         let (cluster, expected, [_, follower]) =
             SimulatedCluster::with_unnoticed_damage(bytes, [&[], &[1]]).await;
+        // The balancer would move the replica to the third broker.
+        cluster.set_config((BROKER, ""), "quorate.balancer.mode", "off").await;
         let disk = &cluster.disks[&follower];
         let has =
             |dir: &str, part: &str| disk.list(Path::new(dir)).unwrap().iter().any(|name| name.contains(part));

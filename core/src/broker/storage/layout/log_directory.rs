@@ -4,7 +4,10 @@ use std::{
     collections::BTreeMap,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, atomic::AtomicUsize},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize},
+    },
     time::Duration,
 };
 
@@ -58,6 +61,8 @@ pub(crate) struct LogDirectory {
     pub(crate) replayed: Mutex<BTreeMap<PartitionId, Replayed>>,
     /// The number of partitions, with those that have no directory yet.
     pub(crate) partitions: AtomicUsize,
+    /// New partitions should go elsewhere.
+    pub(crate) is_filling: AtomicBool,
     pub(crate) strays: Strays,
 }
 
@@ -131,6 +136,7 @@ impl LogDirectory {
             shared,
             replayed: Mutex::new(wal.replayed),
             partitions,
+            is_filling: AtomicBool::new(false),
             strays,
         });
         let futures = names.iter().filter_map(|name| FutureDir::parse(&directory, name)).collect();

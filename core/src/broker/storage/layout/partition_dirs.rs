@@ -95,8 +95,8 @@ impl PartitionDirs {
         &*self.runtime.disk
     }
 
-    /// Places a new partition in the preferred log directory or in that with the fewest, without access to the disk. Full
-    /// disks come last, and after them the directories of `cordoned`, the value of `cordoned.log.dirs`: a dormant replica on a
+    /// Places a new partition in the preferred log directory or in that with the fewest, without access to the disk. Filling and
+    /// full disks come last, and after them the directories of `cordoned`, the value of `cordoned.log.dirs`: a dormant replica on a
     /// cordoned broker needs one too.
     pub(crate) fn place(
         &self,
@@ -108,6 +108,7 @@ impl PartitionDirs {
             (
                 is_cordoned(directory),
                 directory.shared.health.is_full(),
+                directory.is_filling.load(Ordering::Relaxed),
                 directory.partitions.load(Ordering::Relaxed),
             )
         });
@@ -124,7 +125,8 @@ impl PartitionDirs {
         placed: Arc<LogDirectory>,
         cordoned: impl FnOnce() -> String,
     ) -> Arc<LogDirectory> {
-        let is_unfit = placed.shared.health.is_full() || placed.shared.health.is_offline();
+        let health = &placed.shared.health;
+        let is_unfit = health.is_full() || health.is_offline() || placed.is_filling.load(Ordering::Relaxed);
         let Some(other) = is_unfit.then(|| self.place(None, &cordoned())).flatten() else { return placed };
         Self::unplace_from(&placed);
         other

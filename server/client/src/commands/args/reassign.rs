@@ -151,6 +151,16 @@ pub struct RebalanceArgs {
     /// Cancel all moves between brokers, also those of drain and of other tools, and remove the throttle
     #[arg(long, conflicts_with = "throttle")]
     pub(crate) cancel: bool,
+    /// Print what the controller moves by itself, why, and what blocks it
+    #[arg(long, conflicts_with_all = ["cancel", "throttle", "dry_run", "hold", "resume"])]
+    pub(crate) status: bool,
+    /// Keep the controller from moving replicas and from demoting brokers for this time, such as 2h
+    #[arg(long, value_name = "DURATION", value_parser = crate::terminal::units::parse_duration)]
+    #[arg(conflicts_with_all = ["cancel", "throttle", "dry_run", "resume"])]
+    pub(crate) hold: Option<std::time::Duration>,
+    /// End a hold
+    #[arg(long, conflicts_with_all = ["cancel", "throttle", "dry_run"])]
+    pub(crate) resume: bool,
     #[command(flatten)]
     pub(crate) reassign: ReassignArgs,
 }

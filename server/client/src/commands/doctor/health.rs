@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use quorate_metadata::configs::{CONTROLLER_KEYS, resource_type::TOPIC};
+use quorate_metadata::{
+    balancer::DemotedBroker,
+    configs::{CONTROLLER_KEYS, resource_type::TOPIC},
+};
 use quorate_protocol::{apis::ApiKey, bodies::describe_quorum_response::PartitionData, errors::ErrorCode};
 use serde_json::{Value, json};
 
@@ -20,7 +23,7 @@ use crate::{
     commands::reassign::unavailable_brokers,
     disks::{Disks, FREE_SPACE, MIB},
     offsets::{EARLIEST, list_offsets},
-    reassign::{Assignments, adding_replicas, running_brokers},
+    reassign::{Assignments, adding_replicas, balancer_status, balancer_summary, running_brokers},
     terminal::{Printer, json, plural::plural, table::list},
     topics::all_partitions,
 };
@@ -125,6 +128,19 @@ pub(super) async fn disks(brokers: &[Broker], out: &mut Printer) -> Checked {
     };
     let summary = format!("the fullest has {percent} % free ({free_mib} MiB): {name}");
     Ok(Passed::ok(summary).with_warnings((percent < FREE_PERCENT_MIN).then_some(FREE_SPACE)))
+}
+
+/// Returns `None` if the cluster has no balancer.
+pub(super) async fn balancer(cluster: &mut ClusterClient) -> Option<Checked> {
+    let status = cluster.with_retries(balancer_status).await.transpose()?;
+    Some(status.map_err(|error| Problem::new(error, START_CONTROLLERS)).map(|status| {
+        let demoted = status.demoted.iter().map(DemotedBroker::describe);
+        let blockers = status.blockers.iter().map(|blocker| blocker.text.clone());
+        Passed::ok(
+            [balancer_summary(&status)].iter().chain(&status.waits).cloned().collect::<Vec<_>>().join("; "),
+        )
+        .with_warnings(demoted.chain(blockers))
+    }))
 }
 
 pub(super) async fn partitions(cluster: &mut ClusterClient, out: &mut Printer) -> Checked {

@@ -63,6 +63,9 @@ async fn check_all(mut cluster: ClusterClient, out: &mut Printer) -> Result<(), 
         report("tiering", tiers, out)?;
     }
     report("disks", health::disks(&brokers, out).await, out)?;
+    if let Some(balancer) = health::balancer(&mut cluster).await {
+        report("balancer", balancer, out)?;
+    }
     report("partitions", health::partitions(&mut cluster, out).await, out)?;
     report("brokers", health::brokers(&mut cluster).await, out)?;
     if let Some(pause) = health::paused_cleanup(&brokers) {

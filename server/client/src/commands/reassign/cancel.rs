@@ -7,7 +7,7 @@ use crate::{
     Error,
     cluster::ClusterClient,
     commands::{Context, args::ReassignArgs},
-    reassign::{Move, requests, throttle},
+    reassign::{Move, balancer_status, requests, throttle},
     terminal::{Output, plural::plural},
 };
 
@@ -16,6 +16,14 @@ pub(crate) async fn run(args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(),
     let moves = cx.cluster.with_retries(requests::ongoing).await?;
     report::print_moves(&moves, cx.out);
     outputln!("{} to cancel", plural(moves.len(), "reassignment"));
+    let status = cx.cluster.with_retries(balancer_status).await?;
+    if status.is_some_and(|status| {
+        !status.moves.is_empty() && status.mode != "off" && status.held_until_ms.is_none()
+    }) {
+        outputln!(
+            "the balancer will plan its moves again, unless you run 'quorate rebalance --hold DURATION'"
+        );
+    }
     if args.dry_run {
         return Ok(());
     }

@@ -2,6 +2,7 @@
 //!
 //! A plan is based on the targets of the reassignments in progress, so that an interrupted command can be repeated.
 
+pub(super) mod balancer;
 pub(super) mod cancel;
 pub(super) mod drain;
 pub(super) mod of_topic;
