@@ -7,6 +7,8 @@ use crate::metadata::configs::{Configs, TypedKey, Values, keys};
 /// The minimum of `segment.bytes`.
 const SEGMENT_BYTES_MIN: i64 = 1 << 20;
 
+const IDLE_WAIT_MAX: Duration = Duration::from_secs(10);
+
 /// Settings of the log directories.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StorageSettings {
@@ -60,6 +62,8 @@ impl CleanerSettings {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FetcherSettings {
     pub(crate) wait_ms: i32,
+    /// The wait of a session in which nothing changes.
+    pub(crate) idle_wait_ms: i32,
     pub(crate) bytes_min: i32,
     pub(crate) bytes_max: i32,
     pub(crate) partition_bytes_max: i32,
@@ -69,8 +73,15 @@ pub(crate) struct FetcherSettings {
 
 impl FetcherSettings {
     pub(crate) fn read(values: Values<'_>) -> Self {
+        let wait_ms = values.get(keys::REPLICA_FETCH_WAIT_MAX_MS);
+        // The age of its last request is the lag of an idle follower, and decides whether it serves consumers.
+        let idle_wait = match values.text(keys::REPLICA_SELECTOR_CLASS) {
+            Some(_) => Duration::ZERO,
+            None => IDLE_WAIT_MAX.min(values.get(keys::REPLICA_LAG_TIME_MAX_MS) / 3),
+        };
         Self {
-            wait_ms: values.get(keys::REPLICA_FETCH_WAIT_MAX_MS),
+            wait_ms,
+            idle_wait_ms: wait_ms.max(i32::try_from(idle_wait.as_millis()).unwrap_or(0)),
             bytes_min: values.get(keys::REPLICA_FETCH_MIN_BYTES),
             bytes_max: values.get(keys::REPLICA_FETCH_RESPONSE_MAX_BYTES),
             partition_bytes_max: values.get(keys::REPLICA_FETCH_MAX_BYTES),

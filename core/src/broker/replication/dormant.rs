@@ -45,7 +45,7 @@ pub(super) struct DormantReplicas {
     pub(super) announced: BTreeSet<PartitionId>,
 }
 
-/// Returns whether `leader` may lead partitions with dormant replicas. Every other broker keeps a fetch session with it then, in
+/// Returns whether `leader` may lead partitions with dormant replicas. Their brokers keep a fetch session with it then, in
 /// which it announces their first records.
 pub(super) fn may_announce(image: &Image, leader: NodeId) -> bool {
     version::of(image) >= MetadataVersion::DormantReplicas && image.is_active(leader)
@@ -138,7 +138,8 @@ impl Replication {
     pub(super) fn expect_fetch_sessions(&self, image: &Image) {
         let announces = may_announce(image, self.node.id());
         let brokers = image.brokers.keys().copied().filter(|node| announces && image.is_active(*node));
-        self.partitions.first_records.contacts.set_brokers(brokers, self.node.runtime.clock.now());
+        let (contacts, now) = (&self.partitions.first_records.contacts, self.node.runtime.clock.now());
+        self.node.count(|tally| contacts.set_brokers(brokers.filter(|node| tally.is_peer(*node)), now));
     }
 
     /// Activates a replica that its leader has announced, now or when the reconciler adds it.

@@ -59,6 +59,12 @@ impl SimulatedCluster {
 
     /// Returns three nodes, of which those from `first_distant` on connect through a [`DistantNetwork`].
     async fn distant(first_distant: i32, configure: fn(&mut BrokerConfig)) -> Self {
+        let cluster = Self::distant_without_topic(first_distant, configure).await;
+        cluster.create(1, "orders").await.unwrap();
+        cluster
+    }
+
+    async fn distant_without_topic(first_distant: i32, configure: fn(&mut BrokerConfig)) -> Self {
         let mut cluster = Self::new(3);
         cluster.network.set_delay(Duration::ZERO..Duration::ZERO);
         cluster.configure = configure;
@@ -69,7 +75,6 @@ impl SimulatedCluster {
             cluster.start(node).await;
         }
         cluster.until("all brokers run", |image| live(image) == 3).await;
-        cluster.create(1, "orders").await.unwrap();
         cluster
     }
 
@@ -112,6 +117,34 @@ async fn only_running_replicas_need_more_than_one_session() {
     assert_eq!(cluster.sessions().await, [(2, 0); 3]);
     cluster.write_to_all().await;
     assert_eq!(cluster.sessions().await, [(8, 32); 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn brokers_without_a_common_partition_have_no_session() {
+    let cluster = SimulatedCluster::distant_without_topic(1, |_| {}).await;
+    assert_eq!(cluster.sessions().await, [(0, 0); 3]);
+    cluster.clock.sleep(Duration::from_secs(60)).await;
+    cluster.create(1, "orders").await.unwrap();
+    cluster.write("first").await;
+    assert_eq!(cluster.state(&cluster.broker(1).image()).partition_epoch.0, 0, "the ISR has changed");
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_followers_fetch_rarely_and_get_new_records_at_once() {
+    let cluster = SimulatedCluster::with_many_partitions().await;
+    let fetches = || {
+        let apis = cluster.nodes.values().flat_map(|node| node.handlers.metrics().apis);
+        apis.filter(|api| api.is_follower_fetch)
+            .flat_map(|api| api.by_version)
+            .map(|(_, count)| count)
+            .sum::<u64>()
+    };
+    cluster.write_to_all().await;
+    cluster.clock.sleep(2 * SETTLING_TIME).await;
+    let before = fetches();
+    cluster.clock.sleep(Duration::from_secs(60)).await;
+    assert!((24..=24 * 7).contains(&(fetches() - before)), "{}", fetches() - before);
+    cluster.write_to_all().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -278,7 +311,8 @@ async fn a_stuck_fetcher_takes_only_its_own_partitions_out_of_the_isr() {
         let cluster = SimulatedCluster::distant(3, configure).await;
         cluster.create_many_partitions().await;
         if !is_dormant {
-            cluster.write_to_all_within(Duration::from_millis(400)).await;
+            // A follower may evict a replica while it connects for its first record, which the next response announces again.
+            cluster.write_to_all_within(Duration::from_secs(1)).await;
         }
         let stuck = FetcherId { index, count: 4 };
         STUCK.set(Some(stuck));

@@ -42,7 +42,7 @@ use super::{
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
 };
 use crate::{
-    broker::ColdRead,
+    broker::{ColdRead, settings::FetcherSettings},
     metadata::configs::keys,
     partition::{fetcher_id::FetcherId, replica::Isolation, wakeups},
     runtime::Moment,
@@ -88,7 +88,7 @@ fn begin(
     if let Some(node) = fetcher.announced_to() {
         handlers.broker.partitions.first_records.contacts.record(node, handlers.broker.runtime.clock.now());
     }
-    let rng = &handlers.broker.runtime.rng;
+    let (rng, [wait, idle_wait]) = (&handlers.broker.runtime.rng, waits(handlers, fetcher, &requested));
     let mut session =
         match handlers.sessions.open(&mut requested, fetcher, context.principal(), request.version, rng) {
             Ok(session) => session,
@@ -99,7 +99,6 @@ fn begin(
     session.get().set_caller(reader);
     session.get().set_isolation(Isolation::from_level(requested.isolation));
     session.get().set_selector(selector, now);
-    let wait = Duration::from_millis(u64::try_from(requested.max_wait_ms).unwrap_or(0));
     let quota =
         context.client_quotas(&handlers.broker, &request.frame).and_then(|quotas| quotas.fetch.clone());
     let bytes_max = bytes_max(handlers, fetcher, &requested, quota.as_ref());
@@ -107,7 +106,8 @@ fn begin(
         bytes_max,
         bytes_min: usize::try_from(requested.min_bytes).unwrap_or(0).min(bytes_max),
         begun: now,
-        deadline: now.plus(wait.min(WAIT_MAX)),
+        deadline: now.plus(idle_wait),
+        busy_deadline: now.plus(wait),
         is_incremental: requested.session_epoch > 0,
         quota,
         fetcher,
@@ -171,6 +171,19 @@ fn fetcher(
     }
 }
 
+/// Returns how long a request waits, and how long if its session stays idle. These differ for a follower without new positions.
+fn waits(handlers: &Handlers, fetcher: Fetcher, requested: &FetchRequest) -> [Duration; 2] {
+    let limits_ms = if fetcher != Fetcher::Consumer && requested.partitions.is_empty() {
+        let settings = handlers.broker.settings(FetcherSettings::read);
+        [settings.wait_ms, settings.idle_wait_ms]
+    } else {
+        [i32::MAX; 2]
+    };
+    limits_ms.map(|ms| {
+        Duration::from_millis(u64::try_from(requested.max_wait_ms.min(ms)).unwrap_or(0)).min(WAIT_MAX)
+    })
+}
+
 fn bytes_max(
     handlers: &Handlers,
     fetcher: Fetcher,
@@ -201,6 +214,8 @@ struct Fetching {
     bytes_min: usize,
     begun: Moment,
     deadline: Moment,
+    /// Replaces `deadline` unless the session is idle.
+    busy_deadline: Moment,
     version: i16,
 }
 
@@ -219,6 +234,9 @@ impl Fetching {
         let has_enough = progress.bytes >= self.bytes_min && !self.session.get().awaits_bucket();
         if has_enough || progress.is_limited || progress.is_urgent || progress.is_empty {
             return true;
+        }
+        if !self.session.get().is_idle() {
+            self.deadline = self.deadline.min(self.busy_deadline);
         }
         if progress.unreadable > 0 {
             self.deadline = self.deadline.min(self.begun.plus(BUCKET_ERROR_DELAY));

@@ -419,6 +419,11 @@ impl FetchSession {
         self.progress.loading > 0 && self.progress.bytes == 0
     }
 
+    /// Returns whether no partition has changed since the last response, and none is throttled.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.read.is_empty() && self.withheld.is_empty()
+    }
+
     /// Leaves the partitions that were read to the next request.
     pub(crate) fn discard_response(&mut self) {
         for (turn, place) in self.take_read() {

@@ -21,6 +21,10 @@ pub(super) struct Withheld {
 }
 
 impl Withheld {
+    pub(super) fn is_empty(&self) -> bool {
+        self.places.is_empty()
+    }
+
     pub(super) fn contains(&self, place: usize) -> bool {
         self.places.contains(&place)
     }

@@ -359,7 +359,8 @@ keys! {
     REPLICA_FETCH_RESPONSE_MAX_BYTES: i32 =
         key("replica.fetch.response.max.bytes", Int(0, MAX), Some("10485760"), ReadOnly);
 
-    /// Maximum time that a leader waits for new records before it answers a follower's fetch, in milliseconds.
+    /// Maximum time that a leader waits for new records before it answers a follower's fetch, in milliseconds. Without
+    /// `replica.selector.class`, an idle follower waits for a third of `replica.lag.time.max.ms`, at most 10 s.
     REPLICA_FETCH_WAIT_MAX_MS: i32 = key("replica.fetch.wait.max.ms", Int(0, MAX), Some("500"), ReadOnly);
 
     /// Time after which a follower that has not caught up is removed from the ISR, in milliseconds.

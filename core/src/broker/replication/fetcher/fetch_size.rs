@@ -57,6 +57,7 @@ mod tests {
     const MIB: i32 = 1 << 20;
     const LIMITS: FetcherSettings = FetcherSettings {
         wait_ms: 500,
+        idle_wait_ms: 10_000,
         bytes_min: 1,
         bytes_max: 8 * MIB,
         partition_bytes_max: MIB,

@@ -2,8 +2,8 @@
 //! task for each leader of its partitions, with one connection and one fetch session (KIP-227). An idle partition costs no
 //! message; a new fetch position is sent at once.
 //!
-//! The first fetcher stays connected to every other broker, for announcements. The others have a thread and connections only
-//! for running replicas. A connection holds at most two responses of `replica.fetch.response.max.bytes` in memory.
+//! The first fetcher stays connected to each broker with a common partition, for announcements. The others have a thread and
+//! connections only for running replicas. A connection holds at most two responses of `replica.fetch.response.max.bytes` in memory.
 
 mod fetch_size;
 mod pool;
@@ -22,6 +22,7 @@ use crate::{
     broker::{node::NodeContext, replication::Replication},
     ids::{BrokerEpoch, NodeId},
     metadata::{
+        Image,
         configs::keys,
         version::{self, MetadataVersion},
     },
@@ -62,6 +63,16 @@ fn fetcher_count(node: &NodeContext, default: usize) -> usize {
 }
 
 /// Returns whether the first fetcher's session with `leader` stays open without partitions.
+fn needs_announcements(node: &NodeContext, leader: NodeId) -> bool {
+    may_announce(node, leader)
+        && node.count(|tally| tally.is_peer(leader) || !knows_idle_sessions(tally.image(), leader))
+}
+
+/// A leader before 0.4.0 expects a session of every broker, and ends no long wait at a change. It does not register this feature.
+fn knows_idle_sessions(image: &Image, leader: NodeId) -> bool {
+    image.brokers.get(&leader).is_some_and(|broker| broker.features.contains_key(version::MIRROR_VERSION.0))
+}
+
 fn may_announce(node: &NodeContext, leader: NodeId) -> bool {
     super::dormant::may_announce(&node.image(), leader)
         && leader != node.id()

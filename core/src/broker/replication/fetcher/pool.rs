@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{may_announce, task};
+use super::{needs_announcements, task};
 use crate::{
     broker::replication::Replication,
     ids::{NodeId, PartitionId},
@@ -61,7 +61,7 @@ impl FetcherPool {
 
     pub(super) fn connect_for_announcements(&mut self) {
         let node = self.replication.node.clone();
-        for leader in node.image_arc().brokers.keys().filter(|leader| may_announce(&node, **leader)) {
+        for leader in node.image_arc().brokers.keys().filter(|leader| needs_announcements(&node, **leader)) {
             self.link(FetcherId::first(self.count), *leader);
         }
     }

@@ -199,6 +199,11 @@ impl FetchSessionHandler {
         self.slots.is_empty()
     }
 
+    /// True if no partition waits for a retry or for disk space.
+    pub(super) fn is_settled(&self) -> bool {
+        self.updated.is_empty() && self.delayed.is_empty()
+    }
+
     /// True if the leader has opened the session, so that a second request may be in flight.
     pub(super) fn is_open(&self) -> bool {
         self.id != 0

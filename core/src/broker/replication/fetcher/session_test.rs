@@ -17,6 +17,7 @@ const LEADER: NodeId = NodeId(2);
 const OWN: (NodeId, BrokerEpoch) = (NodeId(1), BrokerEpoch(100));
 const LIMITS: FetcherSettings = FetcherSettings {
     wait_ms: 500,
+    idle_wait_ms: 10_000,
     bytes_min: 1,
     bytes_max: 1 << 20,
     partition_bytes_max: 1 << 20,

@@ -15,8 +15,12 @@ use quorate_protocol::{
 };
 
 use super::{
-    fetch_size::FetchSize, may_announce, session::FetchSessionHandler, sync_wait::SyncWait,
-    throttle::FollowerThrottle, tiered_start, truncation,
+    fetch_size::FetchSize,
+    knows_idle_sessions, may_announce, needs_announcements,
+    session::{FetchSessionHandler, SentRequest},
+    sync_wait::SyncWait,
+    throttle::FollowerThrottle,
+    tiered_start, truncation,
 };
 use crate::{
     broker::{
@@ -37,6 +41,9 @@ use crate::{
 
 /// One request that waits at the leader, and a newer one that makes it return.
 const IN_FLIGHT_MAX: usize = 2;
+
+/// After as many requests and responses without content, a request waits for [`FetcherSettings::idle_wait_ms`].
+const EMPTY_ROUNDS_UNTIL_IDLE: u32 = 4;
 
 /// The pause after a first failure. It grows up to `replica.fetch.backoff.ms`.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -71,6 +78,7 @@ pub(super) async fn run(
         backoff,
         throttle: FollowerThrottle::default(),
         failures: 0,
+        empty_rounds: 0,
         unclean_elections: 0,
     };
     tokio::select! { biased;
@@ -93,6 +101,7 @@ struct Fetcher {
     throttle: FollowerThrottle,
     /// Connections since the last response.
     failures: u32,
+    empty_rounds: u32,
     /// The number of unclean elections in the cluster that are known to be durable on this node.
     unclean_elections: u64,
 }
@@ -150,7 +159,26 @@ impl Fetcher {
     }
 
     fn is_unused(&self) -> bool {
-        self.session.is_empty() && !(self.id.gets_announcements() && may_announce(&self.node, self.leader))
+        self.session.is_empty()
+            && !(self.id.gets_announcements() && needs_announcements(&self.node, self.leader))
+    }
+
+    /// Returns the next request, and its timeout.
+    fn next_request(&mut self, epoch: BrokerEpoch, now: Moment) -> (SentRequest, Duration) {
+        let mut sent = self.session.next_request((self.node.id(), epoch), &self.limits, now);
+        let request = &mut sent.request;
+        if !(request.partitions.is_empty() && request.forgotten.is_empty()) {
+            self.empty_rounds = 0;
+        }
+        if self.empty_rounds >= EMPTY_ROUNDS_UNTIL_IDLE
+            && self.session.is_settled()
+            && !self.throttle.has_marks()
+            && knows_idle_sessions(&self.node.image(), self.leader)
+        {
+            request.max_wait_ms = self.limits.idle_wait_ms;
+        }
+        let wait = Duration::from_millis(request.max_wait_ms.unsigned_abs().into());
+        (sent, wait + self.limits.timeout)
     }
 
     /// Connects to the leader's node, and identifies this broker by a Hello request.
@@ -183,8 +211,7 @@ impl Fetcher {
     async fn fetch(&mut self, client: &Client, epoch: BrokerEpoch) -> String {
         self.session.reset();
         let clock = self.node.runtime.clock.clone();
-        let (own, limits) = ((self.node.id(), epoch), self.limits);
-        let timeout = Duration::from_millis(limits.wait_ms.unsigned_abs().into()) + limits.timeout;
+        self.empty_rounds = 0;
         let mut in_flight: FuturesOrdered<BoxFuture<'static, Response>> = FuturesOrdered::new();
         let mut sync_wait = SyncWait::default();
         // It takes a lock that all fetchers share. The set polls its future only after that is woken.
@@ -207,7 +234,7 @@ impl Fetcher {
                 _ => self.session.is_open() && self.session.has_updates(now),
             };
             if may_send {
-                let sent = self.session.next_request(own, &limits, now);
+                let (sent, timeout) = self.next_request(epoch, now);
                 let client = client.clone();
                 in_flight.push_back(Box::pin(async move {
                     let response = client.fetch(&sent.request, timeout).await;
@@ -246,6 +273,8 @@ impl Fetcher {
     ) -> Result<Vec<Arc<Replica>>, String> {
         let (response, now) = (response.map_err(|error| error.to_string())?, self.node.runtime.clock.now());
         self.throttle.update(&self.replication, &mut self.session, &response);
+        let is_empty = response.partitions.is_empty() && response.announced.is_empty();
+        self.empty_rounds = if is_empty { self.empty_rounds.saturating_add(1) } else { 0 };
         for partition in &response.announced {
             self.replication.activate_announced(*partition);
         }

@@ -16,7 +16,12 @@ pub(super) struct FollowerThrottle {
 }
 
 impl FollowerThrottle {
-    /// Counts the records of a response, and updates the marks. One arrives at least every `replica.fetch.wait.max.ms`.
+    pub(super) fn has_marks(&self) -> bool {
+        self.marked_at.is_some()
+    }
+
+    /// Counts the records of a response, and updates the marks. While there are any, one arrives every
+    /// `replica.fetch.wait.max.ms`.
     pub(super) fn update(
         &mut self,
         replication: &Replication,
