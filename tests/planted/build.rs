@@ -11,7 +11,7 @@ use std::{
 const BUGS: &str = "bugs.diff";
 const CORE: &str = "../../core";
 /// The crates below `core` that have a bug or depend on one that has. Each becomes the module as which the broker exports it.
-const CRATES: [&str; 5] = ["controller", "coordinator", "metadata", "security", "telemetry"];
+const CRATES: [&str; 6] = ["controller", "coordinator", "metadata", "planner", "security", "telemetry"];
 /// The client library, relative to `core`. It becomes the module `client`, and keeps the crates below it: only bytes pass between
 /// it and the broker.
 const CLIENT: &str = "../server/client/src";

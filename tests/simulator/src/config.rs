@@ -1,6 +1,6 @@
 //! The configuration of every node.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use quorate_consensus::NodeId;
 use quorate_core::{
@@ -20,6 +20,11 @@ use crate::{
     node::{BACKEND, METADATA, PORTS, Shared, TRANSACTION_AGE_MAX},
     share_groups, tiering,
 };
+
+/// The time after which the balancer replaces a broker, and that of a probation.
+pub(super) const BALANCER_DELAY: Duration = Duration::from_secs(2);
+
+pub(super) const RESERVE_BYTES: u64 = 20_000;
 
 pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
     let listener = |(name, purpose, _): &(&str, ListenerPurpose, u16)| ListenerConfig {
@@ -51,7 +56,10 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         log_dirs: topology.log_dirs.clone(),
         metadata_dir: PathBuf::from(METADATA),
         backend: BACKEND.to_owned(),
-        bootstrap: ClusterDefaults { durability: DurabilityLevel::Synced, defaults: Configs::new() },
+        bootstrap: ClusterDefaults {
+            durability: DurabilityLevel::Synced,
+            defaults: balancer_configs(shared),
+        },
         file: file(shared),
         timings: Timings::default(),
     }
@@ -65,6 +73,22 @@ pub(super) fn held_version(world: &World) -> Option<MetadataVersion> {
     } else {
         MetadataVersion::Generations
     })
+}
+
+fn balancer_configs(shared: &Shared) -> Configs {
+    let modes = [(Choice::Balances, "balance"), (Choice::Balancer, "repair")];
+    let mode =
+        modes.into_iter().find(|(choice, _)| shared.world.has(*choice)).map_or("off", |(_, mode)| mode);
+    let delay_ms = BALANCER_DELAY.as_millis().to_string();
+    let configs = [
+        ("mode", mode),
+        ("interval.ms", if mode == "off" { "10000" } else { "300" }),
+        ("broker.timeout.ms", &delay_ms),
+        ("probation.ms", &delay_ms),
+        // With the lower rate, a copy takes seconds.
+        ("throttled.rate", if shared.seed % 17 < 8 { "32768" } else { "1048576" }),
+    ];
+    configs.into_iter().map(|(key, value)| (format!("quorate.balancer.{key}"), value.to_owned())).collect()
 }
 
 fn file(shared: &Shared) -> Configs {
@@ -86,10 +110,12 @@ fn file(shared: &Shared) -> Configs {
         ),
         ("num.partitions", "2"),
         ("replica.lag.time.max.ms", "1000"),
+        // With the shorter wait, idle sessions have a longer one.
+        ("replica.fetch.wait.max.ms", if shared.seed % 19 < 3 { "60" } else { "500" }),
         ("log.retention.check.interval.ms", "400"),
         ("log.cleaner.backoff.ms", "200"),
         ("log.segment.delete.delay.ms", "300"),
-        ("quorate.log.reserve.bytes", "20000"),
+        ("quorate.log.reserve.bytes", &RESERVE_BYTES.to_string()),
         // Files that are reused all the time, files that hold seconds of records, and none.
         (
             "quorate.log.wal.bytes",

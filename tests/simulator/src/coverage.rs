@@ -10,7 +10,7 @@ use tracing_subscriber::{Layer, layer::Context};
 use crate::{Choice, Counts, Report};
 
 /// The recovery paths of a node, each by a part of its log line.
-const PATHS: [&str; 23] = [
+const PATHS: [&str; 28] = [
     "unsynced bytes at position",
     "the write-ahead log is damaged",
     "the log is damaged, and this replica is out of service",
@@ -34,6 +34,11 @@ const PATHS: [&str; 23] = [
     "this cluster has taken over",
     "a resync has truncated",
     "transactions that were open in the copy",
+    "the balancer demotes",
+    "the balancer ends the demotion",
+    ": lost-broker, ",
+    ": disk-space, ",
+    ": counts, ",
 ];
 
 /// A command counts once a node has logged its effect.

@@ -13,7 +13,7 @@ use super::{
     cluster::SimulatedCluster,
     invariants, machine_faults,
     node::{name, reset_sync_delay},
-    scenarios::{bucket_operations, bucket_restore, replication_cut},
+    scenarios::{bucket_operations, bucket_restore, filling_disk, replication_cut},
     tiering, topics,
 };
 
@@ -63,6 +63,9 @@ pub(super) async fn run(cluster: &mut SimulatedCluster, faulty_ms: u64) -> Resul
     invariants::transactions::check_history(cluster)?;
     invariants::share_groups::check_history(cluster)?;
     invariants::convergence::check_history(cluster)?;
+    if cluster.shared.world.has(FillingDisk) {
+        Box::pin(filling_disk::play(cluster)).await?;
+    }
     if cluster.shared.world.has(Tiers) {
         Box::pin(read_bucket(cluster)).await?;
     }

@@ -50,6 +50,11 @@ impl Options {
         wanted.extend(Scenario::revealing(bug).map(Choice::Plays));
         let is_of_operator = matches!(Scenario::revealing(bug), Some(Scenario::TiredOperator(_)));
         wanted.extend((is_of_operator && seed % 2 == 1).then_some(Choice::Store));
+        wanted.extend((bug == Bug::MovesPinned).then_some(Choice::Reassignments));
+        wanted.extend((bug == Bug::RacksUndoRelief).then_some(Choice::Racks(3)));
+        wanted.extend(
+            matches!(bug, Bug::RacksUndoRelief | Bug::RestartedLooksEmpty).then_some(Choice::Balances),
+        );
         wanted.extend(Migration::revealing(bug).map(Choice::Mirror));
         Self { planted: Some(bug), ..Self::focused(seed, &wanted) }
     }

@@ -39,6 +39,10 @@ pub enum Choice {
     Mirror(Migration),
     /// The cluster begins with the features of an earlier release, and the operator may upgrade them.
     HeldVersion,
+    /// The controller repairs, within seconds.
+    Balancer,
+    /// It also evens out the brokers.
+    Balances,
 
     Crashes,
     PowerCuts,
@@ -61,6 +65,8 @@ pub enum Choice {
     EndOfTiering,
     OtherOwner,
     RestoreFromBucket,
+    /// This follows the convergence of a run with a balancer.
+    FillingDisk,
 }
 
 /// Values with their weights. `None` is the absence of a feature. The first value is the plainest one, and fits all others.
@@ -98,6 +104,8 @@ static DIMENSIONS: LazyLock<Vec<Dimension>> = LazyLock::new(|| {
             .map(|command| maybe(4, &[(command, 1)])),
     );
     all.push(maybe(2, &ENDINGS.map(|ending| (ending, 1))));
+    all.extend([Balancer, Balances].map(|choice| maybe(7, &[(choice, 1)])));
+    all.push(maybe(3, &[(FillingDisk, 1)]));
     all
 });
 
@@ -112,9 +120,10 @@ fn exclusion(one: Choice, other: Choice) -> Option<&'static str> {
         (Voters(1 | 2) | Store | Switches, Plays(EmptiedVoters)) => {
             "a replacement needs the other voters of one log"
         }
-        (Plays(Recovery | TiredOperator(_)) | Mirror(Migration::EpochJump), Reassignments | TopicChurn) => {
-            "a recovery may undo these changes, which the checks cannot tell from a loss"
-        }
+        (
+            Plays(Recovery | TiredOperator(_)) | Mirror(Migration::EpochJump),
+            Reassignments | TopicChurn | Balancer,
+        ) => "a recovery may undo these changes, which the checks cannot tell from a loss",
         (Mirror(_), ClassicGroup | ConsumerGroup | TopicChurn) => {
             "a migration has groups and deletions of its own"
         }
@@ -125,8 +134,11 @@ fn exclusion(one: Choice, other: Choice) -> Option<&'static str> {
         (Plays(TiredOperator(_)), _) if other == Switches || FAULTS.contains(&other) => {
             "the operator's own faults take the whole run"
         }
-        (Mirror(_) | Plays(TiredOperator(_)), _) if ENDINGS.contains(&other) => {
+        (Mirror(_) | Plays(TiredOperator(_)), _) if other == FillingDisk || ENDINGS.contains(&other) => {
             "these runs end with their own procedure"
+        }
+        (FillingDisk, ClassicGroup | ConsumerGroup | ShareGroups | Tiers) => {
+            "the sizes of their replicas never settle"
         }
         _ => return None,
     })
@@ -160,6 +172,7 @@ impl Choice {
             | RestoreFromBucket => Some(Tiers),
             Plays(Switch(_)) => Some(Switches),
             Plays(SlowReassignments) => Some(Reassignments),
+            Plays(LostBroker | SlowBroker) | Balances | FillingDisk => Some(Balancer),
             Mirror(_) => Some(Transactions),
             _ => None,
         })

@@ -8,7 +8,7 @@ use quorate_consensus::{
 };
 use quorate_core::metadata::{Image, generation::losses, image::Partition};
 
-use super::{Violation, ensure, generations, reassignment, restarts, tiering};
+use super::{Violation, balancer, ensure, generations, reassignment, restarts, tiering};
 use crate::{
     cluster::SimulatedCluster,
     expected::{is_unclean_election, partitions, permits_unclean_election},
@@ -38,8 +38,10 @@ pub(crate) fn follow(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
         check_replacements(&before, &after)?;
         cluster.checker.metadata.check_leaders(&after)?;
         reassignment::step(cluster, &before, &after)?;
+        balancer::step(cluster, &before, &after)?;
         restarts::step(cluster, &before, &after)?;
     }
+    cluster.checker.balancer.followed_at = cluster.shared.clock.now();
     Ok(())
 }
 

@@ -95,7 +95,15 @@
 //! | 78 | a cluster that does not own its bucket changes nothing in it, reports that, and can take it back | `bucket_operations` | `WritesWithoutProof` |
 //! | 79 | a restore has the records of all segments, with or without manifests; no object is deleted during the pause | `bucket_restore`, `tiering::bucket` | `TrustsManifests` |
 //! | 80 | a restore has the values of a compacted topic with a backup | `bucket_restore` | `SkipsTopicBackups` |
+//! | 81 | an automatic move keeps the factor and an operator's reassignment; few large ones start together | `balancer` | `MovesPinned`, `CopiesAllAtOnce` |
+//! | 82 | a broker is replaced only after its timeout under one controller, and not in a mass failure | `balancer` | `KeepsTimers`, `HealsMassFailures` |
+//! | 83 | a lost broker is replaced | `scenarios::balancer` | `AsksLostBroker`, `ForgetsAbsence` |
+//! | 84 | at most one broker is demoted, for at least its probation | `balancer` | `SkipsProbation` |
+//! | 85 | a broker that alone is slow leaves the ISRs that can spare it, and gets no replica that another one can take | `scenarios::balancer` | `DemotesAmongSlow`, `DemotedStaysOut`, `LoadsSlowBroker` |
+//! | 86 | a relief ends at its lower level, and no move fills a disk beyond its ceiling | `filling_disk` | `IgnoresPendingBytes`, `StopsAtLimit`, `RacksUndoRelief` |
+//! | 87 | under a constant load the moves end, and a rolling restart causes none | `filling_disk` | `RestartedLooksEmpty` |
 
+pub(super) mod balancer;
 mod compaction;
 pub(super) mod convergence;
 mod generations;
@@ -117,7 +125,7 @@ pub(super) mod transactions;
 use std::{cell::Cell, fmt, ops::RangeInclusive};
 
 use super::{
-    Choice,
+    Choice, Scenario,
     client::{Cause, SuspectedViolation},
     cluster::SimulatedCluster,
 };
@@ -137,6 +145,10 @@ pub(super) fn needs(invariant: u32) -> &'static [Choice] {
         77 => &[Choice::Transactions, Choice::EndOfTiering],
         78 => &[Choice::Transactions, Choice::OtherOwner],
         79 | 80 => &[Choice::Transactions, Choice::RestoreFromBucket],
+        81 => &[Choice::Brokers(4), Choice::Transactions, Choice::Plays(Scenario::LostBroker)],
+        82 | 83 => &[Choice::Brokers(5), Choice::Plays(Scenario::LostBroker)],
+        84 | 85 => &[Choice::Brokers(5), Choice::Plays(Scenario::SlowBroker)],
+        86 | 87 => &[Choice::Brokers(4), Choice::Transactions, Choice::FillingDisk],
         _ => &[],
     }
 }
@@ -194,6 +206,7 @@ pub(super) use ensure;
 /// State of all checks.
 #[derive(Default)]
 pub(super) struct CheckerState {
+    pub(super) balancer: balancer::Observed,
     compaction: compaction::Observed,
     generations: generations::Observed,
     pub(super) metadata: metadata::Observed,

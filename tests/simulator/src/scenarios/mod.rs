@@ -1,10 +1,12 @@
 //! Sequences of faults that independent random choices rarely produce. A run with a scenario alternates between it and a
 //! random fault.
 
+mod balancer;
 pub(crate) mod bucket_operations;
 pub(crate) mod bucket_restore;
 mod disks;
 mod emptied_voters;
+pub(crate) mod filling_disk;
 mod followers;
 mod invisible_records;
 mod recovery;
@@ -60,10 +62,14 @@ pub enum Scenario {
     ConsensusOutage,
     /// A leader is replaced while it has segments to upload, and then reaches the store again.
     DeposedWriter,
+    /// One broker or two stay away for longer than the balancer waits, and the controller may change meanwhile.
+    LostBroker,
+    /// The disk of one broker is slow, or those of all. Another broker may fail meanwhile.
+    SlowBroker,
 }
 
 impl Scenario {
-    pub(crate) const WEIGHTED: [(Self, u64); 18] = [
+    pub(crate) const WEIGHTED: [(Self, u64); 20] = [
         (Self::IsolatedLeader, 1),
         (Self::StalledReplication, 1),
         (Self::ReplicationCut, 1),
@@ -78,6 +84,8 @@ impl Scenario {
         (Self::StoreOutage, 1),
         (Self::ConsensusOutage, 1),
         (Self::DeposedWriter, 1),
+        (Self::LostBroker, 1),
+        (Self::SlowBroker, 1),
         (Self::DamagedLogs, 2),
         (Self::Switch(None), 2),
         (Self::Recovery, 2),
@@ -159,6 +167,8 @@ impl Scenario {
             Self::DamagedLogs => disks::damage_logs(cluster, node).await,
             Self::EmptiedVoters => emptied_voters::play(cluster, node).await,
             Self::ReplacedDisk => disks::replace(cluster, node).await,
+            Self::LostBroker => balancer::lose_brokers(cluster).await,
+            Self::SlowBroker => balancer::slow_down(cluster, node).await,
             Self::StoreOutage => tiering::lose_store(cluster).await,
             Self::ConsensusOutage => tiering::lose_consensus(cluster).await,
             Self::DeposedWriter => tiering::depose_writer(cluster).await,
