@@ -44,8 +44,8 @@ const PATHS: [&str; 28] = [
 /// A command counts once a node has logged its effect.
 pub(crate) const EFFECTS: [(Choice, &str); 5] = [
     (Choice::Reassignments, "reassignment to the brokers"),
-    // `again` is the topic's name. The operator of the tiers deletes another one.
-    (Choice::TopicChurn, "deleted topic again"),
+    // Other clients delete topics with other names.
+    (Choice::TopicChurn, "deleted topic created-"),
     (Choice::Switches, "a switch to generation"),
     (Choice::Cordons, "set cordoned.log.dirs"),
     (Choice::DirectoryMoves, ": moved to "),

@@ -15,7 +15,6 @@ use super::{
     faults::{STEP, advance, heal, start_node},
     invariants::{self, ensure},
     log_damage::damage_replica,
-    mirrors::Site,
     node::{DataLoss, Machine},
 };
 
@@ -55,7 +54,7 @@ pub(super) async fn inject(
             disk.set_capacity(Some(disk.used_bytes() + left));
             format!("{left} bytes of disk space are left")
         }
-        (ClockSteps, _) if cluster.shared.site.as_ref().is_none_or(Site::permits_clock_steps) => {
+        (ClockSteps, _) => {
             let by = i64::try_from(cluster.rng.below(STEP_MS)).unwrap_or(0);
             let by = if cluster.rng.below(2) == 0 { by } else { -by };
             machine.step_wall_clock(by);

@@ -130,6 +130,9 @@ fn exclusion(one: Choice, other: Choice) -> Option<&'static str> {
         (Plays(Recovery) | Mirror(Migration::EpochJump), Store | Raftrs | Plays(TiredOperator(_))) => {
             "these lose their log to a tired operator"
         }
+        (Mirror(Migration::Outage), ClockSteps) => {
+            "a source whose clock jumps removes tombstones early, which no mirror can detect"
+        }
         (Plays(Recovery), Mirror(_)) => "`EpochJump` is the recovery of a source",
         (Plays(TiredOperator(_)), _) if other == Switches || FAULTS.contains(&other) => {
             "the operator's own faults take the whole run"

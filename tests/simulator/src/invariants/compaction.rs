@@ -89,7 +89,12 @@ pub(super) fn check(
                 "{id} on node {node}: the last record of {key} is at offset {found:?}, but {newest:?} was visible"
             );
         }
-        check_producers(id, *node, scan, lost)?;
+        // A follower drops the source's producers only before it would use them: with its first later batch, or when it leads.
+        let promotion = cluster.expected.newest().mirrors.partition(id).and_then(|one| one.promotion);
+        let last_epoch = scan.batches.last().map(|batch| batch.leader_epoch.0);
+        if scan.progress.leads || promotion.is_none_or(|at| last_epoch >= Some(at.leader_epoch)) {
+            check_producers(id, *node, scan, lost)?;
+        }
     }
     Ok(())
 }

@@ -173,8 +173,10 @@ fn check_replica(cluster: &mut SimulatedCluster, one: &RunningReplica) -> Result
     let (old, new) = (last.high_watermark, now.high_watermark);
     // A follower that lacks tombstones copies the log from its start.
     let copies = one.replica.settings().compacted && !now.leads;
-    let may_fall =
-        new >= cluster.expected.losses.surviving_end(id, old) || !was_usable || !one.usable || copies;
+    let surviving_end = cluster.expected.losses.surviving_end(id, old);
+    // So does one whose log began after the surviving records.
+    let starts_again = last.log_start > surviving_end && !now.leads;
+    let may_fall = new >= surviving_end || !was_usable || !one.usable || copies || starts_again;
     ensure!(15, may_fall, "{name}: the high watermark decreased from {old} to {new}");
     let same = last.leads && now.leads && last.leader_epoch == now.leader_epoch;
     ensure!(

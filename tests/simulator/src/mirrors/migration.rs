@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_core::metadata::{
     Image,
     mirror::{EPOCH_DISTANCE, HaltReason},
+    version::has_mirror_version,
 };
 
 use super::{
@@ -93,7 +94,13 @@ async fn begin(operator: &mut Operator, migration: Migration) -> Result<(), Viol
                 Ok(state.clusters.of(East).image.topic(ADDED.name).is_some())
             })
             .await?;
+        let is_upgraded = || has_mirror_version(&operator.sites.observe().clusters.of(West).image);
+        let was_upgraded = is_upgraded();
         operator.perform(West, Procedure::Create).await?;
+        // After an upgrade in its course, the command warns and asks for a repetition.
+        if is_upgraded() && !was_upgraded {
+            operator.perform(West, Procedure::Create).await?;
+        }
     }
     let copies_access = operator.sites.copies_access;
     let has_access =

@@ -239,11 +239,6 @@ impl Site {
         Security::read(config, &Properties::from_iter(self.configs())).map_err(|error| error.to_string())
     }
 
-    /// A source whose clock jumps removes tombstones early, which no mirror can detect.
-    pub(crate) fn permits_clock_steps(&self) -> bool {
-        self.sites.migration != Migration::Outage
-    }
-
     pub(crate) fn process_started(&self, broker: &Arc<Broker>) {
         self.sites.lock().clusters.of_mut(self.side).brokers.insert(broker.node(), broker.clone());
     }
