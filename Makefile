@@ -253,6 +253,10 @@ bench: ## compares with Apache Kafka on an idle machine and writes docs/performa
 soak: ## checks that memory, descriptors and latency stay flat under load for 30 minutes (ARGS=--minutes=5)
 	$(MEASURE) soak $(ARGS)
 
+.PHONY: scale
+scale: ## measures the controller's decisions and plans for 200 brokers and 500,000 partitions
+	$(CARGO) run --release --locked -p quorate-controller --example scale
+
 backends: ## measures the consensus backends and writes docs/performance.md (ARGS=load selects a part); keep the machine otherwise idle
 	tests/install.sh bench
 	$(CARGO) build --release --locked --workspace --examples --lib
