@@ -179,7 +179,9 @@ pub(super) async fn inject(cluster: &mut SimulatedCluster, may_play: bool) -> Re
     let world = &cluster.shared.world;
     // A fault stays the same if the world loses another kind.
     let draws = [(); 4].map(|()| MIX.get(cluster.rng.below(MIX.len() as u64 + 2) as usize).copied());
-    let kind = draws.into_iter().find(|kind| kind.is_none_or(|kind| world.has(kind))).flatten();
+    let kind = draws.into_iter().find(|kind| kind.is_none_or(|kind| world.has(kind)));
+    let own = Vec::from_iter(MIX.into_iter().filter(|kind| world.has(*kind)));
+    let kind = kind.unwrap_or_else(|| cluster.any_of(&own));
     match (world.scenario().filter(|_| may_play), kind) {
         (Some(scenario), _) => Box::pin(scenario.play(cluster)).await?,
         (None, Some(kind)) => {

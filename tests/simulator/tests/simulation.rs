@@ -16,6 +16,8 @@ const FIXED_SEEDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/seeds.txt"
 const FIXED_COUNT: usize = 80;
 /// A run of so many seeds, such as `make simulate`, must have all pairs.
 const SEEDS_FOR_ALL_PAIRS: usize = 500;
+/// The runs for one missed pair.
+const AIMED_RUNS_MAX: usize = 60;
 /// The nodes of a run keep about 16 MB until the process ends.
 const RUNS_PER_PROCESS: usize = 100;
 
@@ -93,13 +95,14 @@ fn no_invariant_is_violated() {
         std::fs::write(FIXED_SEEDS, String::from_iter(seeds)).expect(FIXED_SEEDS);
     }
     if reports.len() >= SEEDS_FOR_ALL_PAIRS {
-        // A pair that chance has missed is drawn on purpose, so that only one which cannot occur fails the test.
-        for _ in 0..20 {
+        // A pair that chance has missed gets a world of its own, so that only one which cannot occur fails the test.
+        let aimed = |(seed, (one, other))| Options {
+            world: World::draw(seed, &[one, other], |choice| matches!(choice, Disks(_))),
+            ..Options::draw(seed, &[])
+        };
+        for _ in 0..AIMED_RUNS_MAX {
             let first = reports.iter().map(|report| report.options.seed + 1).max().unwrap_or(0);
-            let missed = (first..).zip(Gaps::of(&reports).pairs);
-            reports.extend(run_many(
-                missed.map(|(seed, (one, other))| Options::draw(seed, &[one, other])).collect(),
-            ));
+            reports.extend(run_many((first..).zip(Gaps::of(&reports).pairs).map(aimed).collect()));
         }
     }
     let gaps = Gaps::of(&reports);
