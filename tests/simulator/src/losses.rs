@@ -125,7 +125,10 @@ impl Losses {
                     own >= Some(loss.epoch) || (own.is_some() && other.is_some() && own != other)
                 };
                 let starts = epochs.entries().iter().chain(old.entries()).map(|entry| entry.start);
-                let start = starts.filter(differs).fold(loss.limit.min(*log_end), Offset::min);
+                // A resync empties a cleaned log, which may have been copied again since.
+                let is_emptied = loss.limit < Offset(i64::MAX) && seen.stable == Some(Default::default());
+                let limit = if is_emptied { Offset(0) } else { loss.limit };
+                let start = starts.filter(differs).fold(limit.min(*log_end), Offset::min);
                 past.stable.retain(|high_watermark, _| *high_watermark <= start);
                 loss.stable = past.stable.values().next_back().copied().unwrap_or_default();
                 loss.start = Some(start);
