@@ -25,6 +25,8 @@ pub(super) struct Rules<'a> {
     /// Returns true for a broker that may lead.
     active: &'a dyn Fn(NodeId) -> bool,
     version: MetadataVersion,
+    /// See [`longest_log::may_return`].
+    awaits_offline_logs: bool,
 }
 
 /// Elections of replicas that may lack acknowledged records.
@@ -46,7 +48,13 @@ impl<'a> Rules<'a> {
             true => UncleanElections::Enabled,
             false => UncleanElections::Disabled,
         };
-        Self { min_isr: settings::min_isr(image, topic), unclean, active, version: version::of(image) }
+        Self {
+            min_isr: settings::min_isr(image, topic),
+            unclean,
+            active,
+            version: version::of(image),
+            awaits_offline_logs: version::has_mirror_version(image),
+        }
     }
 
     /// Returns the same rules for an unclean election that an operator requests.
@@ -285,7 +293,9 @@ fn elect(after: &mut Partition, lost: Option<NodeId>, rules: &Rules<'_>) -> bool
         return false;
     }
     let eligible = unclean_leader(after, lost, rules);
+    let awaits_offline_logs = rules.awaits_offline_logs && rules.unclean == UncleanElections::Disabled;
     let leader = match after.log_summaries {
+        Some(_) if awaits_offline_logs && longest_log::may_return(after, rules.active) => None,
         Some(_) => longest_log::elect(after, eligible, rules.unclean, rules.active),
         None => eligible,
     };

@@ -119,6 +119,17 @@ pub(super) fn elect(
     leader.filter(|_| is_permitted)
 }
 
+/// Returns whether all logs count as lost, and one of them may return with its disk: it cannot be read, or its broker is away during a
+/// reassignment. The others may be empty, and that reassignment would delete it.
+pub(super) fn may_return(partition: &Partition, is_active: &dyn Fn(NodeId) -> bool) -> bool {
+    let mut summaries = partition.log_summaries.as_deref().unwrap_or_default().iter();
+    let is_unreadable = summaries.any(|one| one.is_damaged && !one.can_be_truncated);
+    let is_away = partition.added_replicas > 0 && !partition.replicas.iter().copied().all(is_active);
+    (is_unreadable || is_away)
+        && !partition.is_isr_unknown
+        && partition.replicas.iter().all(|node| partition.has_lost_log(*node))
+}
+
 /// Orders logs by the committed records that they have, then by the logs of formerly complete replicas that they contain, then
 /// by their length. The length alone could prefer records of a later epoch that were never committed.
 fn rank(partition: &Partition, all: &[LogSummary], log: &LogSummary) -> impl Ord + use<> {

@@ -148,3 +148,27 @@ fn only_an_unclean_election_lets_followers_truncate_committed_records() {
     metadata.unfence(2);
     assert_eq!(metadata.partition("t").consistent, Nodes::from_slice(&[NodeId(2)]), "after a clean election");
 }
+
+#[test]
+fn an_empty_replica_does_not_lead_while_the_disk_of_another_may_return() {
+    for (is_finalized, leader) in [(false, 3), (true, -1)] {
+        let mut metadata = TestMetadata::with_brokers(3, &[]);
+        if is_finalized {
+            let (name, level) = super::version::MIRROR_VERSION;
+            std::sync::Arc::make_mut(&mut metadata.image).features.insert(name.into(), level);
+        }
+        metadata.reports_logs = false;
+        let id = (metadata.create("t", &[&[1, 2]], &[]), 0);
+        metadata.accept(Command::ReassignPartitions(super::testing::reassignment("t", Some(&[1, 3]))));
+        metadata.send_log(2, id, damaged(0, None), true);
+        metadata.fence(1);
+        let directories = vec![super::testing::uuid(2, 1, 1).into()];
+        restart(&mut metadata, RegisterBroker { directories, ..registration(1, 2) });
+        assert_eq!(report(&mut metadata, &[(1, log(&[])), (2, damaged(0, None)), (3, log(&[]))]), leader);
+        if is_finalized {
+            metadata.fence(2);
+            assert_eq!(waits_for(&metadata), "(waits for broker 2)");
+            assert_eq!(report(&mut metadata, &[(2, log(&[(0, 9)]))]), 2);
+        }
+    }
+}

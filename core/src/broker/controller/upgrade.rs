@@ -16,6 +16,7 @@ use crate::{
     metadata::{
         ApplyResult, Command,
         apply::validate,
+        balancer::{Mode, Settings},
         command::{FeatureLevel, UpdateFeatures},
         configs::keys,
         version::{self, MetadataVersion},
@@ -55,7 +56,7 @@ pub(super) async fn run(server: &Arc<ControllerServer>, epoch: Epoch) {
             UpgradeStep::Finalize(command) => finalize(server, epoch, command).await,
         }
         last = step;
-        if !image.mirrors.mirrors.is_empty() {
+        if !image.mirrors.mirrors.is_empty() || Settings::of(&image).mode != Mode::Off {
             finalize_mirror_version(server, epoch).await;
         }
         // An operator may have raised the version too.
