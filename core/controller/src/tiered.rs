@@ -13,6 +13,7 @@ use quorate_metadata::{
     tiered::{self, Prefix, RestoreTopic, RetiredPrefix, TieredAction},
     version::{self, MetadataVersion},
 };
+use quorate_planner::Placer;
 use quorate_protocol::errors::ErrorCode;
 
 use crate::{
@@ -102,6 +103,20 @@ pub fn find_restorable(image: &Image, topic: &str) -> Result<Restorable, Request
 /// The name is invalid or in use, or no broker runs.
 pub fn plan_restore(
     planner: &TopicPlanner<'_>,
+    topic: &Restorable,
+    name: &str,
+    heads: &[(Offset, LeaderEpoch)],
+) -> Result<(usize, Command), RequestError> {
+    plan_restore_with(planner, &mut placer_without_loads(planner.image), topic, name, heads)
+}
+
+/// As [`plan_restore`], on brokers with known loads.
+///
+/// # Errors
+/// The same.
+pub fn plan_restore_with(
+    planner: &TopicPlanner<'_>,
+    placer: &mut Placer,
     (key, retired): &Restorable,
     name: &str,
     heads: &[(Offset, LeaderEpoch)],
@@ -123,11 +138,8 @@ pub fn plan_restore(
     let wanted = retired.deleted.as_ref().map_or(1, |deleted| deleted.replication_factor as usize);
     let replicas = wanted.min(brokers).max(1);
     let mut command = RestoreTopic::new(Prefix::new(*key), name, planner.rng.uuid());
-    command.partitions = planner
-        .place_replicas(&mut placer_without_loads(planner.image), heads.len(), replicas)?
-        .iter()
-        .map(assignment)
-        .collect();
+    command.partitions =
+        planner.place_replicas(placer, heads.len(), replicas)?.iter().map(assignment).collect();
     command.ends = heads.iter().map(|(end, _)| end.0).collect();
     command.leader_epoch = heads.iter().map(|(_, epoch)| epoch.0).max().unwrap_or(0);
     let command = TieredAction::RestoreTopic(command).command();

@@ -1,5 +1,5 @@
 //! Places the replicas of new partitions. As in Kafka, a partition is spread over the racks, a topic over the brokers, and stopped
-//! brokers come last. Among equal brokers, those with the fewest replicas of all topics come first.
+//! brokers come last. Among equal brokers, those with the fewest replicas of all topics are more likely.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -57,7 +57,7 @@ impl Placer {
         let mut shares = self.shares();
         let leaders = Vec::from_iter((0..partitions).filter_map(|_| {
             let leader = self.best(rng, |at, one| {
-                Some((shares[at].strain, shares[at].leaders, one.preferred_leaders, one.replicas))
+                Some(((shares[at].strain, shares[at].leaders), one.preferred_leaders))
             })?;
             (shares[leader].leaders, shares[leader].replicas) =
                 (shares[leader].leaders + 1, shares[leader].replicas + 1);
@@ -108,19 +108,28 @@ impl Placer {
         self.best(rng, |at, one| {
             let mates = places.iter().filter(|other| self.candidates[**other].rack == one.rack).count();
             let Share { strain, replicas, leaders } = shares[at];
-            (!places.contains(&at)).then_some((mates, strain, replicas, Reverse(leaders), one.replicas))
+            (!places.contains(&at)).then_some(((mates, strain, replicas, Reverse(leaders)), one.replicas))
         })
     }
 
-    /// Returns the broker with the lowest key, and any of several.
-    fn best<K: Ord>(&self, rng: &Rng, key: impl Fn(usize, &Candidate) -> Option<K>) -> Option<usize> {
+    /// `rank` returns a key and a load. Of the brokers with the lowest key, this draws two and returns that with less load. The
+    /// least loaded of all would get every new topic after it has joined the cluster.
+    fn best<K: Ord>(
+        &self,
+        rng: &Rng,
+        rank: impl Fn(usize, &Candidate) -> Option<(K, usize)>,
+    ) -> Option<usize> {
         let ties = rng.below(u64::MAX);
-        let keyed = self
-            .candidates
-            .iter()
-            .enumerate()
-            .filter_map(|(at, one)| Some((key(at, one)?, mixed(ties, at), at)));
-        keyed.min().map(|(.., at)| at)
+        let mut ranked = Vec::from_iter(
+            self.candidates
+                .iter()
+                .enumerate()
+                .filter_map(|(at, one)| rank(at, one).map(|(key, load)| (key, mixed(ties, at), load, at))),
+        );
+        if ranked.len() > 1 {
+            ranked.select_nth_unstable(1);
+        }
+        ranked.iter().take(2).min_by_key(|(key, _, load, _)| (key, load)).map(|(.., at)| *at)
     }
 }
 
@@ -165,11 +174,14 @@ mod tests {
     }
 
     #[test]
-    fn small_topics_fill_up_the_brokers_with_the_fewest_replicas() {
-        let (mut placer, rng) = (placer("aaaa", |node, _| if node > 2 { 0 } else { 6 }), Rng::seeded(1));
-        let placed = Vec::from_iter((0..14).flat_map(|_| placer.place(1, 2, &rng)));
-        let counts = counts(&placed, 4, 2);
-        assert!(counts[..2].iter().all(|count| (3..=5).contains(count)), "{counts:?}");
+    fn new_brokers_get_more_of_the_small_topics_but_not_all() {
+        let (mut placer, rng) =
+            (placer(&"a".repeat(12), |node, _| if node > 9 { 0 } else { 900 }), Rng::seeded(1));
+        let placed = Vec::from_iter((0..300).flat_map(|_| placer.place(1, 3, &rng)));
+        for positions in [1, 3] {
+            let new = counts(&placed, 12, positions)[9..].iter().sum::<usize>() / positions;
+            assert!((100..170).contains(&new), "{new} of 300");
+        }
     }
 
     #[test]
@@ -179,7 +191,10 @@ mod tests {
         for leader in 1..=12 {
             let led = placed.iter().filter(|nodes| nodes[0].0 == leader);
             let heirs = counts(&Vec::from_iter(led.map(|nodes| Nodes::from_slice(&nodes[1..]))), 12, 1);
-            assert!(heirs.iter().sum::<usize>() == 75 && heirs.iter().all(|count| *count <= 25), "{heirs:?}");
+            assert!(
+                heirs.iter().sum::<usize>().abs_diff(75) <= 5 && heirs.iter().all(|count| *count <= 25),
+                "{heirs:?}"
+            );
         }
     }
 

@@ -17,6 +17,7 @@ use quorate_metadata::{
     },
     settings, version,
 };
+use quorate_planner::Placer;
 
 use super::configs::{Merged, merge, min_isr_config, tiering_configs_if};
 use crate::{
@@ -108,11 +109,24 @@ pub fn plan_copy(
     source: &SourceTopic,
     replaced: Option<&Topic>,
 ) -> Result<TopicPlan, String> {
+    plan_copy_with(planner, &mut placer_without_loads(planner.image), spec, source, replaced)
+}
+
+/// As [`plan_copy`], on brokers with known loads.
+///
+/// # Errors
+/// The same.
+pub fn plan_copy_with(
+    planner: &TopicPlanner<'_>,
+    placer: &mut Placer,
+    spec: &MirrorSpec,
+    source: &SourceTopic,
+    replaced: Option<&Topic>,
+) -> Result<TopicPlan, String> {
     if replaced.is_none() {
         check_no_lost_logs(planner.image)?;
     }
     let count = check_count(source.leader_epochs.len())?;
-    let placer = &mut placer_without_loads(planner.image);
     let assignments = match replaced {
         Some(old) => planner.additional_partitions(placer, old, 0, count, None),
         None => {
@@ -197,19 +211,26 @@ pub fn plan_update(
     topic: &Topic,
     source: &SourceTopic,
 ) -> Result<TopicPlan, String> {
+    plan_update_with(planner, &mut placer_without_loads(planner.image), topic, source)
+}
+
+/// As [`plan_update`], on brokers with known loads.
+///
+/// # Errors
+/// The same.
+pub fn plan_update_with(
+    planner: &TopicPlanner<'_>,
+    placer: &mut Placer,
+    topic: &Topic,
+    source: &SourceTopic,
+) -> Result<TopicPlan, String> {
     let first = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let partitions: Vec<_> =
         match check_count(source.leader_epochs.len().saturating_sub(topic.partitions.len()))? {
             0 => Vec::new(),
             count => {
                 check_no_lost_logs(planner.image)?;
-                let added = planner.additional_partitions(
-                    &mut placer_without_loads(planner.image),
-                    topic,
-                    first,
-                    count,
-                    None,
-                );
+                let added = planner.additional_partitions(placer, topic, first, count, None);
                 added.map_err(|error| error.message)?.iter().map(assignment).collect()
             }
         };

@@ -14,6 +14,7 @@ use crate::{
         image::Topic,
         mirror::{Mirror, Notice, NoticeKind, command::MirrorChange},
     },
+    planner::Placer,
 };
 
 /// A source must not fill the memory of the nodes with topics.
@@ -232,12 +233,11 @@ impl Refresh<'_> {
                 return self.fail(NoticeKind::SourceError, "", self.task.unreadable(&error).message);
             }
         };
-        let mut commits = Vec::new();
+        let (mut commits, mut placer) = (Vec::new(), self.task.placer());
         for topic in topics {
             match described.remove(topic.name) {
-                Some(Ok(configs)) => {
-                    commits.extend(self.plan(topic, configs).map(|change| self.task.commit(change)))
-                }
+                Some(Ok(configs)) => commits
+                    .extend(self.plan(&mut placer, topic, configs).map(|change| self.task.commit(change))),
                 None | Some(Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)) => {}
                 Some(Err(error)) => {
                     let text = format!(
@@ -252,12 +252,17 @@ impl Refresh<'_> {
         }
     }
 
-    fn plan(&mut self, topic: &Compared<'_>, configs: TopicConfigs) -> Option<MirrorChange> {
+    fn plan(
+        &mut self,
+        placer: &mut Placer,
+        topic: &Compared<'_>,
+        configs: TopicConfigs,
+    ) -> Option<MirrorChange> {
         let (planner, source) =
             (self.task.planner(&self.image), source_topic(topic.name, topic.source, configs));
         let planned = match &topic.copy {
-            Some(copy) => mirror::plan_update(&planner, copy, &source),
-            None => mirror::plan_copy(&planner, &self.mirror.spec, &source, None),
+            Some(copy) => mirror::plan_update_with(&planner, placer, copy, &source),
+            None => mirror::plan_copy_with(&planner, placer, &self.mirror.spec, &source, None),
         };
         let (change, notices) =
             planned.map_err(|text| self.not_copied(topic.name, topic.copy.is_some(), text)).ok()?;

@@ -44,13 +44,14 @@ impl Task {
         let names: Vec<String> = topics.iter().map(|(_, source)| source.name.clone()).collect();
         let mut described =
             self.source.topic_configs(&names).await.map_err(|error| self.unreadable(&error))?;
-        let mut changes = Vec::new();
+        let (mut changes, mut placer) = (Vec::new(), self.placer());
         for (topic, mut source) in topics {
             let configs = described.remove(&source.name).unwrap_or(Err(ErrorCode::INVALID_REQUEST));
             let configs =
                 configs.map_err(|error| self.not_copied(&topic, &format!("its configs have {error}")))?;
             (source.configs, source.overrides) = (configs.values, configs.overrides);
-            let planned = mirror::plan_copy(&self.planner(&image), spec, &source, Some(&topic));
+            let planned =
+                mirror::plan_copy_with(&self.planner(&image), &mut placer, spec, &source, Some(&topic));
             changes.extend(planned.map_err(|text| self.not_copied(&topic, &text))?.0);
         }
         Ok(changes)

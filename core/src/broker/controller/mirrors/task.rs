@@ -21,6 +21,7 @@ use crate::{
         ApplyResult, Image, Rejection,
         mirror::{Mirror, MirrorError, action::TopicIds, command::MirrorChange},
     },
+    planner::Placer,
 };
 
 /// The work of a request that needs the source.
@@ -131,6 +132,10 @@ impl Task {
     pub(super) fn planner<'a>(&'a self, image: &'a Image) -> TopicPlanner<'a> {
         let node = &self.server.node;
         TopicPlanner { image, node: node.id(), file: &node.config.file, rng: &node.runtime.rng }
+    }
+
+    pub(super) fn placer(&self) -> Placer {
+        self.server.placer(&self.controller)
     }
 
     pub(super) fn unreadable(&self, error: &SourceError) -> RequestError {

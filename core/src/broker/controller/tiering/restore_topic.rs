@@ -19,7 +19,7 @@ use crate::{
     },
     controller::{
         RequestError,
-        tiered::{Restorable, find_restorable, plan_restore, removal_time_ms, restorable},
+        tiered::{Restorable, find_restorable, plan_restore_with, removal_time_ms, restorable},
     },
     ids::{LogIndex, PartitionId},
     metadata::{Image, configs::keys, version::MetadataVersion},
@@ -105,7 +105,8 @@ async fn restore(
     *faults = lines.reduce(|text, line| text + "\n" + &line);
 
     let name = if request.new_name.is_empty() { &topic.name } else { &request.new_name };
-    let plan = |image: &Image| plan_restore(&client.topics(image), &found, name, &heads);
+    let plan =
+        |image: &Image| plan_restore_with(&client.topics(image), &mut client.placer(), &found, name, &heads);
     let planned = plan(&node.image_arc());
     let (index, replicas) = if request.validate_only {
         (image.index, Some(planned?.0))
