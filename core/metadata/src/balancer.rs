@@ -1,12 +1,13 @@
-//! The balancer's part of the image: its settings, the demoted brokers, and the marks of its reassignments.
+//! The balancer's part of the image: its settings, the demoted brokers, and the marks of its reassignments and of the topics
+//! that those have left in fewer racks.
 //!
-//! The last two are configs of [`STATE_NODE`], which is no broker. So no request describes or sets them, and every release
+//! Demotions and marks are configs of [`STATE_NODE`], which is no broker. So no request describes or sets them, and every release
 //! stores them unchanged.
 
-use std::{ops::Bound, time::Duration};
+use std::{collections::BTreeSet, ops::Bound, time::Duration};
 
 use prost::Message;
-use quorate_consensus::ids::{NodeId, PartitionId};
+use quorate_consensus::ids::{NodeId, PartitionId, TopicId};
 
 use super::{
     Command, Image,
@@ -18,13 +19,18 @@ use super::{
 
 pub const STATE_NODE: NodeId = NodeId::NONE;
 
+/// The marks in one command. A backend may limit an entry to 64 KiB.
+pub const ENTRIES_MAX: usize = 400;
+
 /// The cluster config, without a value, of a cluster that was created with a balancer. It is no key.
 pub const NEW_CLUSTER: &str = "quorate.balancer.new.cluster";
 
-/// Followed by the id of a broker. The value is the time of its syncs in milliseconds.
+/// Followed by the id of a broker. The value has the time of its syncs in milliseconds, and its broker epoch.
 const DEMOTED: &str = "demoted:";
 /// Followed by topic id, partition and target. The value has the reason, the size and the write rate.
 const MOVE: &str = "move:";
+/// Followed by a topic id. The value is the number of racks that its partitions had.
+const RACKS: &str = "racks:";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -140,7 +146,7 @@ impl DemotedBroker {
     #[must_use]
     pub fn describe(&self) -> String {
         format!(
-            "broker {} is demoted, because its syncs took {} ms: it leads nothing and is in no ISR that can do without it. Check \
+            "broker {} is demoted, because its syncs took {} ms: it leaves the leaderships and ISRs that can do without it. Check \
              its disks; it returns when they have been healthy for {}",
             self.node,
             self.sync_ms,
@@ -172,7 +178,7 @@ impl Settings {
     /// The time after a move until the deleted files have freed their space, and reports show that.
     #[must_use]
     pub fn settling_time(&self) -> Duration {
-        self.interval * 12
+        self.interval * 4
     }
 }
 
@@ -198,17 +204,20 @@ fn entries<'a>(image: &'a Image, prefix: &'a str) -> impl Iterator<Item = (&'a s
     from.map_while(move |(name, value)| Some((name.strip_prefix(prefix)?, value.as_str())))
 }
 
-/// Iterates over the brokers with slow disks. `off` ends all demotions, also under a controller of an earlier release.
+/// Iterates over the brokers with slow disks. `off` ends all demotions at once.
 pub fn demoted(image: &Image) -> impl Iterator<Item = DemotedBroker> {
     stored_demotions(image).filter(|_| Settings::of(image).mode != Mode::Off)
 }
 
-/// As [`demoted`], in any mode.
+/// As [`demoted`], in any mode. A demotion ends with its process, because the next one may have another disk.
 pub fn stored_demotions(image: &Image) -> impl Iterator<Item = DemotedBroker> {
-    let read = |(node, ms): (&str, &str)| {
-        Some(DemotedBroker { node: node.parse().ok()?, sync_ms: ms.parse().ok()? })
-    };
-    entries(image, DEMOTED).filter_map(read)
+    entries(image, DEMOTED).filter_map(|entry| demotion(image, entry))
+}
+
+fn demotion(image: &Image, (node, value): (&str, &str)) -> Option<DemotedBroker> {
+    let (node, (ms, epoch)) = (node.parse().ok()?, value.split_once(' ')?);
+    let is_current = epoch.parse() == Ok(image.brokers.get(&NodeId(node))?.epoch.0);
+    is_current.then_some(DemotedBroker { node, sync_ms: ms.parse().ok()? })
 }
 
 #[must_use]
@@ -217,23 +226,65 @@ pub fn is_demoted(image: &Image, node: NodeId) -> bool {
 }
 
 /// Returns the followers that the leader of a partition keeps out of its ISR if it can. A reassignment needs all replicas, and
-/// only the acknowledgements of a synced topic wait for disks.
+/// only the acknowledgements of a synced topic wait for disks. A follower stays if it gives the ISR its second rack.
 #[must_use]
 pub fn demoted_followers(image: &Image, topic: &Topic, index: i32) -> Nodes {
-    let demoted = Nodes::from_iter(demoted(image).map(|broker| NodeId(broker.node)));
-    let applies = !demoted.is_empty()
-        && durability(image, topic) == DurabilityLevel::Synced
-        && !image.reassignments.contains_key(&PartitionId { topic: topic.id, index })
-        && topic.partition(index).is_some_and(|partition| !demoted.contains(&partition.leader));
-    if applies { demoted } else { Nodes::new() }
+    let mut demoted = Nodes::from_iter(demoted(image).map(|broker| NodeId(broker.node)));
+    let partition = topic.partition(index).filter(|partition| {
+        !demoted.is_empty()
+            && !demoted.contains(&partition.leader)
+            && durability(image, topic) == DurabilityLevel::Synced
+            && !image.reassignments.contains_key(&PartitionId { topic: topic.id, index })
+    });
+    let Some(partition) = partition else { return Nodes::new() };
+    let others = Nodes::from_iter(partition.isr.iter().copied().filter(|node| !demoted.contains(node)));
+    if rack_count(image, &others) < 2 {
+        demoted.retain(|node| rack_count(image, &[partition.leader, *node]) < 2);
+    }
+    demoted
+}
+
+/// Counts the racks of some brokers. Those without a rack share one, and the unregistered ones another.
+#[must_use]
+pub fn rack_count(image: &Image, nodes: &[NodeId]) -> usize {
+    BTreeSet::from_iter(nodes.iter().map(|node| image.brokers.get(node).map(|broker| &broker.rack))).len()
 }
 
 /// Returns the command that demotes brokers with the times of their syncs, and ends the demotions of those without one.
 #[must_use]
-pub fn set_demotions(brokers: &[(NodeId, Option<Duration>)]) -> Command {
-    set(brokers
-        .iter()
-        .map(|(node, time)| (format!("{DEMOTED}{node}"), time.map(|time| time.as_millis().to_string()))))
+pub fn set_demotions(image: &Image, brokers: &[(NodeId, Option<Duration>)]) -> Command {
+    set(brokers.iter().map(|(node, time)| {
+        let value = time.map(|time| format!("{} {}", time.as_millis(), image.broker_epoch(*node).0));
+        (format!("{DEMOTED}{node}"), value)
+    }))
+}
+
+/// Iterates over the topics that automatic moves have left in fewer racks, each with its earlier number of racks.
+pub fn lost_racks(image: &Image) -> impl Iterator<Item = (&Topic, usize)> {
+    entries(image, RACKS).filter_map(|entry| topic_racks(image, entry))
+}
+
+fn topic_racks<'a>(image: &'a Image, (id, count): (&str, &str)) -> Option<(&'a Topic, usize)> {
+    Some((image.topics.get(&TopicId(id.parse().ok()?))?, count.parse().ok()?))
+}
+
+/// Returns the command that adds topics to [`lost_racks`], and removes those without a number.
+pub fn set_lost_racks(topics: impl Iterator<Item = (TopicId, Option<usize>)>) -> Option<Command> {
+    set_some(
+        topics.map(|(id, count)| (format!("{RACKS}{}", id.0.simple()), count.map(|count| count.to_string()))),
+    )
+}
+
+/// Returns the command that removes the entries of reassignments, processes and topics that have ended.
+#[must_use]
+pub fn remove_ended(image: &Image) -> Option<Command> {
+    let moves = marks(image).filter(|(_, id)| id.is_none()).map(|(key, _)| key);
+    let brokers = entries(image, DEMOTED).filter(|entry| demotion(image, *entry).is_none());
+    let topics = entries(image, RACKS).filter(|entry| topic_racks(image, *entry).is_none());
+    let keys = moves
+        .chain(brokers.map(|(node, _)| format!("{DEMOTED}{node}")))
+        .chain(topics.map(|(id, _)| format!("{RACKS}{id}")));
+    set_some(keys.map(|key| (key, None)))
 }
 
 fn move_key(id: PartitionId, target: &[NodeId]) -> String {
@@ -266,13 +317,6 @@ impl AutomaticMove {
             (move_key(id, target), Some(format!("{reason} {bytes} {write_rate}")))
         }))
     }
-
-    /// Returns the command that removes the marks without a reassignment, if there are any.
-    #[must_use]
-    pub fn remove_ended(image: &Image) -> Option<Command> {
-        let ended = Vec::from_iter(marks(image).filter(|(_, id)| id.is_none()).map(|(key, _)| (key, None)));
-        (!ended.is_empty()).then(|| set(ended.into_iter()))
-    }
 }
 
 /// Iterates over the keys of the marks, each with its partition if that has this reassignment.
@@ -280,13 +324,19 @@ fn marks(image: &Image) -> impl Iterator<Item = (String, Option<PartitionId>)> {
     entries(image, MOVE).map(|(name, _)| {
         let (key, mut parts) = (format!("{MOVE}{name}"), name.split(':'));
         let mut parse = || {
-            let topic = quorate_consensus::ids::TopicId(parts.next()?.parse().ok()?);
+            let topic = TopicId(parts.next()?.parse().ok()?);
             Some(PartitionId { topic, index: parts.next()?.parse().ok()? })
         };
         let id = parse()
             .filter(|id| image.reassignments.get(id).is_some_and(|one| move_key(*id, &one.target) == key));
         (key, id)
     })
+}
+
+/// Takes the entries that fit into one command. Returns `None` without any.
+fn set_some(entries: impl Iterator<Item = (String, Option<String>)>) -> Option<Command> {
+    let mut entries = entries.take(ENTRIES_MAX).peekable();
+    entries.peek().is_some().then(|| set(entries))
 }
 
 fn set(entries: impl Iterator<Item = (String, Option<String>)>) -> Command {
@@ -323,10 +373,10 @@ mod tests {
         assert_eq!(AutomaticMove::of(&metadata.image, id), None);
         metadata.accept(Command::ReassignPartitions(reassignment("a", Some(&[2]))));
         assert_eq!(Vec::from_iter(AutomaticMove::all(&metadata.image)), [(id, mark)]);
-        assert!(AutomaticMove::remove_ended(&metadata.image).is_none());
+        assert!(remove_ended(&metadata.image).is_none());
         metadata.accept(Command::ReassignPartitions(reassignment("a", Some(&[3]))));
         assert_eq!(AutomaticMove::of(&metadata.image, id), None);
-        metadata.accept(AutomaticMove::remove_ended(&metadata.image).unwrap());
+        metadata.accept(remove_ended(&metadata.image).unwrap());
         assert!(metadata.image.broker_configs.is_empty());
     }
 }

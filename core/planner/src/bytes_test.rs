@@ -3,7 +3,7 @@
 use quorate_consensus::{ids::NodeId, runtime::Rng};
 
 use crate::{
-    Cluster, Goals, Obstacle, Partition, Reason, plan,
+    Cluster, DiskReport, Goals, LoadReport, Obstacle, Partition, Reason, plan,
     testing::{cluster, drain, nodes, partition, rebalance},
 };
 
@@ -194,4 +194,105 @@ fn sizes_that_vary_within_the_band_move_nothing() {
             .reporting(|_| 100 * GB, |one| [sizes[one.index as usize], MB, 0]);
         assert_eq!(plan(&before, &automatic(&before)).copies(), 0);
     }
+}
+
+/// Reports disks of 100 GB. Each has the partitions of the topic `a` with these indexes and GB.
+fn disks(replicas: &[&[(i32, u64)]]) -> LoadReport {
+    let disks = replicas.iter().map(|replicas| {
+        let mut disk = DiskReport::default();
+        replicas.iter().for_each(|(index, size)| disk.add(("a", *index), size * GB, [0; 2]));
+        disk.free_bytes = 100 * GB - disk.used_bytes;
+        disk
+    });
+    LoadReport { disks: disks.collect(), ..LoadReport::default() }
+}
+
+#[test]
+fn another_broker_relieves_one_disk_if_a_replica_fits_on_one_of_its_own() {
+    for (occupied, moved) in [(20, &[1][..]), (40, &[])] {
+        let (mut before, mut own) =
+            (cluster("aa", &[("a", 3, 1, 1)]), disks(&[&[(0, 50), (1, 45)], &[(2, 40)]]));
+        assert_eq!(crate::relieve_disks(&mut own, &|_| Some(u64::MAX)), []);
+        before.add_reports([(NodeId(1), own), (NodeId(2), disks(&[&[(9, occupied)][..]; 4]))]);
+        let planned = plan(&before, &Goals { relieve: automatic(&before).relieve, ..Goals::default() });
+        assert_eq!(Vec::from_iter(planned.moves.iter().map(|one| one.index)), moved);
+        assert_eq!(planned.unrelieved.len(), 1 - moved.len());
+    }
+}
+
+#[test]
+fn a_cordoned_disk_needs_no_relief_and_offers_no_space() {
+    let mut report = disks(&[&[(0, 69)], &[(1, 69)]]);
+    assert!(report.space().fits(15 * GB, 15 * GB));
+    report.disks[0].is_cordoned = true;
+    assert!(!report.space().needs_relief() && !report.space().fits(15 * GB, 15 * GB));
+}
+
+#[test]
+fn busy_replicas_are_exchanged_for_quiet_ones_if_the_bytes_are_even() {
+    let rate = |one: &Partition| if one.index % 4 < 2 { 5 * MB } else { 0 };
+    let before = cluster("aaaa", &[("a", 16, 1, 4)]).reporting(|_| 100 * GB, |one| [5 * GB, rate(one), 0]);
+    let after = before.after(&automatic(&before));
+    assert_eq!(after.totals("", |totals| (totals.bytes / GB, totals.write_rate / MB)), [(20, 10); 4]);
+}
+
+#[test]
+fn only_the_replicas_of_an_offline_disk_leave_its_broker() {
+    let mut before = cluster("aaa", &[]);
+    before.partitions.extend([
+        partition("a", 0, &[1, 2], &[2]),
+        partition("a", 1, &[1, 2], &[2]),
+        partition("a", 2, &[1], &[]),
+    ]);
+    let own = LoadReport { has_offline_disk: true, ..disks(&[&[(1, 5)]]) };
+    before.add_reports((1..).map(NodeId).zip([own, disks(&[&[(0, 5), (1, 5)]]), disks(&[&[]])]));
+    let planned =
+        plan(&before, &Goals { replace_offline: nodes(&[1]), is_requested: true, ..Goals::default() });
+    assert_eq!(planned.replicas, [&[3, 2][..], &[1, 2], &[1]].map(nodes::<crate::Nodes>));
+    assert_eq!(
+        (planned.moves[0].reason, planned.unplaced[0].obstacle),
+        (Reason::FailedDisk, Obstacle::NoLeader)
+    );
+}
+
+#[test]
+fn tiered_replicas_are_evened_out_by_their_number() {
+    let mut before = cluster("aa", &[("a", 4, 1, 2)]);
+    let mut reports = [disks(&[&[(0, 10), (2, 10)]]), disks(&[&[(1, 1), (3, 1)]])];
+    reports.iter_mut().for_each(|report| report.mark_tiered(&|_| true));
+    before.add_reports((1..).map(NodeId).zip(reports));
+    assert_eq!(plan(&before, &rebalance()).copies(), 0);
+}
+
+#[test]
+fn small_replicas_do_not_make_up_for_a_large_one() {
+    let load = |one: &Partition| if *one.topic == *"large" { [30 * GB, 30 * MB, 0] } else { [MB, 100, 0] };
+    let before = cluster("aaaaaa", &[("large", 1, 3, 3), ("small", 24, 3, 6)]).reporting(|_| 100 * GB, load);
+    let after = before.after(&rebalance());
+    assert_eq!(after.totals("small", |totals| (totals.replicas, totals.preferred_leaders)), [(12, 4); 6]);
+}
+
+#[test]
+fn a_copy_to_an_offline_disk_gets_another_destination_and_none_starts_from_one() {
+    let mut before = cluster("aaaa", &[]);
+    before.partitions.extend([partition("a", 0, &[3], &[3]), partition("a", 1, &[1, 2], &[2])]);
+    before.partitions[0].target = Some(nodes(&[3, 1]));
+    let offline = LoadReport { has_offline_disk: true, ..disks(&[&[]]) };
+    before.add_reports((1..).map(NodeId).zip([offline.clone(), offline, disks(&[&[(0, 5)]]), disks(&[&[]])]));
+    let planned = plan(&before, &Goals { replace_offline: nodes(&[1]), ..Goals::default() });
+    assert!(!planned.replicas[0].contains(&NodeId(1)));
+    assert_eq!(planned.unplaced[0].obstacle, Obstacle::UnknownSize);
+}
+
+#[test]
+fn brokers_that_the_racks_keep_from_the_mean_tolerate_a_difference_until_a_balance_has_begun() {
+    let mut before = cluster("aaaaaab", &[]);
+    before
+        .partitions
+        .extend((0..24).map(|index| partition("a", index, &[1 + index % 6, 7], &[1 + index % 6, 7])));
+    let before = before
+        .reporting(|_| 100 * GB, |one| [if one.index % 6 == 0 { 3 * GB / 2 } else { 3 * GB / 4 }, 0, 0]);
+    let copies =
+        |continues_balance| plan(&before, &Goals { continues_balance, ..automatic(&before) }).copies();
+    assert!(copies(false) == 0 && copies(true) > 0);
 }

@@ -1,8 +1,8 @@
 //! The planned replicas, and their sums on each broker. Brokers and partitions are positions in vectors.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use quorate_consensus::ids::NodeId;
 use smallvec::SmallVec;
 
@@ -24,9 +24,7 @@ pub(crate) struct Layout<'a> {
     pub(crate) reasons: BTreeMap<usize, Reason>,
     places: HashMap<NodeId, usize>,
     /// The first partition of each partition's topic.
-    pub(crate) topics: Vec<u32>,
-    /// The replicas by topic and broker.
-    of_topic: HashMap<(u32, u32), u32>,
+    topics: Vec<u32>,
     has_full_broker: bool,
 }
 
@@ -41,8 +39,43 @@ pub(crate) struct PlannedBroker {
     pub(crate) write_rate: u64,
     /// The bytes if all copies arrive before any replica leaves. Limits apply to them, so moves may run in any order.
     peak_bytes: u64,
-    /// Also has the partitions that have left again.
-    partitions: Vec<usize>,
+    /// Also has those that have `left`.
+    all: Vec<Replica>,
+    left: HashSet<u32>,
+    /// The number of replicas of each topic.
+    of_topic: HashMap<u32, u32>,
+}
+
+/// Repeats parts of its partition, so that a pass over a broker reads adjacent memory.
+#[derive(Clone, Copy)]
+pub(crate) struct Replica {
+    pub(crate) partition: u32,
+    pub(crate) topic: u32,
+    /// See [`Load::balanced_bytes`](crate::Load::balanced_bytes).
+    pub(crate) bytes: u64,
+    pub(crate) write_rate: u64,
+    /// The plan has added it.
+    pub(crate) is_added: bool,
+}
+
+impl Replica {
+    pub(crate) fn at(self) -> usize {
+        self.partition as usize
+    }
+}
+
+impl PlannedBroker {
+    pub(crate) fn own(&self) -> impl Iterator<Item = Replica> {
+        self.all.iter().copied().filter(|replica| !self.left.contains(&replica.partition))
+    }
+
+    pub(crate) fn is_light(&self, bytes: u64) -> bool {
+        self.state.space.is_none_or(|space| space.fill(bytes) <= LIGHT_FILL)
+    }
+
+    pub(crate) fn of_topic(&self, topic: u32) -> u32 {
+        self.of_topic.get(&topic).copied().unwrap_or(0)
+    }
 }
 
 impl<'a> Layout<'a> {
@@ -55,7 +88,6 @@ impl<'a> Layout<'a> {
             reasons: BTreeMap::new(),
             places: HashMap::new(),
             topics: Vec::with_capacity(cluster.partitions.len()),
-            of_topic: HashMap::new(),
             has_full_broker: cluster.brokers.values().any(|broker| broker.is_disk_full),
         };
         cluster.brokers.keys().for_each(|node| _ = layout.place_of(*node));
@@ -71,6 +103,11 @@ impl<'a> Layout<'a> {
             let places = Places::from_iter(target.iter().map(|node| layout.places[node]));
             places.iter().for_each(|place| layout.add(at, *place));
             layout.planned.push(places);
+        }
+        for broker in &mut layout.brokers {
+            let topics = broker.all.chunk_by(|one, next| one.topic == next.topic);
+            broker.of_topic =
+                Vec::from_iter(topics.map(|own| (own[0].topic, own.len() as u32))).into_iter().collect();
         }
         layout
     }
@@ -95,7 +132,9 @@ impl<'a> Layout<'a> {
                 bytes: 0,
                 write_rate: 0,
                 peak_bytes: 0,
-                partitions: Vec::new(),
+                all: Vec::new(),
+                left: HashSet::new(),
+                of_topic: HashMap::new(),
             });
             brokers.len() - 1
         })
@@ -113,20 +152,23 @@ impl<'a> Layout<'a> {
         (0..self.brokers.len()).filter(|place| self.brokers[*place].is_member)
     }
 
-    /// Returns the partitions of a broker in their order.
-    pub(crate) fn partitions_of(&self, place: usize) -> Vec<usize> {
-        let present =
-            self.brokers[place].partitions.iter().copied().filter(|at| self.planned[*at].contains(&place));
-        BTreeSet::from_iter(present).into_iter().collect()
-    }
-
     fn add(&mut self, at: usize, place: usize) {
-        let (load, broker) = (self.partition(at).known_load(), &mut self.brokers[place]);
+        let (partition, broker) = (self.partition(at), &mut self.brokers[place]);
+        let (bytes, write_rate) =
+            (partition.known_load().balanced_bytes(), partition.known_load().write_rate);
         broker.replicas += 1;
-        broker.bytes += load.bytes;
-        broker.write_rate += load.write_rate;
-        broker.partitions.push(at);
-        *self.of_topic.entry((self.topics[at], place as u32)).or_default() += 1;
+        broker.bytes += bytes;
+        broker.write_rate += write_rate;
+        if !broker.left.remove(&(at as u32)) {
+            let is_added = !partition.is_on(broker.node);
+            broker.all.push(Replica {
+                partition: at as u32,
+                topic: self.topics[at],
+                bytes,
+                write_rate,
+                is_added,
+            });
+        }
     }
 
     /// Moves a replica, which keeps its position among the replicas.
@@ -136,9 +178,11 @@ impl<'a> Layout<'a> {
         self.brokers[to].peak_bytes += self.copied_bytes(at, to);
         let (load, source) = (self.partition(at).known_load(), &mut self.brokers[from]);
         source.replicas -= 1;
-        source.bytes -= load.bytes;
+        source.bytes -= load.balanced_bytes();
         source.write_rate -= load.write_rate;
-        self.of_topic.entry((self.topics[at], from as u32)).and_modify(|count| *count -= 1);
+        source.left.insert(at as u32);
+        source.of_topic.entry(self.topics[at]).and_modify(|count| *count -= 1);
+        *self.brokers[to].of_topic.entry(self.topics[at]).or_default() += 1;
         self.add(at, to);
         self.reasons.entry(at).or_insert(reason);
     }
@@ -146,11 +190,6 @@ impl<'a> Layout<'a> {
     fn copied_bytes(&self, at: usize, place: usize) -> u64 {
         let partition = self.partition(at);
         if partition.is_on(self.brokers[place].node) { 0 } else { partition.known_load().bytes }
-    }
-
-    /// Returns the replicas of the partition's topic on a broker.
-    pub(crate) fn of_topic(&self, at: usize, place: usize) -> u32 {
-        self.of_topic.get(&(self.topics[at], place as u32)).copied().unwrap_or(0)
     }
 
     /// Returns the partition's replicas in a rack, without that of `from`.
@@ -167,15 +206,23 @@ impl<'a> Layout<'a> {
     /// Returns the highest fill of a broker that gets the partition.
     pub(crate) fn peak_fill(&self, at: usize, to: usize) -> f64 {
         let (broker, bytes) = (&self.brokers[to], self.copied_bytes(at, to));
-        broker.state.space.map_or(0.0, |space| match bytes > space.largest_free_bytes {
-            true => f64::INFINITY,
-            false => space.fill(broker.peak_bytes + bytes),
-        })
+        broker.state.space.map_or(0.0, |space| space.fill_with_copy(broker.peak_bytes, bytes))
     }
 
-    pub(crate) fn is_light(&self, at: usize, place: usize) -> bool {
-        let bytes = self.partition(at).known_load().bytes;
-        self.brokers[place].state.space.is_none_or(|space| space.fill(bytes) <= LIGHT_FILL)
+    /// Returns whether a replica can move to a rack without sharing one with more replicas.
+    pub(crate) fn keeps_racks(&self, at: usize, from: usize, rack: usize) -> bool {
+        let own = self.brokers[from].rack;
+        rack == own || self.in_rack(at, from, rack) <= self.in_rack(at, from, own)
+    }
+
+    /// Returns whether a broker has no replica of the partition, neither a planned one nor one on an offline disk.
+    pub(crate) fn is_free(&self, at: usize, to: usize) -> bool {
+        !self.planned[at].contains(&to) && self.offline(to).binary_search(&at).is_err()
+    }
+
+    /// Returns the partitions on the offline disks of a broker. Its sums include them, and its space does not.
+    pub(crate) fn offline(&self, place: usize) -> &'a [usize] {
+        self.cluster.offline.get(&self.brokers[place].node).map_or(&[], Vec::as_slice)
     }
 
     /// Returns whether a healthy broker can get the partition, and stay at `fill_max`.
@@ -184,7 +231,8 @@ impl<'a> Layout<'a> {
         *is_member
             && !state.is_disk_full
             && !state.is_slow
-            && !self.planned[at].contains(&to)
+            && !state.is_reserved
+            && self.is_free(at, to)
             && self.peak_fill(at, to) <= fill_max
     }
 
@@ -198,6 +246,12 @@ impl<'a> Layout<'a> {
             && (self.brokers[from].state.is_disk_full || !self.lacks_space(at))
     }
 
+    /// As [`Layout::may_leave`], for the balance. The replica of a stopped broker needs the free place first.
+    pub(crate) fn may_balance(&self, at: usize, from: usize) -> bool {
+        let is_complete = self.planned[at].iter().all(|place| self.brokers[*place].state.is_running);
+        (is_complete || self.brokers[from].state.is_disk_full) && self.may_leave(at, from)
+    }
+
     pub(crate) fn lacks_space(&self, at: usize) -> bool {
         self.has_full_broker && self.cluster.lacks_space(self.partition(at), &self.nodes(at))
     }
@@ -206,8 +260,12 @@ impl<'a> Layout<'a> {
     pub(crate) fn rank(&self, at: usize, from: usize, to: usize) -> impl Ord + use<> {
         let broker = &self.brokers[to];
         // The bits of a float that is not negative have its order.
-        let fill = if self.is_light(at, to) { 0 } else { self.fill(to).to_bits() };
-        (self.in_rack(at, from, broker.rack), fill, broker.replicas, self.of_topic(at, to))
+        let fill = if broker.is_light(self.partition(at).known_load().balanced_bytes()) {
+            0
+        } else {
+            self.fill(to).to_bits()
+        };
+        (self.in_rack(at, from, broker.rack), fill, broker.replicas, broker.of_topic(self.topics[at]))
     }
 
     /// Returns the best broker that [accepts](Self::accepts) a replica.

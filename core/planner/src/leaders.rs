@@ -4,7 +4,9 @@
 //! leaders of each topic are evened out, and then the totals. Every change improves these in this order, so that a second plan
 //! is empty. At last the second replicas of each leader are spread, because they take its load when it fails.
 
-use std::{cmp::Ordering, collections::BTreeMap, ops::Range};
+use std::{cmp::Ordering, ops::Range};
+
+use hashbrown::HashMap;
 
 use crate::{
     Reason,
@@ -20,6 +22,8 @@ struct Leaders<'a, 'b> {
     /// The healthy members. A partition whose preferred leader is another broker keeps it.
     may_lead: Vec<bool>,
     traffic: Scale,
+    /// The traffic of each partition, and whether it is pinned. They are read in many passes.
+    partitions: Vec<(f64, bool)>,
     /// The preferred leaders of all topics on each broker, and their tolerated range.
     totals: Vec<usize>,
     min: usize,
@@ -57,22 +61,21 @@ pub(crate) fn balance(layout: &mut Layout<'_>) {
     leaders.spread_successors();
 }
 
-fn traffic_of(layout: &Layout<'_>, at: usize) -> f64 {
-    let load = layout.partition(at).known_load();
-    (load.write_rate + load.read_rate) as f64
-}
-
 impl<'a, 'b> Leaders<'a, 'b> {
     fn new(layout: &'a mut Layout<'b>) -> Self {
         let may_lead =
             Vec::from_iter(layout.brokers.iter().map(|broker| broker.is_member && !broker.state.is_slow));
         let members = Vec::from_iter(layout.members().filter(|place| may_lead[*place]));
+        let partitions =
+            Vec::from_iter(layout.cluster.partitions.iter().map(|one| {
+                ((one.known_load().write_rate + one.known_load().read_rate) as f64, one.is_pinned)
+            }));
         let (mut totals, mut traffic) = (vec![0; may_lead.len()], vec![(0.0, 1.0); may_lead.len()]);
         for (at, leader) in
             layout.planned.iter().enumerate().filter_map(|(at, places)| Some((at, *places.first()?)))
         {
             totals[leader] += 1;
-            traffic[leader].0 += traffic_of(layout, at);
+            traffic[leader].0 += partitions[at].0;
         }
         let mean = members.iter().map(|place| totals[*place]).sum::<usize>() / members.len().max(1);
         let tolerance = (mean * TOLERANCE_PERCENT / 100).max(1);
@@ -82,6 +85,7 @@ impl<'a, 'b> Leaders<'a, 'b> {
             layout,
             may_lead,
             traffic,
+            partitions,
             totals,
             min: mean.saturating_sub(tolerance),
             max: mean + 1 + tolerance,
@@ -91,10 +95,11 @@ impl<'a, 'b> Leaders<'a, 'b> {
     /// Returns the preferred leader of a partition that may get another one, and the positions and brokers of the candidates.
     fn choice(&self, at: usize) -> Option<(usize, impl Iterator<Item = (usize, usize)>)> {
         let places = &self.layout.planned[at];
-        let leader = places
-            .first()
-            .filter(|leader| self.may_lead[**leader] && !self.layout.partition(at).is_pinned)?;
-        Some((*leader, places.iter().copied().enumerate().skip(1).filter(|(_, place)| self.may_lead[*place])))
+        let leader = places.first().filter(|leader| self.may_lead[**leader] && !self.partitions[at].1)?;
+        let may_lead = move |place: usize| {
+            self.may_lead[place] && self.layout.offline(place).binary_search(&at).is_err()
+        };
+        Some((*leader, places.iter().copied().enumerate().skip(1).filter(move |(_, place)| may_lead(*place))))
     }
 
     fn promote(&mut self, at: usize, position: usize) {
@@ -103,7 +108,7 @@ impl<'a, 'b> Leaders<'a, 'b> {
         places.swap(0, position);
         self.totals[from] -= 1;
         self.totals[to] += 1;
-        self.traffic.shift((from, to), traffic_of(self.layout, at));
+        self.traffic.shift((from, to), self.partitions[at].0);
         self.layout.reasons.entry(at).or_insert(Reason::Leaders);
     }
 
@@ -112,8 +117,9 @@ impl<'a, 'b> Leaders<'a, 'b> {
         let mut has_changed = false;
         for at in 0..self.layout.planned.len() {
             let best = self.choice(at).and_then(|(from, candidates)| {
-                let better = candidates
-                    .filter(|(_, to)| self.traffic.narrows((from, *to), traffic_of(self.layout, at)));
+                let better = candidates.filter(|(_, to)| {
+                    self.traffic.narrows((from, *to), self.partitions[at].0, self.totals[from] as u64)
+                });
                 better.min_by(|one, other| self.traffic.level(one.1).total_cmp(&self.traffic.level(other.1)))
             });
             if let Some((position, _)) = best {
@@ -156,7 +162,7 @@ impl<'a, 'b> Leaders<'a, 'b> {
             let best = self.choice(at).and_then(|(from, candidates)| {
                 let better = candidates.filter(|(_, to)| {
                     self.is_improvement(counts(from), counts(*to), skew)
-                        && !self.traffic.worsens((from, *to), traffic_of(self.layout, at))
+                        && !self.traffic.worsens((from, *to), self.partitions[at].0)
                 });
                 better.min_by_key(|(_, to)| counts(*to)).map(|(position, to)| (position, from, to))
             });
@@ -172,7 +178,7 @@ impl<'a, 'b> Leaders<'a, 'b> {
 
     /// Replaces a second replica that would get half as many more of its leader's partitions as another follower.
     fn spread_successors(&mut self) {
-        let mut pairs = BTreeMap::<(usize, usize), usize>::new();
+        let mut pairs = HashMap::<(usize, usize), usize>::new();
         for places in self.layout.planned.iter().filter(|places| places.len() > 1) {
             *pairs.entry((places[0], places[1])).or_default() += 1;
         }

@@ -88,7 +88,7 @@ mod tests {
             replaces: None,
             reason: Reason::Drain,
             source: Some(NodeId(1)),
-            load: load.map(|(bytes, write_rate)| Load { bytes, write_rate, read_rate: 0 }),
+            load: load.map(|(bytes, write_rate)| Load { bytes, write_rate, ..Load::default() }),
         });
         moves.filter(|one| pacing.admit(one)).count()
     }

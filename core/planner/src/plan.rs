@@ -1,6 +1,7 @@
 //! The goals of a plan, and its result.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
@@ -18,11 +19,17 @@ pub struct Goals {
     pub abandon: BTreeSet<NodeId>,
     /// The brokers that lose all replicas.
     pub evacuate: BTreeSet<NodeId>,
+    /// The brokers that lose the replicas of their offline disks.
+    pub replace_offline: BTreeSet<NodeId>,
     /// The brokers whose disks are too full.
     pub relieve: BTreeSet<NodeId>,
-    /// Spreads the replicas over racks, and evens out their bytes, writes and numbers.
+    /// The topics whose replicas are spread over the racks.
+    pub spread: BTreeSet<Arc<str>>,
+    /// Spreads all replicas over racks, and evens out their bytes, writes and numbers.
     pub balances_replicas: bool,
     pub balances_leaders: bool,
+    /// An earlier plan has begun to even out the bytes.
+    pub continues_balance: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -32,7 +39,7 @@ pub struct Plan {
     pub moves: Vec<Move>,
     /// The replicas of each partition of the cluster after the moves.
     pub replicas: Vec<Nodes>,
-    /// The replicas that stay on evacuated brokers.
+    /// The replicas that stay on evacuated brokers or offline disks.
     pub unplaced: Vec<Unplaced>,
     /// The brokers that stay too full.
     pub unrelieved: Vec<NodeId>,
@@ -64,6 +71,7 @@ pub enum Reason {
     /// An operator has named the replicas.
     Requested,
     LostBroker,
+    FailedDisk,
     Drain,
     ReplicationFactor,
     DiskSpace,
@@ -113,8 +121,8 @@ pub fn plan(cluster: &Cluster, goals: &Goals) -> Plan {
     repair::redirect(&mut layout);
     let unplaced = repair::evacuate(&mut layout);
     let unrelieved = repair::relieve(&mut layout);
+    repair::spread_over_racks(&mut layout);
     if goals.balances_replicas {
-        repair::spread_over_racks(&mut layout);
         balance::balance(&mut layout);
     }
     if goals.balances_leaders {
@@ -143,7 +151,10 @@ pub(crate) fn by_urgency<'a>(
         };
         (partition.safety(), Move::new(partition, to, reason))
     }));
-    moves.sort_by_key(|(safety, one)| (*safety, one.reason));
+    // A drain may use the last space, where a large replica fits on one disk only before the small ones.
+    moves.sort_by_key(|(safety, one)| {
+        (*safety, one.reason, Reverse(one.bytes().filter(|_| one.reason == Reason::Drain)))
+    });
     moves.into_iter().map(|(_, one)| one).collect()
 }
 
@@ -187,6 +198,7 @@ impl Reason {
             Self::Stalled => "stalled",
             Self::Requested => "requested",
             Self::LostBroker => "lost-broker",
+            Self::FailedDisk => "failed-disk",
             Self::Drain => "drain",
             Self::ReplicationFactor => "replication-factor",
             Self::DiskSpace => "disk-space",

@@ -66,6 +66,8 @@ fn a_stopped_broker_is_drained_but_not_rebalanced() {
     let before = cluster("aaaa", &[("a", 8, 1, 2)]).with(&[2, 4], |broker| broker.is_running = false);
     assert_eq!(before.after(&rebalance()).counts(), [2, 4, 2, 0]);
     assert_eq!(before.after(&drain(&[2])).counts(), [4, 0, 4, 0]);
+    let degraded = cluster("aaaa", &[("a", 8, 3, 3)]).with(&[3], |broker| broker.is_running = false);
+    assert_eq!(plan(&degraded, &rebalance()).copies(), 0);
 }
 
 #[test]
@@ -191,4 +193,13 @@ fn a_pinned_partition_stays_and_an_abandoned_move_is_planned_again() {
     let planned = plan(&before, &Goals { evacuate: nodes(&[3]), ..abandon });
     assert_eq!((planned.moves.len(), &planned.moves[0].to), (1, &nodes(&[1, 2, 5])));
     assert_eq!((planned.unplaced[0].index, planned.unplaced[0].obstacle), (1, Obstacle::Pinned));
+}
+
+#[test]
+fn an_abandoned_move_keeps_its_complete_copy() {
+    let mut before = cluster("aaaaa", &[]);
+    before.partitions.push(partition("a", 0, &[1, 2, 3], &[1, 3, 4]));
+    before.partitions[0].target = Some(nodes(&[1, 4, 5]));
+    let planned = plan(&before, &Goals { abandon: nodes(&[5]), ..Goals::default() });
+    assert_eq!(planned.moves[0].to, nodes::<Nodes>(&[1, 4, 3]));
 }

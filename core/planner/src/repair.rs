@@ -1,27 +1,30 @@
 //! The goals that concern safety: replicas of brokers that are gone, disk space and racks.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use quorate_consensus::ids::NodeId;
 
 use crate::{
     Obstacle, Reason, Unplaced,
-    cluster::{FILL_HIGH, FILL_LOW, FILL_RELIEVING, FILL_REPAIRING},
+    cluster::{Disk, FILL_HIGH, FILL_LOW, FILL_RELIEVING, FILL_REPAIRING},
+    disks::lower_fill,
     layout::{Layout, Places},
 };
 
-/// Takes back the reassignments in progress that add a replica on one of [`Goals::abandon`](crate::Goals::abandon). The later
-/// goals find other destinations.
+/// Takes back the copies in progress to [`Goals::abandon`](crate::Goals::abandon). The later goals find other destinations.
 pub(crate) fn abandon(layout: &mut Layout<'_>) {
     for (at, partition) in layout.cluster.partitions.iter().enumerate() {
         let Some(target) = partition.target.as_ref().filter(|_| !partition.is_pinned) else { continue };
-        let added = || target.iter().filter(|node| !partition.replicas.contains(node));
-        if added().any(|node| layout.goals.abandon.contains(node)) {
-            let removed = partition.replicas.iter().filter(|node| !target.contains(node));
-            for (from, to) in added().zip(removed) {
-                let places = (layout.place_of(*from), layout.place_of(*to));
-                layout.shift(at, places, Reason::Stalled);
-            }
+        let stalled = target.iter().filter(|node| {
+            layout.goals.abandon.contains(node)
+                && !partition.replicas.contains(node)
+                && !partition.isr.contains(node)
+        });
+        let mut removed = Vec::from_iter(partition.replicas.iter().filter(|node| !target.contains(node)));
+        removed.sort_by_key(|node| !partition.isr.contains(node));
+        for (from, to) in Vec::from_iter(stalled.zip(removed)) {
+            let places = (layout.place_of(*from), layout.place_of(*to));
+            layout.shift(at, places, Reason::Stalled);
         }
     }
 }
@@ -47,19 +50,25 @@ pub(crate) fn redirect(layout: &mut Layout<'_>) {
     }
 }
 
-/// Replaces the replicas of [`Goals::evacuate`](crate::Goals::evacuate). The partitions in danger get the space first.
+/// Replaces the replicas of [`Goals::evacuate`](crate::Goals::evacuate), and those on offline disks. The
+/// partitions in danger get the space first.
 pub(crate) fn evacuate(layout: &mut Layout<'_>) -> Vec<Unplaced> {
-    let mut replicas = Vec::new();
-    for node in &layout.goals.evacuate {
+    let (mut replicas, goals) = (Vec::new(), layout.goals);
+    let reason = if goals.is_requested { Reason::Drain } else { Reason::LostBroker };
+    for node in &goals.evacuate {
         let from = layout.place_of(*node);
-        replicas.extend(layout.partitions_of(from).into_iter().map(|at| (at, from)));
+        replicas.extend(layout.brokers[from].own().map(|replica| (replica.at(), from, reason)));
     }
-    replicas.sort_by_key(|(at, _)| (layout.partition(*at).safety(), *at));
+    for node in goals.replace_offline.difference(&goals.evacuate) {
+        let (from, offline) = (layout.place_of(*node), layout.cluster.offline.get(node));
+        let offline = offline.into_iter().flatten().filter(|at| layout.planned[**at].contains(&from));
+        replicas.extend(offline.map(|at| (*at, from, Reason::FailedDisk)));
+    }
+    replicas.sort_by_key(|(at, ..)| (layout.partition(*at).safety(), *at));
     let mut unplaced = Vec::new();
-    for (at, from) in replicas {
+    for (at, from, reason) in replicas {
         let (partition, node) = (layout.partition(at), layout.brokers[from].node);
-        let reason = if layout.goals.is_requested { Reason::Drain } else { Reason::LostBroker };
-        match replacement(layout, at, from) {
+        match replacement(layout, at, from, reason == Reason::Drain) {
             Ok(to) => layout.shift(at, (from, to), reason),
             Err(obstacle) => {
                 unplaced.push(Unplaced {
@@ -74,15 +83,15 @@ pub(crate) fn evacuate(layout: &mut Layout<'_>) -> Vec<Unplaced> {
     unplaced
 }
 
-fn replacement(layout: &Layout<'_>, at: usize, from: usize) -> Result<usize, Obstacle> {
-    let (partition, is_requested) = (layout.partition(at), layout.goals.is_requested);
+fn replacement(layout: &Layout<'_>, at: usize, from: usize, is_requested: bool) -> Result<usize, Obstacle> {
+    let partition = layout.partition(at);
     match (partition.is_pinned, partition.leader, partition.load) {
         (true, ..) => return Err(Obstacle::Pinned),
         (_, None, _) if !is_requested => return Err(Obstacle::NoLeader),
         (_, _, None) if !is_requested => return Err(Obstacle::UnknownSize),
         _ => {}
     }
-    let free = || layout.members().filter(|to| !layout.planned[at].contains(to));
+    let free = || layout.members().filter(|to| layout.is_free(at, *to));
     free().next().ok_or(Obstacle::NoBroker)?;
     let strain = |to: usize| match (layout.peak_fill(at, to), &layout.brokers[to].state) {
         // A copy to a full disk only waits, whereas one that fills a disk stops the producers of its other partitions.
@@ -95,44 +104,38 @@ fn replacement(layout: &Layout<'_>, at: usize, from: usize) -> Result<usize, Obs
     ranked.min().map(|(.., to)| to).ok_or(Obstacle::NoSpace)
 }
 
-/// Lowers the fill of [`Goals::relieve`](crate::Goals::relieve), the fullest first. Returns the brokers that stay too full.
+/// Lowers the fill of each disk of [`Goals::relieve`](crate::Goals::relieve), the fullest first. Returns the brokers with a disk
+/// that stays too full.
 pub(crate) fn relieve(layout: &mut Layout<'_>) -> Vec<NodeId> {
-    let mut sources = Vec::from_iter(layout.goals.relieve.iter().map(|node| layout.place_of(*node)));
-    sources.sort_by_key(|from| Reverse(layout.fill(*from).to_bits()));
-    for from in sources.iter().copied() {
-        let mut own = layout.partitions_of(from);
-        own.retain(|at| layout.partition(*at).known_load().bytes > 0);
-        own.sort_by_key(|at| Reverse(layout.partition(*at).known_load().bytes));
-        relieve_by(layout, from, &own, true);
+    let disks = layout.cluster.filling_disks.iter().filter(|disk| layout.goals.relieve.contains(&disk.node));
+    let (mut disks, mut unrelieved) = (Vec::from_iter(disks), BTreeSet::new());
+    disks.sort_by_key(|disk| Reverse(disk.space.fill(disk.space.used_bytes).to_bits()));
+    for Disk { node, space, replicas } in disks {
+        let (from, mut replicas) = (layout.place_of(*node), replicas.clone());
+        let leaving = replicas.extract_if(.., |(_, at)| !layout.planned[*at].contains(&from));
+        let mut used_bytes = leaving.map(|(bytes, _)| bytes).fold(space.used_bytes, u64::saturating_sub);
         // Two replicas share a rack only if the disk would still be too full.
-        if layout.fill(from) > FILL_HIGH {
-            relieve_by(layout, from, &own, false);
-        }
+        let stays_full = [true, false].into_iter().all(|keeps_racks| {
+            used_bytes =
+                lower_fill(*space, used_bytes, &mut replicas, |at| give(layout, at, from, keeps_racks));
+            space.fill(used_bytes) > FILL_HIGH
+        });
+        unrelieved.extend(stays_full.then_some(*node));
     }
-    sources.retain(|from| layout.fill(*from) > FILL_HIGH);
-    sources.into_iter().map(|from| layout.brokers[from].node).collect()
+    unrelieved.into_iter().collect()
 }
 
-/// Moves the largest replicas that do not free too much, and then the smallest. `own` is in descending order of size.
-fn relieve_by(layout: &mut Layout<'_>, from: usize, own: &[usize], keeps_racks: bool) {
-    let Some(space) = layout.brokers[from].state.space else { return };
-    let largest = own.iter().map(|at| (*at, false));
-    for (at, may_exceed) in largest.chain(own.iter().rev().map(|at| (*at, true))) {
-        let excess = layout.fill(from) - FILL_LOW;
-        if excess <= 0.0 {
-            return;
-        }
-        let is_suitable = may_exceed || space.fill(layout.partition(at).known_load().bytes) <= excess;
-        let mates = |place: usize| layout.in_rack(at, from, layout.brokers[place].rack);
-        if is_suitable
-            && layout.planned[at].contains(&from)
-            && layout.may_leave(at, from)
-            && let Some(to) = layout.destination(at, from, FILL_RELIEVING)
-            && (!keeps_racks || mates(to) <= mates(from))
-        {
-            layout.shift(at, (from, to), Reason::DiskSpace);
-        }
-    }
+/// Returns whether another broker has taken a replica.
+fn give(layout: &mut Layout<'_>, at: usize, from: usize, keeps_racks: bool) -> bool {
+    let may_leave = layout.planned[at].contains(&from) && layout.may_leave(at, from);
+    let to = layout.destination(at, from, FILL_RELIEVING);
+    let Some(to) =
+        to.filter(|to| may_leave && (!keeps_racks || layout.keeps_racks(at, from, layout.brokers[*to].rack)))
+    else {
+        return false;
+    };
+    layout.shift(at, (from, to), Reason::DiskSpace);
+    true
 }
 
 /// Spreads each partition over as many racks as have space.
@@ -141,7 +144,9 @@ pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) {
     racks.sort_unstable();
     racks.dedup();
     for at in 0..layout.planned.len() {
-        while let Some(places) = move_to_other_rack(layout, at, &racks) {
+        let is_due =
+            layout.goals.balances_replicas || layout.goals.spread.contains(&layout.partition(at).topic);
+        while is_due && let Some(places) = move_to_other_rack(layout, at, &racks) {
             layout.shift(at, places, Reason::Racks);
         }
     }

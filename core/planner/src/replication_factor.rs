@@ -34,6 +34,7 @@ struct Cost {
     filling: usize,
     /// Pairs of replicas in one rack.
     rack_mates: usize,
+    slow: usize,
     cordoned: usize,
     lacks_preferred_leader: bool,
 }
@@ -162,6 +163,7 @@ impl Planner<'_> {
             full: known().filter(|broker| broker.is_disk_full).count(),
             filling: replicas.iter().filter(fills).count(),
             rack_mates: mates.sum(),
+            slow: known().filter(|broker| broker.is_slow).count(),
             cordoned: known().filter(|broker| broker.is_cordoned).count(),
             lacks_preferred_leader: partition.replicas.first().is_some_and(|first| !replicas.contains(first)),
         }

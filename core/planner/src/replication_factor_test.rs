@@ -92,7 +92,7 @@ fn every_plan_has_the_factor_and_drops_no_better_replica() {
             let isr = replicas.iter().filter(|node| **node == replicas[0] || rng.below(3) > 0);
             partition("t", index, &replicas, &Vec::from_iter(isr.copied()))
         }));
-        let (Cluster { brokers, partitions }, factor) = (&before, 1 + rng.below(4) as usize);
+        let (Cluster { brokers, partitions, .. }, factor) = (&before, 1 + rng.below(4) as usize);
         let Ok(moves) = plan_replication_factor(&before, "t", factor) else { continue };
         assert_eq!(moves.len(), partitions.iter().filter(|one| one.replicas.len() != factor).count());
         for one in &moves {

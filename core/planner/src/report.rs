@@ -10,6 +10,11 @@ pub struct LoadReport {
     /// The file systems of the log directories that are not offline.
     #[prost(message, repeated, tag = "1")]
     pub disks: Vec<DiskReport>,
+    #[prost(bool, tag = "2")]
+    pub has_offline_disk: bool,
+    /// The automatic moves between the disks that have not ended.
+    #[prost(uint64, tag = "3")]
+    pub disk_moves: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -29,6 +34,12 @@ pub struct DiskReport {
     /// The replicas with records or traffic; none in a summary.
     #[prost(message, repeated, tag = "5")]
     pub topics: Vec<TopicReport>,
+    /// Equal for brokers that may share the disk; 0 if it is unknown.
+    #[prost(fixed64, tag = "6")]
+    pub file_system: u64,
+    /// The disk is too full, and the other disks of its broker take none of its replicas.
+    #[prost(bool, tag = "7")]
+    pub is_unrelieved: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -38,6 +49,8 @@ pub struct TopicReport {
     pub name: String,
     #[prost(message, repeated, tag = "2")]
     pub replicas: Vec<ReplicaReport>,
+    #[prost(bool, tag = "3")]
+    pub is_tiered: bool,
 }
 
 /// The rates are in bytes per second.
@@ -58,16 +71,22 @@ pub struct ReplicaReport {
 }
 
 impl LoadReport {
-    /// Sums the disks. A cordoned one counts as if its fill were 100 %, unless all are cordoned.
+    /// Sums the disks. A cordoned one gets no replicas, unless all are cordoned.
     #[must_use]
     pub fn space(&self) -> Space {
-        let is_cordoned = self.disks.iter().all(|disk| disk.is_cordoned);
-        let free =
-            || self.disks.iter().filter(|disk| is_cordoned || !disk.is_cordoned).map(|disk| disk.free_bytes);
+        let next = self.disks.iter().max_by_key(|disk| (!disk.is_cordoned, disk.free_bytes));
+        let Some(next) = next else { return Space::default() };
+        let sum =
+            |bytes: &dyn Fn(&DiskReport) -> u64| self.disks.iter().map(bytes).fold(0, u64::saturating_add);
         Space {
-            used_bytes: self.disks.iter().map(|disk| disk.used_bytes).fold(0, u64::saturating_add),
-            free_bytes: free().fold(0, u64::saturating_add),
-            largest_free_bytes: free().max().unwrap_or(0),
+            used_bytes: sum(&|disk| disk.used_bytes),
+            free_bytes: sum(&|disk| disk.free_bytes),
+            cordoned_bytes: sum(&|disk| {
+                if disk.is_cordoned && !next.is_cordoned { disk.free_bytes } else { 0 }
+            }),
+            next_disk: [next.used_bytes, next.free_bytes],
+            file_system: next.file_system,
+            has_unrelieved_disk: self.disks.iter().any(|disk| disk.is_unrelieved),
         }
     }
 
@@ -76,11 +95,18 @@ impl LoadReport {
         self.disks.iter().any(|disk| disk.free_bytes == 0)
     }
 
+    /// Marks the topics whose names `is_tiered` accepts.
+    pub fn mark_tiered(&mut self, is_tiered: &dyn Fn(&str) -> bool) {
+        for topic in self.disks.iter_mut().flat_map(|disk| &mut disk.topics) {
+            topic.is_tiered = is_tiered(&topic.name);
+        }
+    }
+
     /// Returns the report without its replicas.
     #[must_use]
     pub fn summary(&self) -> Self {
         let summary = |disk: &DiskReport| DiskReport { path: disk.path.clone(), topics: Vec::new(), ..*disk };
-        Self { disks: self.disks.iter().map(summary).collect() }
+        Self { disks: self.disks.iter().map(summary).collect(), ..*self }
     }
 }
 
@@ -100,17 +126,17 @@ impl DiskReport {
         let replica = ReplicaReport { index, bytes, write_rate, read_rate };
         match self.topics.last_mut().filter(|last| last.name == topic) {
             Some(last) => last.replicas.push(replica),
-            None => self.topics.push(TopicReport { name: topic.to_owned(), replicas: vec![replica] }),
+            None => self.topics.push(TopicReport {
+                name: topic.to_owned(),
+                replicas: vec![replica],
+                is_tiered: false,
+            }),
         }
     }
 
     #[must_use]
     pub fn space(&self) -> Space {
-        Space {
-            used_bytes: self.used_bytes,
-            free_bytes: self.free_bytes,
-            largest_free_bytes: self.free_bytes,
-        }
+        Space::of_disk(self.used_bytes, self.free_bytes)
     }
 }
 
@@ -118,15 +144,16 @@ impl ReplicaReport {
     /// Limits each number, so that no sum over a cluster overflows.
     const VALUE_MAX: u64 = 1 << 44;
 
-    /// Combines this replica with the others of its partition. The write rate is the lowest, because that of a replica which has
-    /// caught up includes its copy.
-    pub(crate) fn merged_with(&self, others: Option<Load>) -> Load {
+    /// Combines this replica with the others of its partition. One that has just joined the ISR has no rates yet.
+    pub(crate) fn merged_with(&self, is_tiered: bool, others: Option<Load>) -> Load {
         let [bytes, write_rate, read_rate] =
             [self.bytes, self.write_rate, self.read_rate].map(|value| value.min(Self::VALUE_MAX));
-        others.map_or(Load { bytes, write_rate, read_rate }, |others| Load {
+        let others = others.unwrap_or_default();
+        Load {
             bytes: bytes.max(others.bytes),
-            write_rate: write_rate.min(others.write_rate),
+            write_rate: write_rate.max(others.write_rate),
             read_rate: read_rate + others.read_rate,
-        })
+            is_tiered: is_tiered || others.is_tiered,
+        }
     }
 }

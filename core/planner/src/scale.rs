@@ -12,7 +12,10 @@ pub(crate) struct Scale {
     brokers: Vec<(f64, f64)>,
     mean: f64,
     band: f64,
-    was_outside: Vec<bool>,
+    /// The levels before any move.
+    initial: Vec<f64>,
+    /// Replaces the band for the beginning of moves.
+    tolerance: Option<f64>,
 }
 
 impl Scale {
@@ -21,9 +24,13 @@ impl Scale {
         let sum =
             |part: fn(&(f64, f64)) -> f64| members.iter().map(|place| part(&brokers[*place])).sum::<f64>();
         let mean = sum(|broker| broker.0) / sum(|broker| broker.1).max(1.0);
-        let band = band(mean);
-        let is_outside = |(amount, capacity): &(f64, f64)| (amount / capacity - mean).abs() > band;
-        Self { was_outside: brokers.iter().map(is_outside).collect(), brokers, mean, band }
+        let initial = brokers.iter().map(|(amount, capacity)| amount / capacity).collect();
+        Self { brokers, mean, band: band(mean), initial, tolerance: None }
+    }
+
+    /// Sets the distance from the mean at which moves begin, as a function of the band.
+    pub(crate) fn tolerate(&mut self, distance: impl Fn(f64) -> f64) {
+        self.tolerance = Some(distance(self.band));
     }
 
     pub(crate) fn level(&self, place: usize) -> f64 {
@@ -37,14 +44,24 @@ impl Scale {
 
     /// Returns whether two brokers differ enough for moves.
     pub(crate) fn is_uneven(&self, from: usize, to: usize) -> bool {
-        (self.was_outside[from] || self.was_outside[to]) && self.level(from) - self.level(to) > self.band
+        let was_outside =
+            |place: usize| (self.initial[place] - self.mean).abs() > self.tolerance.unwrap_or(self.band);
+        // The racks may keep both away from the mean.
+        let was_apart =
+            self.tolerance.is_none_or(|distance| self.initial[from] - self.initial[to] > distance * 1.5);
+        (was_outside(from) || was_outside(to)) && was_apart && self.is_far_above(from, to)
     }
 
-    /// Returns whether a move brings uneven brokers closer, and does not make them uneven the other way.
-    pub(crate) fn narrows(&self, (from, to): (usize, usize), amount: f64) -> bool {
+    pub(crate) fn is_far_above(&self, from: usize, to: usize) -> bool {
+        self.level(from) - self.level(to) > self.band
+    }
+
+    /// Returns whether a move brings uneven brokers closer, and does not make them uneven the other way. It is not worth
+    /// its cost if `count` such moves, one for each replica or leader of the source, would close less than a quarter of the gap.
+    pub(crate) fn narrows(&self, (from, to): (usize, usize), amount: f64, count: u64) -> bool {
         let gap = self.level(from) - self.level(to);
         let change = amount / self.brokers[from].1 + amount / self.brokers[to].1;
-        amount > 0.0
+        change * count as f64 >= gap / 4.0
             && self.is_uneven(from, to)
             && change <= gap + self.band.min(gap / 2.0)
             && !self.worsens((from, to), amount)
@@ -56,7 +73,7 @@ impl Scale {
             let (amount, capacity) = self.brokers[place];
             (((amount + added) / capacity - self.mean).abs() - self.band).max(0.0).powi(2) * capacity
         };
-        amount > 0.0 && excess(from, -amount) + excess(to, amount) > excess(from, 0.0) + excess(to, 0.0)
+        excess(from, -amount) + excess(to, amount) > excess(from, 0.0) + excess(to, 0.0)
     }
 
     pub(crate) fn shift(&mut self, (from, to): (usize, usize), amount: f64) {

@@ -11,7 +11,7 @@ pub(crate) fn nodes<T: FromIterator<NodeId>>(ids: &[i32]) -> T {
 }
 
 pub(crate) fn space(used_bytes: u64, capacity: u64) -> crate::Space {
-    crate::Space { used_bytes, free_bytes: capacity - used_bytes, largest_free_bytes: capacity - used_bytes }
+    crate::Space::of_disk(used_bytes, capacity - used_bytes)
 }
 
 pub(crate) fn partition(topic: &str, index: i32, replicas: &[i32], isr: &[i32]) -> Partition {
@@ -40,6 +40,7 @@ pub(crate) fn cluster(racks: &str, topics: &[(&str, i32, i32, i32)]) -> Cluster 
     Cluster {
         brokers: (1..).map(NodeId).zip(racks.chars().map(broker)).collect(),
         partitions: partitions.collect(),
+        ..Cluster::default()
     }
 }
 
@@ -73,7 +74,7 @@ impl Cluster {
                 disk.add((&partition.topic, partition.index), bytes, [write_rate, read_rate]);
             }
             disk.free_bytes = capacity(node.0).saturating_sub(disk.used_bytes);
-            (*node, LoadReport { disks: vec![disk] })
+            (*node, LoadReport { disks: vec![disk], ..LoadReport::default() })
         }));
         self.partitions.iter_mut().for_each(|partition| partition.load = None);
         self.add_reports(reports);

@@ -19,15 +19,8 @@ use super::{consensus_keys, server_config::ServerConfig};
 const ELECTION_CONFIGS: [&str; 2] =
     [keys::MIN_INSYNC_REPLICAS.key.name, keys::UNCLEAN_LEADER_ELECTION_ENABLE.key.name];
 
-/// These exist only for the whole cluster.
-const BALANCER_CONFIGS: [&str; 6] = [
-    keys::QUORATE_BALANCER_BROKER_TIMEOUT_MS.key.name,
-    keys::QUORATE_BALANCER_HOLD_UNTIL_MS.key.name,
-    keys::QUORATE_BALANCER_INTERVAL_MS.key.name,
-    keys::QUORATE_BALANCER_MODE.key.name,
-    keys::QUORATE_BALANCER_PROBATION_MS.key.name,
-    keys::QUORATE_BALANCER_THROTTLED_RATE.key.name,
-];
+/// The keys with this prefix exist only for the whole cluster.
+const BALANCER_PREFIX: &str = "quorate.balancer.";
 
 impl ServerConfig {
     pub(crate) fn broker_config(&self) -> BrokerConfig {
@@ -73,7 +66,7 @@ impl ServerConfig {
     fn cluster_defaults(&self) -> ClusterDefaults {
         let replicated = Values::of(&self.file).get(keys::QUORATE_DURABILITY) == "replicated";
         let configs = self.file.iter().filter(|(name, _)| {
-            ELECTION_CONFIGS.contains(&name.as_str()) || BALANCER_CONFIGS.contains(&name.as_str())
+            ELECTION_CONFIGS.contains(&name.as_str()) || name.starts_with(BALANCER_PREFIX)
         });
         ClusterDefaults {
             durability: if replicated { DurabilityLevel::Replicated } else { DurabilityLevel::Synced },

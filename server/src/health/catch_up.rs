@@ -19,8 +19,14 @@ const LEADERS_MAX: usize = 10;
 pub(crate) fn awaited(broker: &Broker) -> Option<String> {
     let (node, config) = (broker.node(), &broker.config);
     let replicas = config.roles.broker.then(|| {
-        let out_of_service = broker.partitions.out_of_service();
-        let excluded = out_of_service.iter().map(|replica| replica.partition).collect();
+        let mut excluded = broker.partitions.out_of_service();
+        // A demoted broker joins only the ISRs that need it.
+        if balancer::is_demoted(&broker.image(), node) {
+            excluded.extend(broker.partitions.all().into_iter().filter(|replica| {
+                replica.traffic.counts().replication_bytes_in > 0 && replica.traffic.follower_lag() == 0
+            }));
+        }
+        let excluded = excluded.iter().map(|replica| replica.partition).collect();
         awaited_replicas(&broker.image(), node, broker.incarnation, &excluded)
     });
     let is_listed = config.roles.controller && config.voters.contains_key(&node);
@@ -33,15 +39,11 @@ fn awaited_replicas(
     image: &Image,
     node: NodeId,
     incarnation: Uuid,
-    out_of_service: &BTreeSet<PartitionId>,
+    excluded: &BTreeSet<PartitionId>,
 ) -> Option<String> {
     // The registration takes the previous process out of every ISR. An image before it may still show that one.
     if !image.brokers.get(&node).is_some_and(|own| own.incarnation == incarnation && own.is_active()) {
         return Some("waiting for the active controller to register and unfence this broker".to_owned());
-    }
-    // A demoted broker joins only the ISRs that need it.
-    if balancer::is_demoted(image, node) {
-        return None;
     }
     let (mut count, mut leaders) = (0, BTreeSet::new());
     for topic in image.topics.values() {
@@ -50,7 +52,7 @@ fn awaited_replicas(
             if partition.has_replica(node)
                 && partition.has_leader()
                 && !partition.isr.contains(&node)
-                && !out_of_service.contains(&id)
+                && !excluded.contains(&id)
                 && image.reassignments.get(&id).is_none_or(|moving| moving.original.contains(&node))
             {
                 count += 1;

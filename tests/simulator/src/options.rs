@@ -55,6 +55,9 @@ impl Options {
         wanted.extend(
             matches!(bug, Bug::RacksUndoRelief | Bug::RestartedLooksEmpty).then_some(Choice::Balances),
         );
+        wanted.extend(
+            matches!(bug, Bug::RecreatesOfflineLogs | Bug::AbortsFailureHandler).then_some(Choice::Disks(2)),
+        );
         wanted.extend(Migration::revealing(bug).map(Choice::Mirror));
         Self { planted: Some(bug), ..Self::focused(seed, &wanted) }
     }

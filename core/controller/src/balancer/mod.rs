@@ -7,13 +7,16 @@
 //! ```
 //! It decides from the state, not from events, and stores no plan. Its timers start with the controller's epoch.
 
+mod absences;
 #[cfg(test)]
 mod balancer_test;
 mod planning;
 mod queue;
+mod recent_moves;
 mod reports;
 mod situation;
 mod slow_disks;
+mod status;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,25 +30,28 @@ use quorate_consensus::{
 };
 use quorate_metadata::{
     Image,
-    balancer::{self, AutomaticMove, BalancerStatus, Blocker, Mode, MoveStatus, Settings},
-    configs::{Values, keys},
-    settings::is_cleanup_paused,
+    balancer::{self, AutomaticMove, Blocker, Mode, Settings},
     tally::Tally,
+    version,
 };
 use quorate_planner::{Broker, Goals, Move, Placer, Reason};
 
+use self::{
+    absences::Absences,
+    recent_moves::RecentMoves,
+    reports::{FRESH_INTERVALS, Reports},
+    situation::Situation,
+};
 pub use self::{
     planning::{Planned, Planning},
     queue::Batch,
     slow_disks::SlowDisks,
 };
-use self::{
-    reports::{FRESH_INTERVALS, Reports},
-    situation::Situation,
-};
 
 /// A plan in progress is made again after as many intervals, with new sizes.
 const PLAN_INTERVALS: u32 = 60;
+/// The intervals between two plans for a balance.
+const BALANCE_INTERVALS: u32 = 12;
 /// The pause after a plan, as a multiple of its time.
 const REST_FACTOR: u32 = 20;
 
@@ -55,13 +61,15 @@ pub struct Balancer {
     situation: Situation,
     /// The last change of the situation, or request of an operator.
     changed_at: Moment,
-    away_since: BTreeMap<NodeId, Moment>,
-    /// The last time at which an automatic move was taking a replica from each broker.
-    gave_at: BTreeMap<NodeId, Moment>,
+    absences: Absences,
+    recent: RecentMoves,
     /// The brokers that the last plan was to relieve.
     relieved: BTreeSet<NodeId>,
     planned_at: Option<Moment>,
-    rest_until: Moment,
+    /// The least time between two plans for the same goals.
+    rest: Duration,
+    /// No plan begins before this time, because an operator may send further requests.
+    yields_until: Moment,
     queue: Vec<Move>,
     blockers: Vec<Blocker>,
     balances_leaders: bool,
@@ -93,7 +101,7 @@ impl Balancer {
 
     /// Drops the plan, because an operator has requested a reassignment. The next one waits for further requests.
     pub fn yield_to_operator(&mut self, image: &Image, now: Moment) {
-        self.rest_until = self.rest_until.max(now.plus(Settings::of(image).interval));
+        self.yields_until = now.plus(Settings::of(image).interval);
         self.drop_plan(now);
     }
 
@@ -116,23 +124,23 @@ impl Balancer {
     /// Follows the cluster. Returns the input of a plan if one is due, whose result goes to [`Balancer::accept`].
     pub fn observe(&mut self, tally: &Tally, now: Moment, wall_ms: i64) -> Option<Planning> {
         let (image, settings) = (tally.image(), Settings::of(tally.image()));
-        let brokers = self.reports.brokers(image, now);
-        let away = tally.brokers_with_replicas().filter(|node| !image.is_active(*node));
-        self.away_since =
-            away.map(|node| (node, self.away_since.get(&node).copied().unwrap_or(now))).collect();
-        let situation = Situation::new(tally, &brokers, &self.away_since, (now, wall_ms));
+        let mut brokers = self.reports.brokers(image, now);
+        self.absences.observe(tally, balancer::is_enabled(image, wall_ms), now);
+        self.recent.observe(image, now);
+        let mut situation = Situation::new(image, &brokers, &self.absences.away(), wall_ms);
+        if self.situation.mass_failure.is_some() && situation.mass_failure.is_none() {
+            self.absences.grant_probation(&settings);
+            situation = Situation::new(image, &brokers, &self.absences.away(), wall_ms);
+        }
         if situation != self.situation {
-            (self.situation, self.blockers) = (situation, Vec::new());
+            self.situation = situation;
             self.drop_plan(now);
         }
-        for (id, _) in AutomaticMove::all(image) {
-            let moving = image.reassignments.get(&id).zip(image.partition(id));
-            self.gave_at
-                .extend(moving.iter().flat_map(|(one, state)| one.removing(state)).map(|node| (node, now)));
+        if has_operator_moves(image) {
+            self.changed_at = now;
         }
-        self.gave_at.retain(|_, at| now.since(*at) < settings.settling_time());
-        let goals = self.goals(image, &brokers, now);
-        if goals == Goals::default() {
+        let goals = self.goals(tally, &brokers, now);
+        if goals == Goals::default() && AutomaticMove::all(image).next().is_none() {
             self.reports.cancel_request();
             self.blockers.clear();
             return None;
@@ -144,35 +152,48 @@ impl Balancer {
             self.reports.collect(self.situation.active.keys().copied(), settings.interval, now)?;
         reports.retain(|node, _| brokers.get(node).is_some_and(|broker| broker.space.is_some()));
         (self.planned_at, self.relieved) = (Some(now), goals.relieve.clone());
+        brokers.iter_mut().for_each(|(node, broker)| broker.is_slow |= self.absences.is_flapping(*node));
         Some(Planning { image: image.clone(), brokers, reports, goals })
     }
 
-    fn goals(&self, image: &Image, brokers: &BTreeMap<NodeId, Broker>, now: Moment) -> Goals {
-        let (mut goals, situation) = (Goals::default(), &self.situation);
+    fn goals(&self, tally: &Tally, brokers: &BTreeMap<NodeId, Broker>, now: Moment) -> Goals {
+        let (mut goals, situation, image) = (Goals::default(), &self.situation, tally.image());
         if situation.mode == Mode::Off || situation.mass_failure.is_some() {
             return goals;
         }
         (goals.evacuate, goals.abandon) = (situation.lost.clone(), situation.stalled.clone());
-        // Deleted files keep their space for a while.
+        let failed = self.reports.offline_disks(image, now).filter(|(node, time)| {
+            *time >= Settings::of(image).broker_timeout && tally.broker(*node).out_of_sync > 0
+        });
+        // Without this feature, the empty destination could be elected while that disk has the last copy.
+        goals.replace_offline =
+            failed.filter(|_| version::has_mirror_version(image)).map(|(node, _)| node).collect();
         let filling = brokers.iter().filter(|(node, broker)| {
             broker.space.is_some_and(|space| space.needs_relief())
-                && (broker.is_disk_full || !self.gave_at.contains_key(node))
+                && (broker.is_disk_full || !self.recent.has_given(**node))
         });
         let queued = self.queue.iter().filter(|one| one.reason == Reason::DiskSpace);
         let relieving = queued.flat_map(|one| one.from.iter().filter(|node| !one.to.contains(node)));
         let relieving = relieving.filter(|node| self.relieved.contains(node));
         goals.relieve = filling.map(|(node, _)| node).chain(relieving).copied().collect();
-        goals.balances_replicas = situation.mode == Mode::Balance && self.balance_wait(image, now).is_none();
-        goals.balances_leaders = goals.balances_replicas && self.balances_leaders;
+        if self.balance_wait(image, now).is_none() {
+            let open = brokers.values().filter(|broker| broker.is_running && !broker.is_cordoned);
+            let racks = BTreeSet::from_iter(open.map(|broker| &broker.rack)).len();
+            let spread = balancer::lost_racks(image).filter(|(_, count)| *count <= racks);
+            goals.spread = spread.map(|(topic, _)| topic.name.clone()).collect();
+            goals.balances_replicas = situation.mode == Mode::Balance;
+            goals.balances_leaders = goals.balances_replicas && self.balances_leaders;
+            goals.continues_balance = self.queue.iter().any(|one| one.reason == Reason::Bytes);
+        }
         goals
     }
 
     /// Describes the condition that a balance waits for.
     fn balance_wait(&self, image: &Image, now: Moment) -> Option<String> {
         let rest = Settings::of(image).probation.saturating_sub(now.since(self.changed_at));
-        if let Some(node) = self.away_since.keys().chain(&self.situation.slow).next() {
+        if let Some(node) = self.absences.away().keys().chain(&self.situation.slow).next() {
             Some(format!("the balance waits for broker {node}"))
-        } else if image.reassignments.len() > AutomaticMove::all(image).count() {
+        } else if has_operator_moves(image) {
             Some("the balance waits for the reassignments of an operator".to_owned())
         } else {
             (!rest.is_zero())
@@ -181,21 +202,22 @@ impl Balancer {
     }
 
     fn is_plan_due(&self, goals: &Goals, settings: &Settings, now: Moment) -> bool {
-        let is_repair = !(goals.evacuate.is_empty() && goals.relieve.is_empty() && goals.abandon.is_empty());
+        let is_repair = [&goals.evacuate, &goals.replace_offline, &goals.relieve, &goals.abandon]
+            .iter()
+            .any(|nodes| !nodes.is_empty());
         let pause = match self.queue.is_empty() {
-            _ if !goals.relieve.is_subset(&self.relieved) => Duration::ZERO,
-            false => settings.interval * PLAN_INTERVALS,
             true if is_repair => settings.interval * FRESH_INTERVALS,
-            true if self.gave_at.is_empty() => settings.settling_time(),
-            true => return false,
+            true if self.recent.is_empty() => settings.interval * BALANCE_INTERVALS,
+            _ => settings.interval * PLAN_INTERVALS,
         };
-        now >= self.rest_until && self.planned_at.is_none_or(|at| now.since(at) >= pause)
+        let has_rested = self.planned_at.is_none_or(|at| now.since(at) >= pause.max(self.rest));
+        now >= self.yields_until && (has_rested || !goals.relieve.is_subset(&self.relieved))
     }
 
     /// Replaces the queue, unless an operator's request has outdated the plan.
     pub fn accept(&mut self, planned: Planned, now: Moment) {
         if let Some(begun) = self.planned_at {
-            self.rest_until = now.plus(now.since(begun) * REST_FACTOR);
+            self.rest = now.since(begun) * REST_FACTOR;
             (self.queue, self.blockers) = (planned.moves, planned.blockers);
         }
     }
@@ -207,7 +229,11 @@ impl Balancer {
 
     /// Takes the moves that may start now.
     pub fn take_due(&mut self, image: &Image, now: Moment) -> Batch {
-        queue::take_due(&mut self.queue, image, &self.reports.brokers(image, now))
+        let batch = queue::take_due(&mut self.queue, image, &self.reports.brokers(image, now), &self.recent);
+        for (id, one) in &batch.0 {
+            self.recent.record(*id, [&one.from, &one.to], one.load.unwrap_or_default().bytes, now);
+        }
+        batch
     }
 
     /// Returns whether taken moves may still start.
@@ -219,38 +245,10 @@ impl Balancer {
     pub fn blockers(&self) -> impl Iterator<Item = Blocker> {
         self.situation.blockers().chain(self.blockers.iter().cloned())
     }
+}
 
-    #[must_use]
-    pub fn status(&self, image: &Image, now: Moment, wall_ms: i64) -> BalancerStatus {
-        let (mut status, settings) = (BalancerStatus::default(), Settings::of(image));
-        status.is_mode_unset = balancer::is_mode_unset(image);
-        let mode = Values::of(&image.cluster_configs).get(keys::QUORATE_BALANCER_MODE);
-        status.mode = if status.is_mode_unset { "off".to_owned() } else { mode };
-        status.held_until_ms = Some(settings.hold_until_ms).filter(|until| *until > wall_ms);
-        status.demoted = balancer::demoted(image).collect();
-        status.moves.extend(AutomaticMove::all(image).filter_map(|(id, mark)| {
-            let (mut one, moving) = (MoveStatus::default(), image.reassignments.get(&id)?);
-            (one.topic, one.index) = (image.topics.get(&id.topic)?.name.to_string(), id.index);
-            (one.reason, one.bytes) = (mark.reason, mark.bytes * moving.adding().count() as u64);
-            [one.from, one.to] =
-                [&moving.original, &moving.target].map(|nodes| nodes.iter().map(|node| node.0).collect());
-            Some(one)
-        }));
-        status.queued_moves = self.queue.len() as u64;
-        status.queued_bytes = self.queue.iter().filter_map(Move::bytes).sum();
-        status.blockers = self.blockers().collect();
-        if settings.mode != Mode::Off && is_cleanup_paused(image) {
-            status.waits.push("no move starts until 'quorate consensus resume-cleanup'".to_owned());
-        }
-        for (node, since) in self.away_since.iter().filter(|_| self.situation.mode != Mode::Off) {
-            let rest = seconds(settings.broker_timeout.saturating_sub(now.since(*since)));
-            status.waits.extend(
-                (rest > 0).then(|| format!("broker {node} is away: its replicas are replaced in {rest} s")),
-            );
-        }
-        status.waits.extend(self.balance_wait(image, now).filter(|_| self.situation.mode == Mode::Balance));
-        status
-    }
+fn has_operator_moves(image: &Image) -> bool {
+    image.reassignments.keys().any(|id| AutomaticMove::of(image, *id).is_none())
 }
 
 fn seconds(duration: Duration) -> u128 {

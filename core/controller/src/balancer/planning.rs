@@ -6,8 +6,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_consensus::ids::{NodeId, PartitionId};
 use quorate_metadata::{
-    Image,
-    balancer::{AutomaticMove, Blocker},
+    Command, Image,
+    balancer::{self, AutomaticMove, Blocker, ENTRIES_MAX},
     settings,
 };
 use quorate_planner::{
@@ -26,6 +26,8 @@ pub struct Planning {
 pub struct Planned {
     pub(super) moves: Vec<Move>,
     pub(super) blockers: Vec<Blocker>,
+    /// Changes of marks.
+    pub updates: Vec<Command>,
 }
 
 impl Planning {
@@ -35,6 +37,11 @@ impl Planning {
         cluster.partitions = self.partitions();
         // A summary does not show which replicas are empty.
         self.brokers.values_mut().for_each(|broker| broker.space = None);
+        let requested =
+            self.image.reassignments.iter().filter(|(id, _)| AutomaticMove::of(&self.image, **id).is_none());
+        for node in requested.flat_map(|(_, moving)| moving.adding()) {
+            self.brokers.entry(node).and_modify(|broker| broker.is_reserved = true);
+        }
         cluster.brokers = self.brokers;
         let reports = self
             .reports
@@ -45,6 +52,10 @@ impl Planning {
             (self.goals.balances_replicas, self.goals.balances_leaders) = (false, false);
         }
         let mut planned = plan(&cluster, &self.goals);
+        let updates = raised_rates(&self.image, &planned.moves)
+            .into_iter()
+            .chain(regained_racks(&self.image))
+            .collect();
         planned.moves.retain(|one| one.reason != Reason::InProgress);
         let mut groups = BTreeMap::<_, (&Unplaced, usize)>::new();
         for one in &planned.unplaced {
@@ -52,7 +63,7 @@ impl Planning {
         }
         let unrelieved = planned.unrelieved.iter().map(|node| {
             let text = format!(
-                "the disks of broker {node} are over 80 % full, and no other broker can take enough of its replicas: add a broker, \
+                "a disk of broker {node} is over 80 % full, and no other broker can take enough of its replicas: add a broker, \
                  enlarge the disks, or reduce the retention"
             );
             Blocker::new("disk-space", text)
@@ -62,7 +73,7 @@ impl Planning {
             .map(|(first, count)| blocker(first, count, &cluster))
             .chain(unrelieved)
             .collect();
-        Planned { moves: planned.moves, blockers }
+        Planned { moves: planned.moves, blockers, updates }
     }
 
     fn partitions(&self) -> Vec<Partition> {
@@ -79,8 +90,11 @@ impl Planning {
                 partition.leader = state.has_leader().then_some(state.leader);
                 // Another target would waste the copy of a move that can complete.
                 partition.is_pinned = moving.is_some_and(|moving| {
-                    let is_gone =
-                        |node: &NodeId| goals.evacuate.contains(node) || goals.abandon.contains(node);
+                    let is_gone = |node: &NodeId| {
+                        goals.evacuate.contains(node)
+                            || goals.abandon.contains(node)
+                            || (goals.replace_offline.contains(node) && !state.isr.contains(node))
+                    };
                     AutomaticMove::of(image, id).is_none() || !moving.target.iter().any(is_gone)
                 });
                 all.push(partition);
@@ -90,6 +104,28 @@ impl Planning {
     }
 }
 
+/// A copy never ends if its producers outgrow the rate in its mark.
+fn raised_rates(image: &Image, moves: &[Move]) -> Option<Command> {
+    let raised = moves.iter().filter(|one| one.reason == Reason::InProgress).filter_map(|one| {
+        let id = PartitionId { topic: image.topic(&one.topic)?.id, index: one.index };
+        let (mark, load) = (AutomaticMove::of(image, id)?, one.load?);
+        let raised = AutomaticMove::new(&mark.reason, load.bytes, load.write_rate);
+        (raised.write_rate > mark.write_rate).then_some((id, one.to.as_slice(), raised))
+    });
+    let mut raised = raised.take(ENTRIES_MAX).peekable();
+    raised.peek().is_some().then(|| AutomaticMove::mark(raised))
+}
+
+fn regained_racks(image: &Image) -> Option<Command> {
+    let regained = balancer::lost_racks(image).filter(|(topic, count)| {
+        (0..).zip(&topic.partitions).all(|(index, partition)| {
+            !image.reassignments.contains_key(&PartitionId { topic: topic.id, index })
+                && balancer::rack_count(image, &partition.replicas) >= partition.replicas.len().min(*count)
+        })
+    });
+    balancer::set_lost_racks(regained.map(|(topic, _)| (topic.id, None)))
+}
+
 fn blocker(
     Unplaced { topic, index, node, obstacle, .. }: &Unplaced,
     count: usize,
@@ -97,7 +133,7 @@ fn blocker(
 ) -> Blocker {
     let silent = cluster.brokers.iter().find(|(_, broker)| broker.is_running && broker.space.is_none());
     let (cause, reason) = match (obstacle, silent) {
-        (Obstacle::NoLeader, _) => {
+        (Obstacle::NoLeader, _) | (Obstacle::UnknownSize, None) => {
             ("no-leader", "no leader can send their records: 'quorate doctor' has the remedy".to_owned())
         }
         (Obstacle::Pinned, _) => {
@@ -111,11 +147,14 @@ fn blocker(
         }
         _ => (
             "no-broker",
-            "all other brokers are cordoned or have one already: add a broker, or start this one".to_owned(),
+            "all other brokers are cordoned or have one already: add a broker, or restore this one"
+                .to_owned(),
         ),
     };
+    let is_running = cluster.brokers.get(node).is_some_and(|broker| broker.is_running);
+    let place = if is_running { "an offline disk of" } else { "the lost" };
     Blocker::new(
         cause,
-        format!("{count} replica(s) of the lost broker {node} stay, first {topic}-{index}, because {reason}"),
+        format!("{count} replica(s) of {place} broker {node} stay, first {topic}-{index}, because {reason}"),
     )
 }

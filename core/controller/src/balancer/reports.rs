@@ -27,6 +27,9 @@ struct Summary {
     received: Moment,
     space: Space,
     is_disk_full: bool,
+    disk_moves: u64,
+    /// The first of the reports with an offline disk.
+    offline_since: Option<Moment>,
 }
 
 impl Reports {
@@ -38,8 +41,16 @@ impl Reports {
         now: Moment,
     ) {
         let Ok(report) = LoadReport::decode(summary) else { return };
-        let summary =
-            Summary { epoch, received: now, space: report.space(), is_disk_full: report.has_full_disk() };
+        let offline_since =
+            self.summaries.get(&node).and_then(|earlier| earlier.offline_since).unwrap_or(now);
+        let summary = Summary {
+            epoch,
+            received: now,
+            space: report.space(),
+            is_disk_full: report.has_full_disk(),
+            disk_moves: report.disk_moves,
+            offline_since: report.has_offline_disk.then_some(offline_since),
+        };
         self.summaries.insert(node, summary);
         if let (Some((_, reports)), Some(full)) = (&mut self.requested, full) {
             reports.insert(node, full);
@@ -64,6 +75,22 @@ impl Reports {
             (*node, broker)
         });
         brokers.collect()
+    }
+
+    /// Iterates over the brokers with automatic moves between their disks, and their numbers.
+    pub(super) fn disk_moves(&self, image: &Image) -> impl Iterator<Item = (NodeId, u64)> {
+        let counts = self.summaries.iter().map(|(node, summary)| (*node, summary.disk_moves));
+        counts.filter(|(node, count)| *count > 0 && image.is_active(*node))
+    }
+
+    /// Iterates over the running brokers with an offline disk, and the times since its failure.
+    pub(super) fn offline_disks(
+        &self,
+        image: &Image,
+        now: Moment,
+    ) -> impl Iterator<Item = (NodeId, Duration)> {
+        let running = self.summaries.iter().filter(|(node, _)| image.is_active(**node));
+        running.filter_map(move |(node, summary)| Some((*node, now.since(summary.offline_since?))))
     }
 
     pub(super) fn is_requesting(&self, node: NodeId) -> bool {

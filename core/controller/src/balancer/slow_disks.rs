@@ -21,8 +21,11 @@ const BROKERS_MIN: usize = 3;
 #[derive(Debug, Default)]
 pub struct SlowDisks {
     times: BTreeMap<NodeId, Duration>,
-    /// Since when a demoted broker is healthy, or another one slow.
-    since: BTreeMap<(NodeId, bool), Moment>,
+    /// The time for which each broker has been slow, less half of that for which it has been fast, up to an interval.
+    scores: BTreeMap<NodeId, Duration>,
+    /// For each demoted broker that runs and is not slow.
+    healthy_since: BTreeMap<NodeId, Moment>,
+    decided_at: Option<Moment>,
 }
 
 impl SlowDisks {
@@ -43,22 +46,40 @@ impl SlowDisks {
     ) -> Vec<(NodeId, Option<Duration>)> {
         let demoted = Vec::from_iter(balancer::stored_demotions(image).map(|broker| NodeId(broker.node)));
         if !is_enabled {
-            self.since.clear();
+            *self = Self::default();
             return demoted.into_iter().map(|node| (node, None)).collect();
         }
         self.times.retain(|node, _| image.is_active(*node));
-        let (settings, limit) = (Settings::of(image), (image.brokers.len() / 10).max(1));
-        let (slow, earlier) = (self.slow(image, limit), std::mem::take(&mut self.since));
-        let mut has_lasted = |key: (NodeId, bool), time: Duration| {
-            now.since(*self.since.entry(key).or_insert(earlier.get(&key).copied().unwrap_or(now))) >= time
-        };
-        let healthy = demoted.iter().filter(|node| !slow.contains_key(node));
-        let restored = Vec::from_iter(healthy.filter(|node| has_lasted((**node, true), settings.probation)));
-        let new = slow.iter().filter(|(node, _)| !demoted.contains(node));
-        let new = Vec::from_iter(new.filter(|(node, _)| has_lasted((**node, false), settings.interval)));
-        let room = limit.saturating_sub(demoted.len() - restored.len());
-        let new = new.into_iter().take(room).map(|(node, time)| (*node, Some(*time)));
-        restored.into_iter().map(|node| (*node, None)).chain(new).collect()
+        let running = image.brokers.values().filter(|broker| broker.is_active()).count();
+        let (settings, limit) = (Settings::of(image), (running / 10).max(1));
+        let slow = self.slow(image, limit);
+        // A late decision has not seen the time before it.
+        let elapsed = now.since(self.decided_at.replace(now).unwrap_or(now)).min(settings.interval / 2);
+        self.scores.retain(|node, _| image.is_active(*node) && !demoted.contains(node));
+        for node in self.times.keys() {
+            let score = self.scores.entry(*node).or_default();
+            *score = match slow.contains_key(node) {
+                true => settings.interval.min(*score + elapsed),
+                false => score.saturating_sub(elapsed / 2),
+            };
+        }
+        let new =
+            Vec::from_iter(slow.iter().filter(|(node, _)| self.scores.get(node) == Some(&settings.interval)));
+        let mut others = Vec::from_iter(demoted.iter().copied().filter(|node| !slow.contains_key(node)));
+        let since = |node: &NodeId| self.healthy_since.get(node).copied().unwrap_or(now);
+        let healthy =
+            others.iter().filter(|node| image.is_active(**node)).map(|node| (*node, since(node))).collect();
+        others.sort_by_key(since);
+        let proven = others.iter().filter(|node| now.since(since(node)) >= settings.probation).count();
+        self.healthy_since = healthy;
+        // A broker that is slow now takes the place of one that was.
+        others.truncate(proven.max((demoted.len() + new.len()).saturating_sub(limit)));
+        let new = new.into_iter().take(limit.saturating_sub(demoted.len() - others.len()));
+        others
+            .into_iter()
+            .map(|node| (node, None))
+            .chain(new.map(|(node, time)| (*node, Some(*time))))
+            .collect()
     }
 
     /// A broker without recent syncs is neither slow nor fast.
@@ -101,7 +122,7 @@ mod tests {
                 self.seconds += 1;
                 let now = Moment::default().plus(Duration::from_secs(self.seconds));
                 let changes = self.disks.decide(&self.metadata.image, true, now);
-                self.metadata.accept(balancer::set_demotions(&changes));
+                self.metadata.accept(balancer::set_demotions(&self.metadata.image, &changes));
             }
             balancer::demoted(&self.metadata.image).map(|broker| broker.node).collect()
         }
@@ -110,7 +131,7 @@ mod tests {
     #[test]
     fn a_broker_leaves_after_ten_slow_seconds_and_returns_after_five_healthy_minutes() {
         let mut bench = Bench::new(3);
-        assert_eq!([bench.after(9, &[400]), bench.after(1, &[]), bench.after(10, &[400])], [[0; 0]; 3]);
+        assert_eq!([bench.after(9, &[400]), bench.after(20, &[]), bench.after(9, &[400])], [[0; 0]; 3]);
         assert_eq!([bench.after(1, &[400]), bench.after(299, &[]), bench.after(1, &[400])], [[1]; 3]);
         assert_eq!(bench.after(200, &[]), [1]);
         bench.disks = SlowDisks::default();
@@ -131,6 +152,17 @@ mod tests {
     fn at_most_a_tenth_of_the_brokers_is_demoted() {
         assert!(Bench::new(20).after(30, &[400; 3]).is_empty());
         let mut bench = Bench::new(20);
-        assert_eq!([bench.after(30, &[400; 2]), bench.after(30, &[2, 2, 400])], [[1, 2]; 2]);
+        assert_eq!([bench.after(30, &[400; 2]), bench.after(11, &[400, 2, 400])], [[1, 2], [1, 3]]);
+    }
+
+    #[test]
+    fn a_disk_that_is_mostly_slow_is_demoted_until_its_broker_restarts() {
+        let mut bench = Bench::new(3);
+        assert_eq!([bench.after(8, &[400]), bench.after(2, &[]), bench.after(60, &[0])], [[0; 0]; 3]);
+        assert_eq!(bench.after(8, &[400]), [1]);
+        bench.metadata.fence(1);
+        assert_eq!(bench.after(400, &[]), [1], "a hanging disk is not healthy");
+        bench.metadata.register(1, 2);
+        assert!(bench.after(0, &[]).is_empty());
     }
 }

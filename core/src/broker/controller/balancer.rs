@@ -7,10 +7,11 @@ use quorate_protocol::apis::ApiKey;
 
 use super::{ControllerServer, active_controller::ActiveController};
 use crate::{
+    broker::node::NodeContext,
     ids::NodeId,
     metadata::{
         ApplyResult, Command, CommandOutput, Image,
-        balancer::{self, AutomaticMove, BalancerStatus, Settings},
+        balancer::{self, BalancerStatus, Settings},
     },
     planner::Placer,
     security::{Principal, audit::Event},
@@ -54,11 +55,14 @@ impl ControllerServer {
             }
         }
     }
+}
 
-    fn record_step(&self, api: ApiKey, description: &str) {
+impl NodeContext {
+    /// Writes a step of the balancer to the log and to the audit log.
+    pub(in crate::broker) fn record_balancer_step(&self, api: ApiKey, description: &str) {
         tracing::info!("{description}");
         let event = Event::Change { principal: &Principal::user(USER), api, description };
-        self.node.security.audit(Ipv4Addr::LOCALHOST.into(), event);
+        self.security.audit(Ipv4Addr::LOCALHOST.into(), event);
     }
 }
 
@@ -68,16 +72,20 @@ pub(super) async fn move_replicas(server: &ControllerServer, controller: &Active
     let mut logged = Vec::new();
     loop {
         server.await_tick().await;
-        let ended = AutomaticMove::remove_ended(&node.image());
+        let ended = balancer::remove_ended(&node.image());
         if let Some(command) = ended {
             server.settle(controller, &command).await;
         }
         let planning =
             node.count(|tally| controller.balancer.lock().observe(tally, clock.now(), clock.wall_ms()));
         if let Some(planning) = planning
-            && let Some(planned) = node.runtime.tasks.run_blocking(|| planning.run()).await
+            && let Some(mut planned) = node.runtime.tasks.run_blocking(|| planning.run()).await
         {
+            let updates = std::mem::take(&mut planned.updates);
             controller.balancer.lock().accept(planned, clock.now());
+            for command in updates {
+                server.settle(controller, &command).await;
+            }
             // The brokers may have changed meanwhile.
             continue;
         }
@@ -99,8 +107,11 @@ async fn start_moves(server: &ControllerServer, controller: &ActiveController) -
     if batch.is_empty() {
         return None;
     }
-    // After this entry, the image has every earlier request of an operator, also one that has timed out.
-    server.settle(controller, &batch.marks()).await?;
+    // After these entries, the image has every earlier request of an operator, also one that has timed out.
+    let marks = batch.marks(&node.image());
+    for command in marks {
+        server.settle(controller, &command).await?;
+    }
     let image = node.image_arc();
     let command = batch.reassignments(&image);
     if batch.is_empty() || !controller.balancer.lock().is_plan_valid(&image, node.runtime.clock.wall_ms()) {
@@ -118,7 +129,7 @@ async fn start_moves(server: &ControllerServer, controller: &ActiveController) -
             (&one.topic, one.index, one.reason.name(), one.bytes().unwrap_or(0));
         let description =
             format!("the balancer moves {topic}-{index} from {from} to {to}: {reason}, {bytes} bytes");
-        server.record_step(ApiKey::ALTER_PARTITION_REASSIGNMENTS, &description);
+        server.node.record_balancer_step(ApiKey::ALTER_PARTITION_REASSIGNMENTS, &description);
     }
     Some(())
 }
@@ -130,7 +141,8 @@ pub(super) async fn demote_slow_disks(server: &ControllerServer, controller: &Ac
         let (image, clock) = (server.node.image_arc(), &server.node.runtime.clock);
         let is_enabled = may_demote(&image, controller, clock.wall_ms());
         let changes = controller.slow_disks.lock().decide(&image, is_enabled, clock.now());
-        if changes.is_empty() || server.settle(controller, &balancer::set_demotions(&changes)).await.is_none()
+        if changes.is_empty()
+            || server.settle(controller, &balancer::set_demotions(&image, &changes)).await.is_none()
         {
             continue;
         }
@@ -141,7 +153,7 @@ pub(super) async fn demote_slow_disks(server: &ControllerServer, controller: &Ac
                 }
                 None => format!("the balancer ends the demotion of broker {node}"),
             };
-            server.record_step(ApiKey::ELECT_LEADERS, &description);
+            server.node.record_balancer_step(ApiKey::ELECT_LEADERS, &description);
         }
     }
 }

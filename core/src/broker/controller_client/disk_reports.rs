@@ -36,6 +36,8 @@ struct SyncWindow {
     begun: Moment,
     /// The syncs before it.
     before: HistogramSnapshot,
+    /// The bytes of the syncs that had begun and of those that had completed before it.
+    synced_bytes: (u64, u64),
     /// The last median, and the end of its window.
     median: Option<(Duration, Moment)>,
 }
@@ -76,14 +78,22 @@ impl DiskReports {
         let medians =
             self.syncs.iter_mut().zip(&storage.dirs.directories).filter_map(|(window, directory)| {
                 if now.since(window.begun) >= length {
-                    let mut syncs = directory.sync_latency.snapshot();
+                    let mut syncs = directory.ack_delays.snapshot();
                     let before = std::mem::replace(&mut window.before, syncs.clone());
                     syncs.subtract(&before);
                     window.begun = now;
-                    window.median = syncs.quantile(500).map(|median| (median, now)).or(window.median);
+                    let (begun, completed) =
+                        std::mem::replace(&mut window.synced_bytes, directory.shared.health.synced_bytes());
+                    // A disk that completes no sync has not become faster.
+                    let is_stalled = begun > completed && window.synced_bytes.1 == completed;
+                    let kept = window.median.filter(|_| is_stalled).map(|(median, _)| median);
+                    window.median =
+                        syncs.quantile(500).or(kept).map(|median| (median, now)).or(window.median);
                 }
-                let (median, at) = window.median?;
-                (now.since(at) <= (length * VALID_WINDOWS).max(median * 2)).then_some(median)
+                window
+                    .median
+                    .take_if(|(median, at)| now.since(*at) > (length * VALID_WINDOWS).max(*median * 2));
+                window.median.map(|(median, _)| median)
             });
         medians.max()
     }

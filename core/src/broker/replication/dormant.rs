@@ -94,8 +94,11 @@ impl DormantReplicas {
             || Arc::new(Settings::of(image, topic, replication.node.id(), &replication.node.config.file));
         let settings = self.settings.entry(topic.id).or_insert_with(of_topic).clone();
         let load = Load { partition, topic: topic.name.clone(), settings };
-        let directory =
-            replication.storage.dirs.place_again(directory, || replication.node.value(CORDONED_LOG_DIRS));
+        let is_reassigned = image.reassignments.contains_key(&partition);
+        let directory = replication
+            .storage
+            .dirs
+            .place_again(directory, is_reassigned, || replication.node.value(CORDONED_LOG_DIRS));
         let replica = loader::create_in(replication, &directory, &load)?;
         replica.tiering().configure(BucketUse::of(
             image,

@@ -1,24 +1,24 @@
-//! Measures the sizes and the traffic of the replicas for the balancer, and relieves a filling disk by the other ones.
+//! Measures the sizes and the traffic of the replicas for the balancer.
 
 use std::{
     collections::BTreeMap,
-    path::Path,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
     sync::{Arc, atomic::Ordering},
 };
 
 use prost::Message as _;
 
-use super::Replication;
+use super::{Replication, disk_relief::relieve};
 use crate::{
     broker::storage::{MeasuredLoad, layout::log_directory::LogDirectory},
     ids::PartitionId,
     metadata::{
-        balancer::{self, Settings},
+        balancer::{AutomaticMove, Settings},
         configs::keys::{CORDONED_LOG_DIRS, QUORATE_LOG_RESERVE_BYTES},
         cordon,
     },
     partition::replica::Replica,
-    planner::{DiskReport, LoadReport, relieve_disks},
+    planner::{DiskReport, LoadReport},
     runtime::Moment,
 };
 
@@ -26,6 +26,8 @@ use crate::{
 #[derive(Clone, Copy, Default)]
 struct Meter {
     bytes: u64,
+    /// Outside of the ISR a replica catches up, which is no traffic of its partition.
+    is_in_sync: bool,
     counted: [u64; 2],
     /// The bytes and the seconds since the first measurement. Both fade at the same rate.
     traffic: [f64; 2],
@@ -40,23 +42,20 @@ struct Meters {
 /// Runs until the node stops.
 pub(super) async fn run(replication: Arc<Replication>) {
     let (node, clock) = (&replication.node, &replication.node.runtime.clock);
-    let (mut meters, mut moved_at) = (Meters { replicas: BTreeMap::new(), measured: clock.now() }, None);
+    let (mut meters, mut gave_at) =
+        (Meters { replicas: BTreeMap::new(), measured: clock.now() }, BTreeMap::new());
     let mut applied = node.applied();
     loop {
         let settings = Settings::of(&node.image());
         // Before that, a size of 0 would be wrong.
         let is_loaded = replication.partitions.are_logs_loaded();
-        if let Some(report) = is_loaded.then(|| meters.measure(&replication, &settings)).flatten() {
+        let file_systems = file_systems(&replication);
+        if is_loaded && let Some(mut report) = meters.measure(&replication, &file_systems, &settings) {
+            relieve(&replication, &file_systems, &mut report, &mut gave_at);
+            meters.reserve_for_moves(&replication, &file_systems, &mut report);
             let [report_bytes, summary] = [&report, &report.summary()].map(|one| one.encode_to_vec().into());
             let load = MeasuredLoad { measured: meters.measured, report: report_bytes, summary };
             replication.storage.load.store(Some(Arc::new(load)));
-            if replication.partitions.moves.is_any_requested() {
-                moved_at = Some(clock.now());
-            } else if report.has_full_disk()
-                || moved_at.is_none_or(|at| clock.now().since(at) >= settings.settling_time())
-            {
-                moved_at = relieve(&replication, &report, &settings).then(|| clock.now()).or(moved_at);
-            }
         }
         tokio::select! { biased;
             () = node.runtime.tasks.stopping() => return,
@@ -66,89 +65,106 @@ pub(super) async fn run(replication: Arc<Replication>) {
     }
 }
 
-/// Requests moves between the disks. Returns whether there are any.
-fn relieve(replication: &Replication, report: &LoadReport, settings: &Settings) -> bool {
-    let node = &replication.node;
-    if !balancer::is_enabled(&node.image(), node.runtime.clock.wall_ms()) {
-        return false;
-    }
-    let requested = relieve_disks(report).into_iter().filter(|one| {
-        let rate = settings.throttled_rate.saturating_add(one.write_rate);
-        let is_requested =
-            replication.relieve_log_dir((&one.topic, one.index), Path::new(&one.to), rate).is_some();
-        if is_requested {
-            tracing::info!(
-                "the balancer moves {}-{} to {}: {} is filling",
-                one.topic,
-                one.index,
-                one.to,
-                one.from
-            );
-        }
-        is_requested
-    });
-    requested.count() > 0
-}
-
 impl Meters {
+    /// Keeps copies from other brokers out of the space that the moves between the disks still need.
+    fn reserve_for_moves(
+        &self,
+        replication: &Replication,
+        file_systems: &[Vec<&LogDirectory>],
+        report: &mut LoadReport,
+    ) {
+        let copies = replication.partitions.moves.future_replicas();
+        for (disk, directories) in report.disks.iter_mut().zip(file_systems) {
+            let own = copies.iter().filter(|copy| directories.iter().any(|one| one.path == copy.directory));
+            let rests = own.filter_map(|copy| {
+                self.replicas.get(&copy.current.partition)?.bytes.checked_sub(copy.size_bytes)
+            });
+            let bytes = rests.sum::<u64>();
+            // A disk without free bytes would count as full.
+            disk.free_bytes -= bytes.min(disk.free_bytes.saturating_sub(1));
+            directories.iter().for_each(|directory| directory.reserve(bytes));
+        }
+    }
+
     /// Returns `None` if the free space of a disk is unknown.
-    fn measure(&mut self, replication: &Replication, settings: &Settings) -> Option<LoadReport> {
+    fn measure(
+        &mut self,
+        replication: &Replication,
+        file_systems: &[Vec<&LogDirectory>],
+        settings: &Settings,
+    ) -> Option<LoadReport> {
         let node = &replication.node;
         let (reserve, cordoned) = (node.value(QUORATE_LOG_RESERVE_BYTES), node.value(CORDONED_LOG_DIRS));
         let is_cordoned = |directory: &LogDirectory| cordon::includes(&cordoned, &directory.path);
-        let (mut report, file_systems) = (LoadReport::default(), file_systems(replication));
-        for directories in &file_systems {
+        let (mut report, image) = (LoadReport::default(), node.image_arc());
+        report.has_offline_disk = replication.storage.dirs.has_offline();
+        for directories in file_systems {
             let open = directories.iter().min_by_key(|directory| is_cordoned(directory))?;
             let free_bytes = node.runtime.disk.free_bytes(&open.path).ok()?.saturating_sub(reserve);
             let free_bytes = if open.shared.health.is_full() { 0 } else { free_bytes };
-            report.disks.push(DiskReport::new(
-                open.path.display().to_string(),
-                free_bytes,
-                is_cordoned(open),
-            ));
+            let mut disk = DiskReport::new(open.path.display().to_string(), free_bytes, is_cordoned(open));
+            // Containers share the boot id of their host. Two equal disks of one host only get their copies later.
+            let mut hasher = DefaultHasher::new();
+            (node.runtime.disk.boot_id().ok(), node.runtime.disk.total_bytes(&open.path).ok())
+                .hash(&mut hasher);
+            disk.file_system = hasher.finish();
+            report.disks.push(disk);
         }
+        let mut available = Vec::from_iter(report.disks.iter().map(|disk| disk.free_bytes));
         let now = node.runtime.clock.now();
         let seconds = now.since(std::mem::replace(&mut self.measured, now)).as_secs_f64();
         let fading = (-seconds / settings.probation.as_secs_f64()).exp();
         let earlier = std::mem::take(&mut self.replicas);
         for replica in replication.partitions.all() {
-            let meter = Meter::next(earlier.get(&replica.partition), &replica, seconds, fading);
+            let is_in_sync =
+                image.partition(replica.partition).is_some_and(|one| one.isr.contains(&node.id()));
+            let meter = Meter::next(earlier.get(&replica.partition), &replica, is_in_sync, (seconds, fading));
             self.replicas.insert(replica.partition, meter);
             let at = file_systems
                 .iter()
                 .position(|all| all.iter().any(|one| replica.is_synced_by(&one.sync_queue)));
-            if let Some(disk) = at.and_then(|at| report.disks.get_mut(at)) {
+            if let Some((disk, available)) =
+                at.and_then(|at| report.disks.get_mut(at).zip(available.get_mut(at)))
+            {
+                let copy = AutomaticMove::of(&image, replica.partition).filter(|_| !is_in_sync);
+                *available =
+                    available.saturating_sub(copy.map_or(0, |copy| copy.bytes.saturating_sub(meter.bytes)));
                 let rates = meter.traffic.map(|bytes| (bytes / meter.seconds.max(f64::EPSILON)) as u64);
                 disk.add((&replica.topic, replica.partition.index), meter.bytes, rates);
             }
         }
-        for (disk, directories) in report.disks.iter().zip(&file_systems) {
-            directories
-                .iter()
-                .for_each(|one| one.is_filling.store(disk.space().is_filling(), Ordering::Relaxed));
+        for ((disk, directories), available) in report.disks.iter().zip(file_systems).zip(available) {
+            for directory in directories {
+                directory.is_filling.store(disk.space().is_filling(), Ordering::Relaxed);
+                directory.available_bytes.store(available, Ordering::Relaxed);
+            }
         }
+        report.mark_tiered(&|name| {
+            image.topic(name).is_some_and(|topic| image.tiered.epoch(topic.id).is_some())
+        });
         Some(report)
     }
 }
 
 impl Meter {
-    fn next(earlier: Option<&Self>, replica: &Replica, seconds: f64, fading: f64) -> Self {
+    fn next(
+        earlier: Option<&Self>,
+        replica: &Replica,
+        is_in_sync: bool,
+        (seconds, fading): (f64, f64),
+    ) -> Self {
         let counts = replica.traffic.counts();
         let counted = [counts.produced_bytes + counts.replication_bytes_in, counts.fetched_bytes];
         let bytes = replica.inspect_log(|log, _| log.size_bytes()).ok();
-        let Some(earlier) = earlier else {
-            return Self { bytes: bytes.unwrap_or(0), counted, ..Self::default() };
+        let bytes = bytes.or(earlier.map(|earlier| earlier.bytes)).unwrap_or(0);
+        let Some(earlier) = earlier.filter(|earlier| earlier.is_in_sync && is_in_sync) else {
+            return Self { bytes, is_in_sync, counted, ..Self::default() };
         };
         let mut traffic = earlier.traffic;
         for ((traffic, now), before) in traffic.iter_mut().zip(counted).zip(earlier.counted) {
             *traffic = *traffic * fading + now.saturating_sub(before) as f64;
         }
-        Self {
-            bytes: bytes.unwrap_or(earlier.bytes),
-            counted,
-            traffic,
-            seconds: earlier.seconds * fading + seconds,
-        }
+        Self { bytes, is_in_sync, counted, traffic, seconds: earlier.seconds * fading + seconds }
     }
 }
 

@@ -19,8 +19,9 @@ use crate::{
         settings::StorageSettings,
         storage::layout::{log_directory::LogDirectory, partition_dirs::Found, strays},
     },
+    ids::PartitionId,
     log::{Log, OpenError, ReadError, RecoveryOptions, partition_dir_name, wal::Replayed},
-    metadata::{Image, configs::keys::CORDONED_LOG_DIRS, image::Partition},
+    metadata::{Image, balancer::AutomaticMove, configs::keys::CORDONED_LOG_DIRS, image::Partition},
     partition::{
         replica::{PartitionMirror, Replica, WorkQueues},
         work_queue::WorkQueue,
@@ -117,13 +118,19 @@ impl Loader {
 
     /// Creates a replica with an empty log, without access to the disk.
     pub(super) fn create(&self, load: &Load) -> Option<Arc<Replica>> {
-        create_in(&self.replication, &*self.place(&load.topic, load.partition.index)?, load)
+        create_in(&self.replication, &*self.place(&load.topic, load.partition)?, load)
     }
 
     /// Chooses the log directory of a new replica.
-    pub(super) fn place(&self, topic: &Arc<str>, index: i32) -> Option<Arc<LogDirectory>> {
-        let preferred = self.replication.partitions.moves.take_preferred(&(topic.clone(), index));
-        self.replication.storage.dirs.place(preferred, &self.replication.node.value(CORDONED_LOG_DIRS))
+    pub(super) fn place(&self, topic: &Arc<str>, id: PartitionId) -> Option<Arc<LogDirectory>> {
+        let (node, dirs) = (&self.replication.node, &self.replication.storage.dirs);
+        let (image, cordoned) = (node.image(), node.value(CORDONED_LOG_DIRS));
+        let preferred =
+            self.replication.partitions.moves.take_preferred(&(topic.clone(), id.index)).or_else(|| {
+                image.reassignments.get(&id)?;
+                dirs.reserve(AutomaticMove::of(&image, id).map(|mark| mark.bytes), &cordoned)
+            });
+        dirs.place(preferred, &cordoned)
     }
 
     /// Creates a replica without a log, which leaves the ISR so that others can lead.

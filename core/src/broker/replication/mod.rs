@@ -1,6 +1,7 @@
 //! The replicas that run on this node: opened as the metadata places them, fetched from their leaders, kept in ISRs.
 
 mod alter_partition;
+mod disk_relief;
 mod dormant;
 mod durability_changes;
 mod fetcher;

@@ -14,7 +14,7 @@ use crate::{
     ids::{LogIndex, NodeId, PartitionId, TopicId},
     metadata::{
         Image,
-        balancer::{AutomaticMove, Settings},
+        balancer::{AutomaticMove, Settings, is_demoted},
         configs::{TypedKey, items, keys},
     },
     runtime::RateLimiter,
@@ -35,7 +35,7 @@ enum Automatic {
     None,
     /// The replicas that it adds to this broker.
     Followers,
-    /// One move between the disks, at this rate.
+    /// One move between the disks, with this write rate.
     Move(u64),
 }
 
@@ -73,13 +73,19 @@ impl ReplicationQuota {
         }
     }
 
-    pub(super) fn of_move(automatic_rate: Option<u64>) -> Self {
+    pub(super) fn of_moves() -> Self {
         Self {
             rate_key: keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND,
             replicas_key: None,
-            automatic: automatic_rate.map_or(Automatic::None, Automatic::Move),
+            automatic: Automatic::None,
             state: Mutex::default(),
         }
+    }
+
+    /// Sets the write rate of the next move between the disks, if it is automatic. The debt of earlier moves stays.
+    pub(super) fn begin_move(&mut self, write_rate: Option<u64>) {
+        self.automatic = write_rate.map_or(Automatic::None, Automatic::Move);
+        self.state.get_mut().image = LogIndex::default();
     }
 
     /// Returns whether this broker's replica is throttled, and `follower` is outside of the ISR.
@@ -92,7 +98,10 @@ impl ReplicationQuota {
         let Some(replicas) = self.replicas_key.and_then(|key| topic.configs.get(key.name)) else {
             return false;
         };
-        if topic.partition(id.index).is_none_or(|partition| partition.isr.contains(&follower)) {
+        // A demoted follower has to keep up as a member does.
+        if topic.partition(id.index).is_none_or(|partition| partition.isr.contains(&follower))
+            || (is_demoted(&image, follower) && !image.reassignments.contains_key(&id))
+        {
             return false;
         }
         let parse = || listed_partitions(replicas, node.id());
@@ -114,27 +123,30 @@ impl ReplicationQuota {
         self.refilled(node, node.image().index).limiter.record(bytes);
     }
 
-    /// A copy has to outrun the producers of its partition.
-    fn automatic_rate(&self, node: &NodeContext) -> Option<u64> {
-        let image = node.image();
-        match self.automatic {
+    /// An automatic copy has to outrun the producers of its partition.
+    fn rate(&self, node: &NodeContext) -> u64 {
+        let (image, configured) = (node.image(), node.value(self.rate_key));
+        let writes = match self.automatic {
             Automatic::None => None,
-            Automatic::Move(rate) => Some(rate),
+            Automatic::Move(write_rate) => Some(write_rate),
             Automatic::Followers => {
-                let copies =
-                    AutomaticMove::all(&image).filter_map(|(id, _)| automatic_copy(&image, id, node.id()));
-                let writes = copies.map(|one| one.write_rate).reduce(u64::saturating_add)?;
-                Some(Settings::of(&image).throttled_rate.saturating_add(writes))
+                let added = image.reassignments.iter().filter(|(_, one)| one.target.contains(&node.id()));
+                let copies = added.filter_map(|(id, _)| automatic_copy(&image, *id, node.id()));
+                copies.map(|one| one.write_rate).reduce(u64::saturating_add)
             }
+        };
+        match writes {
+            Some(writes) if configured == i64::MAX => {
+                Settings::of(&image).throttled_rate.saturating_add(writes)
+            }
+            writes => configured.unsigned_abs().saturating_add(writes.unwrap_or(0)),
         }
     }
 
     fn refilled(&self, node: &NodeContext, image: LogIndex) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.image, image) != image {
-            let rate = node.value(self.rate_key);
-            let automatic = (rate == i64::MAX).then(|| self.automatic_rate(node)).flatten();
-            state.limiter.set_bytes_per_second(automatic.map_or(rate as f64, |rate| rate as f64));
+            state.limiter.set_bytes_per_second(self.rate(node) as f64);
             state.listed.clear();
         }
         state.limiter.refill(node.runtime.clock.now());

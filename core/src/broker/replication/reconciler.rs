@@ -404,7 +404,7 @@ impl Reconciler {
 
     fn add_dormant(&mut self, placed: Placement<'_>) {
         let Placement { topic, id, .. } = placed;
-        let Some(directory) = self.loader.place(&topic.name, id.index) else { return };
+        let Some(directory) = self.loader.place(&topic.name, id) else { return };
         let is_announced = {
             let mut dormant = self.replication.partitions.dormant.lock();
             dormant.insert(id, topic.partitions.len(), directory);

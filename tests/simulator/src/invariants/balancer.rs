@@ -19,8 +19,9 @@ const COPIES_MAX: usize = 4;
 pub(crate) struct Observed {
     /// The next entries were committed after this time.
     pub(super) followed_at: Moment,
-    /// The earliest times since which the present controller may have seen a broker away.
+    /// The earliest times since which the present controller may have seen a broker away, without a probation in between.
     away_since: BTreeMap<NodeId, Moment>,
+    returned_at: BTreeMap<NodeId, Moment>,
     /// The brokers that it has had reason to replace.
     lost: BTreeSet<NodeId>,
     demoted_since: BTreeMap<NodeId, Moment>,
@@ -38,20 +39,31 @@ pub(super) fn step(cluster: &mut SimulatedCluster, before: &Image, after: &Image
     }
     observed.follow_brokers(after, now);
     observed.check_moves(before, after)?;
-    observed.check_demotions(after, now)
+    observed.check_demotions(before, after, now)
 }
 
 impl Observed {
     fn follow_brokers(&mut self, image: &Image, now: Moment) {
         let holders =
             BTreeSet::from_iter(partitions(image).flat_map(|(_, one)| one.replicas.iter().copied()));
-        let since = |node| self.away_since.get(&node).copied().unwrap_or(self.followed_at);
-        let away = holders.into_iter().filter(|node| !image.is_active(*node));
-        self.away_since = away.map(|node| (node, since(node))).collect();
-        let (away, active) =
-            (self.away_since.len(), image.brokers.values().filter(|one| one.is_active()).count());
-        if away == 1 || away * 2 <= active {
-            let lost = self.away_since.iter().filter(|(_, since)| now.since(**since) >= BALANCER_DELAY);
+        for node in holders.iter().chain(image.brokers.keys()) {
+            if image.is_active(*node) {
+                self.returned_at.entry(*node).or_insert(now);
+                continue;
+            }
+            if self.returned_at.remove(node).is_some_and(|at| self.followed_at.since(at) > BALANCER_DELAY * 2)
+            {
+                self.away_since.remove(node);
+            }
+            self.away_since.entry(*node).or_insert(self.followed_at);
+        }
+        let away = BTreeSet::from_iter(holders.into_iter().filter(|node| !image.is_active(*node)));
+        let active = image.brokers.values().filter(|one| one.is_active()).count();
+        if away.len() == 1 || away.len() * 2 <= active {
+            let lost = self
+                .away_since
+                .iter()
+                .filter(|(node, since)| away.contains(node) && now.since(**since) >= BALANCER_DELAY);
             self.lost.extend(lost.map(|(node, _)| *node));
         }
     }
@@ -94,13 +106,14 @@ impl Observed {
         Ok(())
     }
 
-    fn check_demotions(&mut self, image: &Image, now: Moment) -> Result<(), Violation> {
+    fn check_demotions(&mut self, before: &Image, image: &Image, now: Moment) -> Result<(), Violation> {
         let demoted =
             BTreeSet::from_iter(balancer::stored_demotions(image).map(|broker| NodeId(broker.node)));
         ensure!(84, demoted.len() <= 1, "{demoted:?} are demoted");
         for (node, since) in self.demoted_since.extract_if(.., |node, _| !demoted.contains(node)) {
             let time = now.since(since);
-            ensure!(84, time >= BALANCER_DELAY, "broker {node} returns after {time:?}");
+            let is_replaced = !demoted.is_empty() || before.broker_epoch(node) != image.broker_epoch(node);
+            ensure!(84, time >= BALANCER_DELAY || is_replaced, "broker {node} returns after {time:?}");
         }
         demoted.into_iter().for_each(|node| _ = self.demoted_since.entry(node).or_insert(self.followed_at));
         Ok(())

@@ -15,7 +15,7 @@
 //! | nr | invariant | asserted in | planted bugs that it finds |
 //! |---|---|---|---|
 //! | 1 | the leader has every acknowledged record | `records`, consumers | `ElectsAnybody` |
-//! | 2 | every member of ISR and ELR has all visible records | `records` | `JoinsBehind` |
+//! | 2 | every member of ISR and ELR has all visible records | `records` | `JoinsBehind`, `RecreatesOfflineLogs` |
 //! | 3 | the leader's maximal ISR contains the ISR of the metadata | `records` | `IgnoresJoining` |
 //! | 4 | logs with an equal offset and epoch are equal up to there | `records` | `HidesLastEpoch` |
 //! | 5 | the logs of the ISR are equal below the leader's high watermark | `records` | `BelievesOffsets` |
@@ -98,10 +98,11 @@
 //! | 81 | an automatic move keeps the factor and an operator's reassignment; few large ones start together | `balancer` | `MovesPinned`, `CopiesAllAtOnce` |
 //! | 82 | a broker is replaced only after its timeout under one controller, and not in a mass failure | `balancer` | `KeepsTimers`, `HealsMassFailures` |
 //! | 83 | a lost broker is replaced | `scenarios::balancer` | `AsksLostBroker`, `ForgetsAbsence` |
-//! | 84 | at most one broker is demoted, for at least its probation | `balancer` | `SkipsProbation` |
+//! | 84 | at most one broker is demoted, until its probation ends, it restarts, or another one is slow | `balancer` | `SkipsProbation` |
 //! | 85 | a broker that alone is slow leaves the ISRs that can spare it, and gets no replica that another one can take | `scenarios::balancer` | `DemotesAmongSlow`, `DemotedStaysOut`, `LoadsSlowBroker` |
 //! | 86 | a relief ends at its lower level, and no move fills a disk beyond its ceiling | `filling_disk` | `IgnoresPendingBytes`, `StopsAtLimit`, `RacksUndoRelief` |
 //! | 87 | under a constant load the moves end, and a rolling restart causes none | `filling_disk` | `RestartedLooksEmpty` |
+//! | 88 | a failed sync takes its directory offline, or ends the process | `scenarios::disks` | `AbortsFailureHandler` |
 
 pub(super) mod balancer;
 mod compaction;

@@ -122,7 +122,12 @@ pub(super) async fn slow_down(cluster: &mut SimulatedCluster, node: NodeId) -> R
         return heal(cluster).await;
     }
     let is_spared = |(partition, floor): &(&Partition, usize)| {
-        partition.leader != node && (!partition.isr.contains(&node) || partition.isr.len() <= *floor)
+        let rack = |node: &NodeId| image.brokers.get(node).map(|broker| &broker.rack);
+        let mut elsewhere = partition.replicas.iter().filter(|other| rack(other) != rack(&partition.leader));
+        let is_second_rack = elsewhere.next() == Some(&node) && elsewhere.next().is_none();
+        let is_member = partition.isr.contains(&node);
+        partition.leader != node
+            && if is_second_rack { is_member } else { !is_member || partition.isr.len() <= *floor }
     };
     let has_left =
         reaches(cluster, |image| is_demoted(image, node) && orders(image).iter().all(is_spared)).await?;

@@ -1,11 +1,14 @@
 //! Faults that lose synced records. They need complete replicas, which are rare among random faults.
 
+use std::time::Duration;
+
 use quorate_consensus::NodeId;
 
 use crate::{
     Violation,
     cluster::SimulatedCluster,
     faults::advance,
+    invariants::ensure,
     log_damage::{damage_all_replicas, damage_replica},
     machine_faults::{self, restore_replication},
 };
@@ -13,7 +16,21 @@ use crate::{
 pub(super) async fn fail_sync(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
     if restore_replication(cluster).await? {
         machine_faults::fail_next_sync(cluster, node);
-        advance(cluster, cluster.random_duration(500, 900)).await?;
+        advance(cluster, cluster.random_duration(200, 600)).await?;
+        let is_unhandled = |cluster: &SimulatedCluster| {
+            cluster.machines.get(&node).is_some_and(|one| {
+                one.process.is_some()
+                    && one.disk.failed_syncs() > one.failed_syncs
+                    && !one.has_offline_directory()
+            })
+        };
+        let was_unhandled = is_unhandled(cluster);
+        advance(cluster, Duration::from_millis(300)).await?;
+        ensure!(
+            88,
+            !was_unhandled || !is_unhandled(cluster),
+            "node {node} keeps using a directory after a failed sync"
+        );
         machine_faults::cut_power(cluster, node).await;
     }
     Ok(())

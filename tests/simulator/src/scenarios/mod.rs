@@ -126,7 +126,9 @@ impl Scenario {
             Bug::KeepsLostStates | Bug::ServesBeforeFence => Some(Self::UncleanElection),
             Bug::SilentRejoins => Some(Self::ReplicationCut),
             Bug::DeletesKeptSegments => Some(Self::DamagedLogs),
-            Bug::IgnoresFailedSyncs => Some(Self::FailedSync),
+            Bug::IgnoresFailedSyncs | Bug::RecreatesOfflineLogs | Bug::AbortsFailureHandler => {
+                Some(Self::FailedSync)
+            }
             Bug::ReplacesIntactVoters => Some(Self::EmptiedVoters),
             Bug::ReplacesAtOnce | Bug::JoinsWithoutSnapshot => Some(Self::ReplacedDisk),
             _ => None,

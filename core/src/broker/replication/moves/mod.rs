@@ -60,7 +60,7 @@ struct Move {
     replica: Arc<Replica>,
     source: Arc<LogDirectory>,
     destination: Arc<LogDirectory>,
-    /// The throttle of the balancer's move, in bytes per second; `None` for that of an operator.
+    /// The bytes per second of the producers, for a move of the balancer; `None` for that of an operator.
     automatic_rate: Option<u64>,
     status: Mutex<Status>,
 }
@@ -114,8 +114,12 @@ impl Moves {
         self.moves.lock().get(&partition).is_some_and(|one| one.phase() != Phase::Queued)
     }
 
-    pub(super) fn is_any_requested(&self) -> bool {
-        !self.moves.lock().is_empty()
+    /// Returns the source and the destination of each move, and whether it is automatic.
+    pub(super) fn requested(&self) -> Vec<(PathBuf, PathBuf, bool)> {
+        let describe = |one: &Arc<Move>| {
+            (one.source.path.clone(), one.destination.path.clone(), one.automatic_rate.is_some())
+        };
+        self.moves.lock().values().map(describe).collect()
     }
 
     /// Returns whether a replica may be closed, so that a shutdown does not sync it.
@@ -206,7 +210,7 @@ impl Replication {
         result
     }
 
-    /// Requests a move for the balancer, unless the replica has one. `rate` is in bytes per second.
+    /// Requests a move for the balancer, unless the replica has one. `rate` is that of its producers.
     pub(super) fn relieve_log_dir(&self, (topic, index): (&str, i32), path: &Path, rate: u64) -> Option<()> {
         let destination = self.storage.dirs.online().find(|one| one.path == path)?;
         let partition = PartitionId { topic: self.node.image().topic(topic)?.id, index };

@@ -2,6 +2,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
+use quorate_protocol::apis::ApiKey;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
@@ -15,6 +16,7 @@ use crate::{
         storage::layout::{checkpoints::Checkpoint, future_dir::FutureDir},
     },
     log::{Log, partition_dir_name, wal::WalNumber},
+    metadata::{balancer, configs::keys::CORDONED_LOG_DIRS, cordon},
     partition::replica::{CopyError, FutureLog},
     runtime::ErrorClass,
 };
@@ -44,6 +46,7 @@ enum MoveError {
 /// Performs the requested moves until the node stops.
 pub(crate) async fn run(replication: Arc<Replication>) {
     let mut changes = replication.partitions.moves.changes.subscribe();
+    let mut quota = ReplicationQuota::of_moves();
     loop {
         let Some(request) = replication.partitions.moves.next_queued() else {
             tokio::select! { biased;
@@ -53,8 +56,19 @@ pub(crate) async fn run(replication: Arc<Replication>) {
         };
         let name = partition_dir_name(&request.replica.topic, request.replica.partition.index);
         let (from, to) = (request.source.path.display(), request.destination.path.display());
-        tracing::info!("{name}: moving from {from} to {to}");
-        let quota = ReplicationQuota::of_move(request.automatic_rate);
+        let node = &replication.node;
+        if request.automatic_rate.is_none() {
+            tracing::info!("{name}: moving from {from} to {to}");
+        } else if balancer::is_enabled(&node.image(), node.runtime.clock.wall_ms())
+            && !cordon::includes(&node.value(CORDONED_LOG_DIRS), &request.destination.path)
+        {
+            let description = format!("the balancer moves {name} to {to}: {from} is filling");
+            node.record_balancer_step(ApiKey::ALTER_REPLICA_LOG_DIRS, &description);
+        } else {
+            replication.partitions.moves.abandon(&request);
+            continue;
+        }
+        quota.begin_move(request.automatic_rate);
         let result = Mover::new(&replication, &quota, &request).run().await;
         request.replica.with_log(|log, _| log.bypass_wal(false));
         match result {

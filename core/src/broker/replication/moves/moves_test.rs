@@ -206,6 +206,19 @@ async fn a_move_is_cancelled_and_throttled() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn small_moves_share_one_throttle() {
+    let cluster = single_node().await;
+    write_large(&cluster, 1).await;
+    throttle(&cluster, LARGE_BYTES).await;
+    let begun = cluster.clock.now();
+    for dir in ["/b", "/a"].repeat(4) {
+        request(&cluster, 1, dir).unwrap();
+        cluster.eventually("the move ends", || !is_moving(&cluster, 1)).await;
+    }
+    assert!(cluster.clock.now().since(begun).as_secs() >= 6);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_copy_follows_deletions() {
     for start in 1..=3 {
         let mut cluster = single_node().await;

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -38,6 +38,9 @@ use crate::{
 /// Kafka's suffix of a directory that is being deleted.
 pub(crate) const DELETED: &str = "-delete";
 
+/// The least rate of one sync on a healthy disk.
+const HEALTHY_MB_PER_SECOND: u64 = 100;
+
 pub(crate) struct LogDirectory {
     pub(crate) path: PathBuf,
     /// The replicas for the next block of the WAL.
@@ -51,6 +54,8 @@ pub(crate) struct LogDirectory {
     pub(crate) checkpoint_requests: WorkQueue<oneshot::Sender<()>>,
     /// The durations of the commits of the WAL, and of the syncs of single logs.
     pub(crate) sync_latency: Histogram,
+    /// The durations of the syncs for acknowledgements, less the time that their bytes take on a healthy disk.
+    pub(crate) ack_delays: Histogram,
     pub(crate) cold_reads: ColdReads,
     pub(crate) wal_writer: Arc<tokio::sync::Mutex<WalWriter>>,
     pub(crate) checkpoints: Checkpoints,
@@ -63,6 +68,8 @@ pub(crate) struct LogDirectory {
     pub(crate) partitions: AtomicUsize,
     /// New partitions should go elsewhere.
     pub(crate) is_filling: AtomicBool,
+    /// The free space at the last measurement, less the copies that are expected.
+    pub(crate) available_bytes: AtomicU64,
     pub(crate) strays: Strays,
 }
 
@@ -129,6 +136,7 @@ impl LogDirectory {
             checkpoint_queue: Arc::default(),
             checkpoint_requests: WorkQueue::default(),
             sync_latency: Histogram::default(),
+            ack_delays: Histogram::default(),
             cold_reads: ColdReads::default(),
             wal_writer: wal.writer,
             checkpoints,
@@ -137,10 +145,23 @@ impl LogDirectory {
             replayed: Mutex::new(wal.replayed),
             partitions,
             is_filling: AtomicBool::new(false),
+            available_bytes: AtomicU64::new(0),
             strays,
         });
         let futures = names.iter().filter_map(|name| FutureDir::parse(&directory, name)).collect();
         Ok(OpenedDirectory { directory, write_back: wal.write_back, stored, futures, wal_damage: wal.damage })
+    }
+
+    /// Lowers `available_bytes` until the next measurement.
+    pub(crate) fn reserve(&self, bytes: u64) {
+        let lower = |available: u64| Some(available.saturating_sub(bytes));
+        let _ = self.available_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, lower);
+    }
+
+    /// Records a sync that acknowledgements have waited for.
+    pub(crate) fn record_ack_sync(&self, bytes: u64, duration: Duration) {
+        self.sync_latency.record(duration);
+        self.ack_delays.record(duration.saturating_sub(Duration::from_micros(bytes / HEALTHY_MB_PER_SECOND)));
     }
 
     /// The smoothed duration of the fsyncs for acknowledgements; `None` if none has ended in the last half second.

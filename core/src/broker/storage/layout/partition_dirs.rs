@@ -1,6 +1,7 @@
 //! Places, finds and renames the partition directories in the log directories of a node.
 
 use std::{
+    cmp::Reverse,
     io,
     path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
@@ -119,14 +120,35 @@ impl PartitionDirs {
         Some(directory)
     }
 
-    /// Returns the log directory for a partition without files, whose `placed` one may take no records any more.
+    /// Returns the log directory with the most space for the copy of a reassignment, and reserves that. Returns `None` for a copy
+    /// that is small on every disk. An unknown size counts as a quarter of the space, so that several copies spread.
+    pub(crate) fn reserve(&self, bytes: Option<u64>, cordoned: &str) -> Option<Arc<LogDirectory>> {
+        const SMALL_DIVISOR: u64 = 10_000;
+        let available = |directory: &LogDirectory| directory.available_bytes.load(Ordering::Relaxed);
+        let open = || {
+            self.online().filter(|one| !one.shared.health.is_full() && !cordon::includes(cordoned, &one.path))
+        };
+        if open().all(|one| bytes.is_some_and(|bytes| bytes <= available(one) / SMALL_DIVISOR)) {
+            return None;
+        }
+        let best =
+            open().min_by_key(|one| (Reverse(available(one)), one.partitions.load(Ordering::Relaxed)))?;
+        best.reserve(bytes.unwrap_or(available(best).div_ceil(4)));
+        Some(best.clone())
+    }
+
+    /// Returns the log directory for a partition without files, whose `placed` one may take no records any more. That of a
+    /// reassignment was chosen just now, and may be filling.
     pub(crate) fn place_again(
         &self,
         placed: Arc<LogDirectory>,
+        is_reassigned: bool,
         cordoned: impl FnOnce() -> String,
     ) -> Arc<LogDirectory> {
         let health = &placed.shared.health;
-        let is_unfit = health.is_full() || health.is_offline() || placed.is_filling.load(Ordering::Relaxed);
+        let is_unfit = health.is_full()
+            || health.is_offline()
+            || (!is_reassigned && placed.is_filling.load(Ordering::Relaxed));
         let Some(other) = is_unfit.then(|| self.place(None, &cordoned())).flatten() else { return placed };
         Self::unplace_from(&placed);
         other

@@ -242,3 +242,15 @@ async fn the_longest_stray_is_adopted_durably_under_the_whole_name_of_its_topic(
     let logs = stored_logs::stored_logs(&runtime, &["/b".into(), "/missing".into()]).unwrap();
     assert_eq!(logs, [StoredLog::new(topic, partition(7, 0), 0, false)]);
 }
+
+#[tokio::test]
+async fn copies_go_to_the_directory_with_the_most_space_left() {
+    let (_, runtime) = disk();
+    let dirs = open(&runtime, &["/a", "/b", "/c"], PageCache::Kept);
+    for (directory, bytes) in dirs.directories.iter().zip([35, 100, 500]) {
+        directory.available_bytes.store(bytes, Ordering::Relaxed);
+    }
+    let chosen = [Some(60), None, Some(10)].map(|bytes| dirs.reserve(bytes, "/c").unwrap().path.clone());
+    assert_eq!(chosen, ["/b", "/b", "/a"].map(PathBuf::from));
+    assert!(dirs.reserve(Some(0), "").is_none());
+}

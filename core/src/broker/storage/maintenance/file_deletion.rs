@@ -8,7 +8,7 @@ use std::{
     collections::BTreeSet,
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -22,7 +22,10 @@ use crate::{
         storage::layout::log_directory::{DELETED, LogDirectory},
     },
     log::parse_partition_dir_name,
-    metadata::configs::{Values, keys},
+    metadata::{
+        balancer,
+        configs::{Values, keys},
+    },
     runtime::{ErrorClass, Moment, Open},
 };
 
@@ -93,7 +96,13 @@ impl Deletion {
             Values::of_topic(&image, topic, node.id(), &node.config.file)
                 .get(keys::topic::FILE_DELETE_DELAY_MS)
         });
-        Duration::from_millis(own.unwrap_or_else(|| node.value(keys::LOG_SEGMENT_DELETE_DELAY_MS)))
+        let delay =
+            Duration::from_millis(own.unwrap_or_else(|| node.value(keys::LOG_SEGMENT_DELETE_DELAY_MS)));
+        // The balancer would relieve the disk again if a replica that has left still took its space.
+        let is_relieved = is_dir(path)
+            && self.directory.is_filling.load(Ordering::Relaxed)
+            && balancer::is_enabled(&image, node.runtime.clock.wall_ms());
+        if is_relieved { delay.min(balancer::Settings::of(&image).interval) } else { delay }
     }
 
     fn take_due(&mut self) -> Option<(Moment, PathBuf)> {

@@ -126,7 +126,7 @@ impl Syncer {
         let (begun, waiting) = (runtime.clock.now(), syncs.segment_syncs());
         let synced = job.run_for_acks(&runtime.tasks).await;
         let duration = runtime.clock.now().since(begun);
-        self.directory.sync_latency.record(duration);
+        self.directory.record_ack_sync(bytes, duration);
         synced?;
         syncs.times.record_segment_sync(bytes, duration, waiting);
         replica.finish_sync(job);

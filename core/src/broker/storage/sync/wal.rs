@@ -68,7 +68,7 @@ async fn commit_block(
     let committed = writer.commit().await;
     drop(writer);
     let duration = node.runtime.clock.now().since(begun);
-    directory.sync_latency.record(duration);
+    directory.record_ack_sync(bytes, duration);
     let wakeups = wakeups::defer();
     match committed {
         Ok(()) => added.iter().for_each(|(replica, point)| replica.finish_wal_append(*point)),

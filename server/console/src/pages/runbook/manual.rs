@@ -10,7 +10,7 @@ macro_rules! pages {
 }
 
 /// The runbooks, and the procedures that they continue with.
-const PAGES: &[(&str, &str)] = pages!("etcd" "operations" "raft" "reassignment" "recovery" "runbooks" "storage" "switching" "tiered-storage" "tls");
+const PAGES: &[(&str, &str)] = pages!("balancer" "etcd" "operations" "raft" "reassignment" "recovery" "runbooks" "storage" "switching" "tiered-storage" "tls");
 
 #[derive(Clone, Copy)]
 pub(in crate::pages) struct Reference<'a> {
