@@ -51,7 +51,8 @@ impl Disks {
         Self::read(client, broker, None).await
     }
 
-    async fn read(
+    /// As [`Disks::describe`], with the sizes of some replicas, or of all.
+    pub(crate) async fn read(
         client: &Client,
         broker: i32,
         topics: Option<Vec<DescribableLogDirTopic>>,
@@ -102,18 +103,35 @@ impl Disks {
     pub(crate) fn report(&self) -> Option<LoadReport> {
         let (mut report, measured) =
             (LoadReport::default(), self.measured.iter().flat_map(|report| &report.disks));
-        let rates = measured.flat_map(|disk| &disk.topics).flat_map(|topic| {
+        let topics = measured.flat_map(|disk| &disk.topics);
+        let tiered = BTreeSet::from_iter(
+            topics.clone().filter(|topic| topic.is_tiered).map(|topic| topic.name.as_str()),
+        );
+        let rates = topics.flat_map(|topic| {
             topic
                 .replicas
                 .iter()
                 .map(|one| ((topic.name.as_str(), one.index.cast_signed()), [one.write_rate, one.read_rate]))
         });
         let rates = BTreeMap::from_iter(rates);
-        for directory in self.directories.iter().filter(|directory| directory.error_code == 0) {
-            let usable_bytes = u64::try_from(directory.usable_bytes).ok()?;
-            let free_bytes = usable_bytes.saturating_sub(self.required_bytes.cast_unsigned());
-            let is_cordoned = cordon::includes(&self.cordoned, Path::new(&*directory.log_dir));
-            let mut disk = DiskReport::new(directory.log_dir.to_string(), free_bytes, is_cordoned);
+        // The broker names one directory of each file system. The others add only their replicas, to any disk.
+        let is_shared = |directory: &&DescribeLogDirsResult| {
+            self.measured
+                .as_ref()
+                .is_some_and(|own| own.disks.iter().all(|disk| disk.path != *directory.log_dir))
+        };
+        let mut online =
+            Vec::from_iter(self.directories.iter().filter(|directory| directory.error_code == 0));
+        report.has_offline_disk = online.len() < self.directories.len();
+        online.sort_by_key(is_shared);
+        for directory in online {
+            if !is_shared(&directory) || report.disks.is_empty() {
+                let usable_bytes = u64::try_from(directory.usable_bytes).ok()?;
+                let free_bytes = usable_bytes.saturating_sub(self.required_bytes.cast_unsigned());
+                let is_cordoned = cordon::includes(&self.cordoned, Path::new(&*directory.log_dir));
+                report.disks.push(DiskReport::new(directory.log_dir.to_string(), free_bytes, is_cordoned));
+            }
+            let disk = report.disks.last_mut()?;
             for topic in &directory.topics {
                 for replica in &topic.partitions {
                     let bytes = u64::try_from(replica.partition_size).unwrap_or(0);
@@ -121,8 +139,8 @@ impl Disks {
                     disk.add(name, bytes, rates.get(&name).copied().unwrap_or_default());
                 }
             }
-            report.disks.push(disk);
         }
+        report.mark_tiered(&|name| tiered.contains(name));
         (!report.disks.is_empty()).then_some(report)
     }
 }

@@ -160,7 +160,7 @@ fn a_drain_names_a_full_disk_and_can_be_cancelled() {
 }
 
 #[test]
-fn a_drain_copies_a_few_replicas_at_a_time_and_stops_at_a_change_by_another_client() {
+fn a_drain_copies_a_few_replicas_at_a_time_and_plans_again_after_a_change_by_another_client() {
     let mut cluster = Cluster::prepare_apart(1, 3, &Backend::Raftrs, "replica.fetch.max.bytes=1000\n");
     (1..=4).for_each(|id| cluster.node(id).start());
     let at = cluster.node(2).address();
@@ -182,13 +182,18 @@ fn a_drain_copies_a_few_replicas_at_a_time_and_stops_at_a_change_by_another_clie
         "4 reassignments in progress, 2 to start"
     );
     command(&at, "topic reassign slow --partition 5 --replicas 2,4 --no-wait");
-    for node in 2..=4 {
-        let rates = "leader.replication.throttled.rate=9999999 follower.replication.throttled.rate=9999999";
-        command(&at, &format!("config set --broker {node} {rates}"));
-    }
-    let problem = String::from_utf8(drain.wait_with_output().unwrap().stderr).unwrap();
-    assert_contains(&problem, "another client has reassigned slow-5 since the plan");
-    assert_contains(&command(&at, "broker drain 2 --throttle 9999999"), "broker 2 has no replicas");
+    let rates = "leader.replication.throttled.rate=9999999 follower.replication.throttled.rate=9999999";
+    let raise_rates =
+        || (2..=4).for_each(|node| _ = command(&at, &format!("config set --broker {node} {rates}")));
+    raise_rates();
+    assert!(lines.any(|line| line.contains("another client has reassigned slow-5 since the plan")));
+    // The next plan sets the throttle again.
+    wait_for("the end of the drain", TIMEOUT, || {
+        raise_rates();
+        drain.try_wait().unwrap()
+    });
+    assert!(drain.wait().unwrap().success());
+    assert!(lines.any(|line| line.contains("broker 2 has no replicas")));
     assert_eq!(command(&at, "consume slow").lines().count(), 18);
 }
 

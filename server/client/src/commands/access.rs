@@ -64,9 +64,12 @@ impl Access {
             C::Feature(FeatureCommand::Upgrade { cluster, dry_run }) => {
                 Self::altering(cluster).destructive(!dry_run)
             }
+            C::Rebalance(args) if args.status => Self::to(&args.reassign.cluster).on_all("Describe", Cluster),
+            C::Rebalance(args) if args.resume || args.hold.is_some() => {
+                Self::to(&args.reassign.cluster).on_all("Describe,AlterConfigs", Cluster)
+            }
             C::Rebalance(args) => {
-                let is_harmless = args.reassign.dry_run || args.status || args.resume || args.hold.is_some();
-                Self::of_reassignment(&args.reassign.cluster).destructive(!is_harmless)
+                Self::of_reassignment(&args.reassign.cluster).destructive(!args.reassign.dry_run)
             }
             C::User(UserCommand::Create { args, .. }) => Self::altering(&args.cluster),
             C::User(UserCommand::Password(args)) => Self::altering(&args.cluster).destructive(true),

@@ -27,6 +27,12 @@ pub async fn balancer_status(cluster: &mut ClusterClient) -> Result<Option<Balan
     status.map_err(|error| AttemptError::Fatal(format!("the state of the balancer cannot be read: {error}")))
 }
 
+/// Returns the brokers that are demoted for a slow disk; none if the controller does not report them.
+pub(crate) async fn demoted_brokers(cluster: &mut ClusterClient) -> Vec<i32> {
+    let status = balancer_status(cluster).await.ok().flatten().unwrap_or_default();
+    status.demoted.iter().map(|broker| broker.node).collect()
+}
+
 /// Describes the mode and the moves in one sentence.
 #[must_use]
 pub fn balancer_summary(status: &BalancerStatus) -> String {

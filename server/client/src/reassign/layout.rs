@@ -8,7 +8,10 @@ use std::{
 use quorate_consensus::ids::NodeId;
 use quorate_planner::{Broker, Cluster, Nodes, Partition};
 
-use super::requests::{self, Move};
+use super::{
+    balancer::demoted_brokers,
+    requests::{self, Move},
+};
 use crate::{
     Error,
     cluster::{AttemptError, ClusterClient, TopicDescription},
@@ -95,6 +98,8 @@ impl Layout {
         }
         let mut measured = Cluster::default();
         measured.brokers = self.brokers.into_iter().map(|(node, broker)| (NodeId(node), broker)).collect();
+        let demoted = demoted_brokers(cluster).await;
+        measured.brokers.iter_mut().for_each(|(node, broker)| broker.is_slow = demoted.contains(&node.0));
         measured.partitions = self.partitions;
         measured.add_reports(reports);
         (measured, full)

@@ -21,7 +21,10 @@ use crate::{
         AttemptError, ClusterClient,
         describe_quorum::{describe_request, metadata_partition, tagged_report},
     },
-    reassign::requests::{adding_replicas, has_hidden_topics, min_isrs},
+    reassign::{
+        balancer::demoted_brokers,
+        requests::{adding_replicas, has_hidden_topics, min_isrs},
+    },
     terminal::{json, table::list},
 };
 
@@ -50,7 +53,12 @@ pub(super) async fn run(args: &CanStopArgs, cx: &mut Context<'_>) -> Result<(), 
         if verdict.obstacles.is_empty() {
             return Ok((stops, verdict.warnings));
         }
-        let obstacles = verdict.obstacles.join("; ");
+        let mut obstacles = verdict.obstacles.join("; ");
+        for node in demoted_brokers(cluster).await {
+            obstacles += &format!(
+                "; broker {node} is demoted for a slow disk, and 'quorate rebalance --hold DURATION' lets it join its ISRs"
+            );
+        }
         if !std::mem::replace(&mut is_announced, true) && !cluster.timeout.is_zero() {
             outputln!("waiting up to {} s: {obstacles}", cluster.timeout.as_secs());
         }

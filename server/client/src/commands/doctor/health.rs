@@ -23,7 +23,10 @@ use crate::{
     commands::reassign::unavailable_brokers,
     disks::{Disks, FREE_SPACE, MIB},
     offsets::{EARLIEST, list_offsets},
-    reassign::{Assignments, adding_replicas, balancer_status, balancer_summary, running_brokers},
+    reassign::{
+        Assignments, adding_replicas, balancer::demoted_brokers, balancer_status, balancer_summary,
+        running_brokers,
+    },
     terminal::{Printer, json, plural::plural, table::list},
     topics::all_partitions,
 };
@@ -157,6 +160,7 @@ pub(super) async fn partitions(cluster: &mut ClusterClient, out: &mut Printer) -
             partition.replicas.retain(|node| adding.is_none_or(|adding| !adding.contains(node)));
         }
     }
+    let demoted = demoted_brokers(cluster).await;
     // One for each partition that is under-replicated.
     let (mut remedies, total) = (Vec::new(), count_partitions(&topics, out));
     for topic in &topics {
@@ -175,9 +179,9 @@ pub(super) async fn partitions(cluster: &mut ClusterClient, out: &mut Printer) -
             if partition.isr.len() < min_isr {
                 let isr = plural(partition.isr.len(), "in-sync replica");
                 let finding = format!("{name} rejects acks=all: it has {isr}, and {MIN_ISR} is {min_isr}");
-                return Err(Problem::new(finding, restore_replicas(partition)));
+                return Err(Problem::new(finding, restore_replicas(partition, &demoted)));
             }
-            remedies.push(format!("for {name}, {}", restore_replicas(partition)));
+            remedies.push(format!("for {name}, {}", restore_replicas(partition, &demoted)));
         }
     }
     let remedy =
@@ -258,8 +262,11 @@ fn restore_leader(partition: &PartitionDescription, running: &[i32]) -> String {
     }
 }
 
-fn restore_replicas(partition: &PartitionDescription) -> String {
+fn restore_replicas(partition: &PartitionDescription, demoted: &[i32]) -> String {
     let missing = partition.replicas.iter().filter(|node| !partition.isr.contains(node));
+    if missing.clone().all(|node| demoted.contains(node)) {
+        return format!("check the disks of the demoted broker {}", list(missing));
+    }
     format!(
         "start broker {}; if it is running, check its log, and that it reaches the inter-broker listener of broker {}; if it is \
          lost, run 'quorate broker drain'",

@@ -62,10 +62,10 @@ async fn check_all(mut cluster: ClusterClient, out: &mut Printer) -> Result<(), 
     if let Some(tiers) = tiers::check(&mut cluster, out).await {
         report("tiering", tiers, out)?;
     }
-    report("disks", health::disks(&brokers, out).await, out)?;
     if let Some(balancer) = health::balancer(&mut cluster).await {
         report("balancer", balancer, out)?;
     }
+    report("disks", health::disks(&brokers, out).await, out)?;
     report("partitions", health::partitions(&mut cluster, out).await, out)?;
     report("brokers", health::brokers(&mut cluster).await, out)?;
     if let Some(pause) = health::paused_cleanup(&brokers) {

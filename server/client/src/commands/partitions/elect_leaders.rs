@@ -12,7 +12,7 @@ use crate::{
     cluster::{AttemptError, ClusterClient, PartitionDescription},
     commands::{Context, args::ElectLeadersArgs},
     offsets::TopicPartition,
-    reassign::elections,
+    reassign::{balancer::demoted_brokers, elections},
     terminal::{
         Output,
         confirmation::confirm,
@@ -67,13 +67,14 @@ pub(crate) async fn run(args: &ElectLeadersArgs, cx: &mut Context<'_>) -> Result
     drop(settled.await);
     cx.out.print(leaders(&before, &after, &failed));
     cx.out.line(format!("elected {}", plural(before.len() - failed.len(), "leader")));
-    match failed.len() {
-        0 => Ok(()),
-        count => Err(format!(
-            "the election has failed in {count} of {partitions}: start their brokers, and repeat it"
-        )
-        .into()),
+    if failed.is_empty() {
+        return Ok(());
     }
+    let remedy = match demoted_brokers(cx.cluster).await.first().filter(|_| !args.unclean) {
+        Some(node) => format!("broker {node} is demoted for a slow disk; see 'quorate doctor'"),
+        None => "start their brokers, and repeat it".to_owned(),
+    };
+    Err(format!("the election has failed in {} of {partitions}: {remedy}", failed.len()).into())
 }
 
 fn is_needed(election: Election, partition: &PartitionDescription) -> bool {

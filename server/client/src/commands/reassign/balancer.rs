@@ -44,7 +44,7 @@ pub(crate) async fn status(cx: &mut Context<'_>) -> Result<(), Error> {
 /// Begins a hold, or ends it.
 pub(crate) async fn hold(time: Option<Duration>, cx: &mut Context<'_>) -> Result<(), Error> {
     read(cx).await?;
-    let now_ms = cx.cluster.runtime.clock.wall_ms();
+    let (time, now_ms) = (time.filter(|time| !time.is_zero()), cx.cluster.runtime.clock.wall_ms());
     let until_ms =
         time.map(|time| now_ms.saturating_add(i64::try_from(time.as_millis()).unwrap_or(i64::MAX)));
     cx.cluster.with_retries(async |cluster| set_hold(cluster, until_ms).await).await?;

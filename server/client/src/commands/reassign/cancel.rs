@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::report;
+use super::{progress::POLL_INTERVALS, report};
 use crate::{
     Error,
     cluster::ClusterClient,
@@ -37,16 +37,25 @@ pub(crate) async fn run(args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(),
     cx.cluster.with_retries(requests::require_all_topics).await
 }
 
-/// Also cancels the moves that a running command starts before it notices the cancellation.
+/// Also cancels the moves that a running command starts before it notices the cancellation. Between two of its polls, it may have
+/// none in progress.
 async fn cancel_all(cluster: &mut ClusterClient, moves: &[Move]) -> Result<(), Error> {
     const ROUNDS_MAX: usize = 5;
+    const QUIET_POLLS: usize = 20;
     let mut moves = moves.to_vec();
     for _ in 0..ROUNDS_MAX {
         requests::try_cancel(cluster, &moves).await?;
-        moves = cluster.with_retries(requests::ongoing).await?;
+        for _ in 0..QUIET_POLLS {
+            cluster.runtime.clock.sleep(POLL_INTERVALS.after(0)).await;
+            moves = cluster.with_retries(requests::ongoing).await?;
+            if !moves.is_empty() {
+                break;
+            }
+        }
         if moves.is_empty() {
             return Ok(());
         }
     }
-    Err("another client keeps starting reassignments: stop it, and repeat the command".into())
+    Err("reassignments keep starting: stop the other client or hold the balancer, and repeat the command"
+        .into())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::{Goal, execute, plan, report};
+use super::{Goal, PLANS_MAX, execute, finish, plan, report};
 use crate::{
     Error,
     cluster::{AttemptError, ClusterClient},
@@ -19,9 +19,6 @@ use crate::{
     },
     terminal::{Printer, table::list},
 };
-
-/// Limits the plans of a drain: without a cordon, new topics may keep adding replicas.
-const PLANS_MAX: usize = 10;
 
 /// Drains all brokers except those of `--keep`.
 pub(crate) async fn others(args: &DrainArgs, cx: &mut Context<'_>) -> Result<(), Error> {
@@ -91,7 +88,8 @@ async fn drain(
         if round == 0 {
             cordon_all(cx, nodes, &plan.brokers).await?;
         }
-        Box::pin(execute(Goal::Drain(nodes), &plan, args, cx.cluster)).await?;
+        let change = Box::pin(execute(&plan, args, cx.cluster)).await?;
+        Box::pin(finish(Goal::Drain(nodes), &plan, args, cx.cluster)).await?;
         layout = Layout::read(cx.cluster).await?;
         let left = layout.describe_replicas(nodes);
         cx.out.set(json!({ "drained": left.is_none() }));
@@ -102,7 +100,7 @@ async fn drain(
             report::print_drained(&layout.brokers, nodes, plan.lacks_space);
             return Ok(());
         };
-        outputln!("{replicas}, placed there in the meantime");
+        outputln!("{}", change.unwrap_or(format!("{replicas}, placed there in the meantime")));
     }
     Err("new replicas keep being placed on a drained broker: stop the creation of topics, and repeat the command".into())
 }

@@ -4,6 +4,7 @@
 
 pub(super) mod balancer;
 pub(super) mod cancel;
+mod destinations;
 pub(super) mod drain;
 pub(super) mod of_topic;
 mod progress;
@@ -25,12 +26,16 @@ use crate::{
     cluster::{AttemptError, ClusterClient},
     disks::{FREE_SPACE, full_directories},
     reassign::{
+        balancer::demoted_brokers,
         elections,
         layout::{Brokers, Layout, running},
         requests, throttle,
     },
     topics::all_partitions,
 };
+
+/// Limits the plans of a command, which other reassignments or new topics may keep outdating.
+const PLANS_MAX: usize = 10;
 
 #[derive(Clone, Copy)]
 enum Goal<'a> {
@@ -43,16 +48,32 @@ struct Plan {
     moves: Vec<Move>,
     /// See [`report::lack_of_space`].
     lacks_space: bool,
+    unplaced: Vec<Unplaced>,
 }
 
 pub(super) async fn rebalance(args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(), Error> {
-    let layout = Layout::read(cx.cluster).await?;
+    let mut layout = Layout::read(cx.cluster).await?;
     report::begin_json(args.dry_run, cx.out);
-    let plan = plan(Goal::Rebalance, layout, cx).await?;
-    if args.dry_run {
-        return Ok(());
+    for _ in 0..PLANS_MAX {
+        let plan = plan(Goal::Rebalance, layout, cx).await?;
+        if args.dry_run {
+            return Ok(());
+        }
+        let Some(change) = Box::pin(execute(&plan, args, cx.cluster)).await? else {
+            return finish_rebalance(&plan, args, cx).await;
+        };
+        outputln!("{change}");
+        layout = Layout::read(cx.cluster).await?;
     }
-    match Box::pin(execute(Goal::Rebalance, &plan, args, cx.cluster)).await?.pop_first() {
+    Err("partitions keep being reassigned: stop the other client, or run 'quorate rebalance --hold DURATION'"
+        .into())
+}
+
+async fn finish_rebalance(plan: &Plan, args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(), Error> {
+    match Box::pin(finish(Goal::Rebalance, plan, args, cx.cluster)).await?.pop_first() {
+        None if !plan.unplaced.is_empty() => {
+            cx.out.line("the rebalance has ended, and replicas stay on offline disks")
+        }
         None => cx.out.line("the rebalance is complete"),
         // The files of removed replicas are deleted later.
         Some((_, directory)) => outputln!(
@@ -96,7 +117,7 @@ async fn plan(goal: Goal<'_>, layout: Layout, cx: &mut Context<'_>) -> Result<Pl
     if let Some(lack_of_space) = &lack_of_space {
         outputln!("{lack_of_space}");
     }
-    Ok(Plan { brokers, moves: plan.moves, lacks_space: lack_of_space.is_some() })
+    Ok(Plan { brokers, moves: plan.moves, lacks_space: lack_of_space.is_some(), unplaced: plan.unplaced })
 }
 
 impl Goal<'_> {
@@ -111,6 +132,7 @@ impl Goal<'_> {
                     .iter()
                     .filter(|(_, one)| !one.is_cordoned && one.space.is_some_and(Space::needs_relief));
                 goals.relieve = filling.map(|(node, _)| *node).collect();
+                goals.replace_offline = cluster.brokers.keys().copied().collect();
                 (goals.balances_replicas, goals.balances_leaders) = (true, true);
             }
         }
@@ -138,13 +160,12 @@ fn no_destination(
     }
 }
 
-/// Starts the moves, and waits for them. Returns a full directory of each broker that has one at the end.
+/// Starts the moves, and waits for them. Returns the reason why another plan is needed, if one is.
 async fn execute(
-    goal: Goal<'_>,
     plan: &Plan,
     args: &ReassignArgs,
     cluster: &mut ClusterClient,
-) -> Result<BTreeMap<i32, String>, Error> {
+) -> Result<Option<String>, Error> {
     let Plan { brokers, moves, .. } = plan;
     if let Some(rate) = args.throttle {
         throttle::set(cluster, brokers, &requests::in_order(moves), rate).await.map_err(unfinished)?;
@@ -153,17 +174,29 @@ async fn execute(
             "topic '{topic}' has an earlier throttle, which stays: --throttle replaces it, and removes it at the end"
         );
     }
-    Box::pin(Queue::of_cluster(moves, args.throttle).run(cluster)).await?;
+    Box::pin(Queue::of_cluster(moves, args.throttle).run(cluster)).await
+}
+
+/// Removes the throttle, and elects the preferred leaders. Returns a full directory of each broker that has one.
+async fn finish(
+    goal: Goal<'_>,
+    Plan { brokers, moves, .. }: &Plan,
+    args: &ReassignArgs,
+    cluster: &mut ClusterClient,
+) -> Result<BTreeMap<i32, String>, Error> {
     let finished = async {
         if args.throttle.is_some() {
             throttle::remove(cluster, brokers).await?;
         }
         // The moves of an interrupted rebalance may have completed, and be in no plan.
         let topics = cluster.with_retries(async |cluster| cluster.topics(None, false).await).await?;
-        // The controller would take the leaderships of full brokers back.
+        // The controller would take the leaderships of full and demoted brokers back.
+        let demoted = demoted_brokers(cluster).await;
         let full = full_directories(cluster, running(brokers).collect()).await;
         let displaced = all_partitions(&topics).filter(|(_, one)| {
-            one.replicas.first().is_some_and(|first| *first != one.leader && !full.contains_key(first))
+            one.replicas.first().is_some_and(|first| {
+                *first != one.leader && !full.contains_key(first) && !demoted.contains(first)
+            })
         });
         let mut displaced = Vec::from_iter(displaced.map(|(partition, _)| partition));
         if let Goal::Drain(_) = goal {

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{queue::Queue, report, unfinished};
+use super::{PLANS_MAX, queue::Queue, report, unfinished};
 use crate::{
     Error,
     cluster::ClusterClient,
@@ -20,15 +20,21 @@ pub(crate) async fn change_factor(
     cx: &mut Context<'_>,
 ) -> Result<(), Error> {
     let (topic, factor) = (&args.topic, usize::from(factor.unsigned_abs()));
-    let plan = cx
-        .cluster
-        .with_retries(async |cluster| Reassignment::to_replication_factor(cluster, topic, factor).await);
-    let plan = plan.await?;
-    cx.out.set(json!({ "replication_factor": factor }));
-    if execute(topic, &plan, &args.moves, cx).await? {
-        cx.out.line(format!("topic '{topic}' has replication factor {factor}"));
+    let mut plans = 0;
+    loop {
+        let plan = cx
+            .cluster
+            .with_retries(async |cluster| Reassignment::to_replication_factor(cluster, topic, factor).await);
+        let plan = plan.await?;
+        if plans == 0 {
+            cx.out.set(json!({ "replication_factor": factor, "moves": [] }));
+        }
+        plans += 1;
+        match execute(topic, &plan, &args.moves, cx).await? {
+            Outcome::Outdated(change) if plans < PLANS_MAX => outputln!("{change}"),
+            outcome => return outcome.report(format!("topic '{topic}' has replication factor {factor}"), cx),
+        }
     }
-    Ok(())
 }
 
 pub(crate) async fn reassign(args: &TopicReassignArgs, cx: &mut Context<'_>) -> Result<(), Error> {
@@ -36,28 +42,46 @@ pub(crate) async fn reassign(args: &TopicReassignArgs, cx: &mut Context<'_>) -> 
     let plan = cx.cluster.with_retries(async |cluster| {
         Reassignment::to_replicas(cluster, (topic, *partition), replicas).await
     });
-    if execute(topic, &plan.await?, &args.moves, cx).await? {
-        cx.out.line(format!("{topic}-{partition} has the replicas {}", list(replicas)));
-    }
-    Ok(())
+    let plan = plan.await?;
+    cx.out.set(json!({ "moves": [] }));
+    let outcome = execute(topic, &plan, &args.moves, cx).await?;
+    outcome.report(format!("{topic}-{partition} has the replicas {}", list(replicas)), cx)
 }
 
-/// Prints the plan, starts it, and waits for it, as far as `options` permit. Returns whether it is complete.
+enum Outcome {
+    Complete,
+    NotAwaited,
+    /// Has the reason why another plan is needed.
+    Outdated(String),
+}
+
+impl Outcome {
+    fn report(self, success: String, cx: &mut Context<'_>) -> Result<(), Error> {
+        match self {
+            Self::Complete => cx.out.line(success),
+            Self::NotAwaited => {}
+            Self::Outdated(change) => return Err(unfinished(change.into())),
+        }
+        Ok(())
+    }
+}
+
+/// Prints the plan, starts it, and waits for it, as far as `options` permit.
 async fn execute(
     topic: &str,
     plan: &Reassignment,
     options: &MoveOptions,
     cx: &mut Context<'_>,
-) -> Result<bool, Error> {
+) -> Result<Outcome, Error> {
     let Reassignment { moves, warnings, planned, .. } = plan;
     cx.out.set(json!({
-        "topic": topic, "dry_run": options.dry_run, "moves": [], "warnings": warnings, "complete": moves.is_empty(),
+        "topic": topic, "dry_run": options.dry_run, "warnings": warnings, "complete": moves.is_empty(),
     }));
     report::print_plan(planned, cx.out);
     report::print_totals(planned);
     warnings.iter().for_each(|warning| outputln!("warning: {warning}"));
     if options.dry_run {
-        return Ok(false);
+        return Ok(Outcome::NotAwaited);
     }
     if options.no_wait && !moves.is_empty() {
         plan.try_start(cx.cluster, options.throttle).await?;
@@ -65,13 +89,15 @@ async fn execute(
         cx.out.line(format!(
             "the reassignments are in progress: to wait for them{throttle}, repeat the command without --no-wait"
         ));
-        return Ok(false);
+        return Ok(Outcome::NotAwaited);
     }
     plan.throttle(cx.cluster, options.throttle).await?;
-    Box::pin(Queue::of_topic(planned, options.throttle).run(cx.cluster)).await?;
+    if let Some(change) = Box::pin(Queue::of_topic(planned, options.throttle).run(cx.cluster)).await? {
+        return Ok(Outcome::Outdated(change));
+    }
     finish_throttle(topic, options, cx.cluster).await.map_err(unfinished)?;
     cx.out.set(json!({ "complete": true }));
-    Ok(true)
+    Ok(Outcome::Complete)
 }
 
 async fn finish_throttle(

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_planner::{Load, Move, Nodes, Pacing};
 
 use super::{
+    destinations,
     progress::{POLL_INTERVALS, Progress, observe},
     unfinished,
 };
@@ -23,6 +24,8 @@ pub(super) struct Queue<'a> {
     throttle: Option<u64>,
     /// The moves may change the replication factor, and those of other clients are not awaited.
     is_of_topic: bool,
+    /// The first reason why another plan is needed.
+    outdated: Option<String>,
 }
 
 impl<'a> Queue<'a> {
@@ -34,6 +37,7 @@ impl<'a> Queue<'a> {
             loads: moves.iter().map(|one| ((&*one.topic, one.index), one.load)).collect(),
             throttle: throttle.map(i64::unsigned_abs),
             is_of_topic: false,
+            outdated: None,
         }
     }
 
@@ -41,8 +45,9 @@ impl<'a> Queue<'a> {
         Self { is_of_topic: true, ..Self::of_cluster(moves, throttle) }
     }
 
-    /// Prints changes of the progress. Stops at the first partition that another client has changed.
-    pub(super) async fn run(mut self, cluster: &mut ClusterClient) -> Result<(), Error> {
+    /// Prints changes of the progress. Stops if another client cancels a move. Returns the reason why another
+    /// plan is needed, if one is.
+    pub(super) async fn run(mut self, cluster: &mut ClusterClient) -> Result<Option<String>, Error> {
         let in_progress = Vec::from_iter(self.waiting.extract_if(.., |one| one.replaces.is_some()));
         self.start(cluster, in_progress).await?;
         let (mut printed, mut polls) = (String::new(), 0);
@@ -53,8 +58,8 @@ impl<'a> Queue<'a> {
                 polls = 0;
                 continue;
             }
-            if progress.ongoing.is_empty() {
-                return Ok(());
+            if progress.ongoing.is_empty() && self.waiting.is_empty() {
+                return Ok(self.outdated);
             }
             let waiting = if self.waiting.is_empty() {
                 String::new()
@@ -94,28 +99,50 @@ impl<'a> Queue<'a> {
         for ((topic, index), brokers) in &progress.copies {
             pacing.add(*brokers, self.loads.get(&(topic, *index)).copied().flatten());
         }
-        let admitted = Vec::from_iter(self.waiting.extract_if(.., |one| pacing.admit(one)));
-        if let Some(Move { topic, index, .. }) = first_without(cluster, &ended, |one| &one.to).await? {
+        let mut admitted = Vec::from_iter(self.waiting.extract_if(.., |one| pacing.admit(one)));
+        let replaced = changed(cluster, &ended, |one| &one.to).await?;
+        let moved = changed(cluster, &[&replaced[..], &admitted].concat(), |one| &one.from).await?;
+        if let Some(Move { topic, index, .. }) =
+            replaced.iter().find(|one| self.is_of_topic || !moved.contains(one))
+        {
             return Err(format!(
                 "another client has cancelled or replaced the reassignment of {topic}-{index}"
             )
             .into());
         }
-        if let Some(Move { topic, index, .. }) = first_without(cluster, &admitted, |one| &one.from).await? {
-            return Err(format!("another client has reassigned {topic}-{index} since the plan").into());
+        for one @ Move { topic, index, .. } in moved {
+            self.outdated.get_or_insert(format!(
+                "the balancer or another client has reassigned {topic}-{index} since the plan"
+            ));
+            admitted.retain(|other| !std::ptr::eq(*other, one));
+        }
+        if !admitted.is_empty() {
+            for (node, _) in
+                cluster.with_retries(requests::brokers).await?.iter().filter(|(_, one)| one.is_cordoned)
+            {
+                if admitted.extract_if(.., |one| one.adding().any(|added| added.0 == *node)).count() > 0 {
+                    self.outdated.get_or_insert(format!("broker {node} is cordoned"));
+                }
+            }
+        }
+        let misfits = destinations::request(cluster, &admitted, &self.started).await;
+        // The plan of a topic only warns of a lack of space.
+        for (one @ Move { topic, index, .. }, node) in misfits.into_iter().filter(|_| !self.is_of_topic) {
+            self.outdated.get_or_insert(format!("broker {node} has no space left for {topic}-{index}"));
+            admitted.retain(|other| !std::ptr::eq(*other, one));
         }
         Ok((progress, admitted))
     }
 }
 
-/// Returns the first move whose partition still exists, and has other replicas than the `expected` ones.
-async fn first_without<'a>(
+/// Returns the moves whose partitions still exist, and have other replicas than the `expected` ones.
+async fn changed<'a>(
     cluster: &mut ClusterClient,
     moves: &[&'a Move],
     expected: fn(&Move) -> &Nodes,
-) -> Result<Option<&'a Move>, Error> {
+) -> Result<Vec<&'a Move>, Error> {
     if moves.is_empty() {
-        return Ok(None);
+        return Ok(Vec::new());
     }
     let names = BTreeSet::from_iter(moves.iter().map(|one| one.topic.to_string()));
     let topics = cluster.with_retries(async |cluster| {
@@ -125,8 +152,9 @@ async fn first_without<'a>(
     });
     let topics = topics.await?;
     let topics = TopicDescription::by_name(&topics);
-    Ok(moves.iter().copied().find(|one| {
+    let changed = moves.iter().copied().filter(|one| {
         let partition = topics.get(&one.topic.to_string()).and_then(|topic| topic.partition(one.index));
         partition.is_some_and(|partition| partition.replicas != ids(expected(one)))
-    }))
+    });
+    Ok(changed.collect())
 }

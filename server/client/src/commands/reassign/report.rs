@@ -154,6 +154,15 @@ pub(super) fn print_imbalances(brokers: &Brokers, cluster: &Cluster, plan: &Plan
     for broker in unavailable_brokers(brokers, plan.replicas.iter()) {
         outputln!("left out: {broker}");
     }
+    if let Some(first) = plan.unplaced.first() {
+        outputln!(
+            "left out: {} on offline disks without a source or a destination, first {}-{} on broker {}: repair the disk, or add a broker",
+            plural(plan.unplaced.len(), "replica"),
+            first.topic,
+            first.index,
+            first.node
+        );
+    }
     for node in &plan.unrelieved {
         outputln!(
             "broker {node} stays over 80 % full, because no other has space for its replicas: add a broker, {FREE_SPACE}"
