@@ -177,6 +177,16 @@ groups:
           summary: "Syncs in {{ $labels.directory }} of {{ $labels.instance }} take more than 500 ms"
           runbook: docs/runbooks.md#quorateslowsyncs
 
+      - alert: QuorateBrokerDemoted
+        expr: |
+          quorate_balancer_demoted_brokers{job=~"quorate.*"} > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A broker is demoted for a slow disk"
+          runbook: docs/runbooks.md#quoratebrokerdemoted
+
       - alert: QuorateRepairBlocked
         expr: |
           quorate_balancer_blockers{job=~"quorate.*"} > 0

@@ -32,7 +32,7 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, status: Option<&Balanc
         by_state(size(moves.len()), *queued_moves),
     )?;
     let bytes = by_state(wide(moves.iter().map(|one| one.bytes).sum()), *queued_bytes);
-    gauges(encoder, "quorate_balancer_move_bytes", "Size of the copies of those moves", bytes)?;
+    gauges(encoder, "quorate_balancer_move_bytes", "Size of the copies of automatic moves", bytes)?;
     let count = |cause: &str| size(blockers.iter().filter(|blocker| blocker.cause == cause).count());
     let causes = Blocker::CAUSES.iter().map(|cause| ([("cause", *cause)], count(cause)));
     gauges(encoder, "quorate_balancer_blockers", "Repairs that need the operator", causes)
