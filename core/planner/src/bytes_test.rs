@@ -257,8 +257,8 @@ fn only_the_replicas_of_an_offline_disk_leave_its_broker() {
 
 #[test]
 fn tiered_replicas_are_evened_out_by_their_number() {
-    let mut before = cluster("aa", &[("a", 4, 1, 2)]);
-    let mut reports = [disks(&[&[(0, 10), (2, 10)]]), disks(&[&[(1, 1), (3, 1)]])];
+    let mut before = cluster("aa", &[("a", 6, 1, 2)]);
+    let mut reports = [disks(&[&[(0, 10), (2, 10), (4, 10)]]), disks(&[&[(1, 1), (3, 1), (5, 1)]])];
     reports.iter_mut().for_each(|report| report.mark_tiered(&|_| true));
     before.add_reports((1..).map(NodeId).zip(reports));
     assert_eq!(plan(&before, &rebalance()).copies(), 0);
