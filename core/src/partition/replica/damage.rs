@@ -80,6 +80,8 @@ pub(super) struct Membership {
     has_in_sync_peer: bool,
     /// See [`Partition::consistent`].
     pub(super) is_consistent: bool,
+    /// See [`Partition::has_lost_log`].
+    pub(super) has_lost_log: bool,
     /// See [`Partition::awaits_log_summary`].
     pub(super) is_summary_awaited: bool,
 }
@@ -100,6 +102,7 @@ impl Membership {
             is_sole: partition.replicas.len() == 1,
             has_in_sync_peer: partition.isr.iter().any(|other| *other != node),
             is_consistent: partition.consistent.contains(&node),
+            has_lost_log: partition.has_lost_log(node),
             is_summary_awaited: partition.awaits_log_summary(node),
         }
     }
