@@ -21,6 +21,8 @@ pub struct Goals {
     pub evacuate: BTreeSet<NodeId>,
     /// The brokers that lose the replicas of their offline disks.
     pub replace_offline: BTreeSet<NodeId>,
+    /// The demoted brokers that lose their replicas outside of the ISRs.
+    pub replace_slow: BTreeSet<NodeId>,
     /// The brokers whose disks are too full.
     pub relieve: BTreeSet<NodeId>,
     /// The topics whose replicas are spread over the racks.
@@ -39,7 +41,7 @@ pub struct Plan {
     pub moves: Vec<Move>,
     /// The replicas of each partition of the cluster after the moves.
     pub replicas: Vec<Nodes>,
-    /// The replicas that stay on evacuated brokers or offline disks.
+    /// The replicas that stay on evacuated brokers, or on offline or slow disks.
     pub unplaced: Vec<Unplaced>,
     /// The brokers that stay too full.
     pub unrelieved: Vec<NodeId>,
@@ -72,6 +74,7 @@ pub enum Reason {
     Requested,
     LostBroker,
     FailedDisk,
+    SlowDisk,
     Drain,
     ReplicationFactor,
     DiskSpace,
@@ -199,6 +202,7 @@ impl Reason {
             Self::Requested => "requested",
             Self::LostBroker => "lost-broker",
             Self::FailedDisk => "failed-disk",
+            Self::SlowDisk => "slow-disk",
             Self::Drain => "drain",
             Self::ReplicationFactor => "replication-factor",
             Self::DiskSpace => "disk-space",

@@ -50,7 +50,7 @@ pub(crate) fn redirect(layout: &mut Layout<'_>) {
     }
 }
 
-/// Replaces the replicas of [`Goals::evacuate`](crate::Goals::evacuate), and those on offline disks. The
+/// Replaces the replicas of [`Goals::evacuate`](crate::Goals::evacuate), and those on offline or slow disks. The
 /// partitions in danger get the space first.
 pub(crate) fn evacuate(layout: &mut Layout<'_>) -> Vec<Unplaced> {
     let (mut replicas, goals) = (Vec::new(), layout.goals);
@@ -64,7 +64,16 @@ pub(crate) fn evacuate(layout: &mut Layout<'_>) -> Vec<Unplaced> {
         let offline = offline.into_iter().flatten().filter(|at| layout.planned[**at].contains(&from));
         replicas.extend(offline.map(|at| (*at, from, Reason::FailedDisk)));
     }
-    replicas.sort_by_key(|(at, ..)| (layout.partition(*at).safety(), *at));
+    for node in &goals.replace_slow {
+        let from = layout.place_of(*node);
+        let behind = layout.brokers[from].own().map(|replica| replica.at()).filter(|at| {
+            let partition = layout.partition(*at);
+            partition.target.is_none() && !partition.isr.contains(node)
+        });
+        replicas.extend(behind.map(|at| (at, from, Reason::SlowDisk)));
+    }
+    replicas.sort_by_key(|(at, from, _)| (layout.partition(*at).safety(), *at, *from));
+    replicas.dedup_by_key(|(at, from, _)| (*at, *from));
     let mut unplaced = Vec::new();
     for (at, from, reason) in replicas {
         let (partition, node) = (layout.partition(at), layout.brokers[from].node);

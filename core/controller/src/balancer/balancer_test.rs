@@ -296,3 +296,17 @@ fn a_relief_leaves_the_destination_of_an_operator_alone() {
     bench.metadata.accept(Command::ReassignPartitions(reassignment("t0", Some(&[2]))));
     assert_eq!((bench.run(60), bench.replicas(2), bench.replicas(3)), (3, 1, 3));
 }
+
+#[test]
+fn a_broker_that_stays_demoted_loses_the_replicas_outside_of_the_isrs() {
+    let mut bench = Bench::new(4, "repair", &[&[1, 2, 3], &[3], &[1, 2, 3, 4]]);
+    bench.metadata.fence(3);
+    bench.metadata.unfence(3);
+    let slow = Some(Duration::from_millis(400));
+    for time in [slow, None, slow] {
+        bench.metadata.accept(balancer::set_demotions(&bench.metadata.image, &[(NodeId(3), time)]));
+        assert_eq!(bench.run(TIMEOUT_S + 290), 0);
+    }
+    assert_eq!((bench.run(60), bench.replicas(3)), (1, 2));
+    assert_eq!((bench.started[0].reason, bench.causes()), (Reason::SlowDisk, vec!["no-broker".to_owned()]));
+}

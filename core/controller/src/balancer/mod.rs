@@ -62,6 +62,7 @@ pub struct Balancer {
     /// The last change of the situation, or request of an operator.
     changed_at: Moment,
     absences: Absences,
+    demoted_since: BTreeMap<NodeId, Moment>,
     recent: RecentMoves,
     /// The brokers that the last plan was to relieve.
     relieved: BTreeSet<NodeId>,
@@ -133,6 +134,8 @@ impl Balancer {
             situation = Situation::new(image, &brokers, &self.absences.away(), wall_ms);
         }
         if situation != self.situation {
+            let since = |node: &NodeId| (*node, self.demoted_since.get(node).copied().unwrap_or(now));
+            self.demoted_since = situation.slow.iter().map(since).collect();
             self.situation = situation;
             self.drop_plan(now);
         }
@@ -168,6 +171,10 @@ impl Balancer {
         // Without this feature, the empty destination could be elected while that disk has the last copy.
         goals.replace_offline =
             failed.filter(|_| version::has_mirror_version(image)).map(|(node, _)| node).collect();
+        let slow = self
+            .demotions(image, now)
+            .filter(|(node, rest)| rest.is_zero() && tally.broker(*node).out_of_sync > 0);
+        goals.replace_slow = slow.map(|(node, _)| node).collect();
         let filling = brokers.iter().filter(|(node, broker)| {
             broker.space.is_some_and(|space| space.needs_relief())
                 && (broker.is_disk_full || !self.recent.has_given(**node))
@@ -188,6 +195,15 @@ impl Balancer {
         goals
     }
 
+    /// Iterates over the running demoted brokers, and the times until their replicas are replaced. Such a replica may fall behind without
+    /// a limit. A demotion outlasts the slowness by a probation.
+    fn demotions(&self, image: &Image, now: Moment) -> impl Iterator<Item = (NodeId, Duration)> {
+        let settings = Settings::of(image);
+        let timeout = settings.broker_timeout.saturating_add(settings.probation);
+        let running = self.demoted_since.iter().filter(|(node, _)| image.is_active(**node));
+        running.map(move |(node, since)| (*node, timeout.saturating_sub(now.since(*since))))
+    }
+
     /// Describes the condition that a balance waits for.
     fn balance_wait(&self, image: &Image, now: Moment) -> Option<String> {
         let rest = Settings::of(image).probation.saturating_sub(now.since(self.changed_at));
@@ -202,9 +218,10 @@ impl Balancer {
     }
 
     fn is_plan_due(&self, goals: &Goals, settings: &Settings, now: Moment) -> bool {
-        let is_repair = [&goals.evacuate, &goals.replace_offline, &goals.relieve, &goals.abandon]
-            .iter()
-            .any(|nodes| !nodes.is_empty());
+        let is_repair =
+            [&goals.evacuate, &goals.replace_offline, &goals.replace_slow, &goals.relieve, &goals.abandon]
+                .iter()
+                .any(|nodes| !nodes.is_empty());
         let pause = match self.queue.is_empty() {
             true if is_repair => settings.interval * FRESH_INTERVALS,
             true if self.recent.is_empty() => settings.interval * BALANCE_INTERVALS,

@@ -70,7 +70,7 @@ impl Planning {
         });
         let blockers = groups
             .into_values()
-            .map(|(first, count)| blocker(first, count, &cluster))
+            .map(|(first, count)| blocker(first, count, &cluster, &self.goals))
             .chain(unrelieved)
             .collect();
         Planned { moves: planned.moves, blockers, updates }
@@ -130,6 +130,7 @@ fn blocker(
     Unplaced { topic, index, node, obstacle, .. }: &Unplaced,
     count: usize,
     cluster: &Cluster,
+    goals: &Goals,
 ) -> Blocker {
     let silent = cluster.brokers.iter().find(|(_, broker)| broker.is_running && broker.space.is_none());
     let (cause, reason) = match (obstacle, silent) {
@@ -151,8 +152,11 @@ fn blocker(
                 .to_owned(),
         ),
     };
-    let is_running = cluster.brokers.get(node).is_some_and(|broker| broker.is_running);
-    let place = if is_running { "an offline disk of" } else { "the lost" };
+    let place = match node {
+        _ if goals.evacuate.contains(node) => "the lost",
+        _ if goals.replace_offline.contains(node) => "an offline disk of",
+        _ => "the slow",
+    };
     Blocker::new(
         cause,
         format!("{count} replica(s) of {place} broker {node} stay, first {topic}-{index}, because {reason}"),

@@ -50,6 +50,14 @@ impl Balancer {
                 .waits
                 .extend((rest > 0).then(|| format!("broker {node} {state} counts as lost in {rest} s")));
         }
+        status.waits.extend(self.demotions(image, now).filter(|(_, rest)| !rest.is_zero()).map(
+            |(node, rest)| {
+                format!(
+                    "the replicas of broker {node} are replaced if it is still demoted in {} s",
+                    seconds(rest)
+                )
+            },
+        ));
         let lost_racks = balancer::lost_racks(image).next().map(|(topic, count)| {
             format!("moves have left topics in fewer racks, first '{}': it spreads again when {count} racks have space", topic.name)
         });

@@ -25,6 +25,8 @@ pub(crate) struct Observed {
     /// The brokers that it has had reason to replace.
     lost: BTreeSet<NodeId>,
     demoted_since: BTreeMap<NodeId, Moment>,
+    /// The brokers that have been demoted for a timeout and a probation.
+    slow: BTreeSet<NodeId>,
     /// The reason of each automatic move.
     pub(crate) moves: Vec<String>,
 }
@@ -44,6 +46,8 @@ pub(super) fn step(cluster: &mut SimulatedCluster, before: &Image, after: &Image
 
 impl Observed {
     fn follow_brokers(&mut self, image: &Image, now: Moment) {
+        let slow = self.demoted_since.iter().filter(|(_, since)| now.since(**since) >= BALANCER_DELAY * 2);
+        self.slow.extend(slow.map(|(node, _)| *node));
         let holders =
             BTreeSet::from_iter(partitions(image).flat_map(|(_, one)| one.replicas.iter().copied()));
         for node in holders.iter().chain(image.brokers.keys()) {
@@ -92,6 +96,14 @@ impl Observed {
                 is_due || mark.reason != "lost-broker",
                 "{id}: {moving:?}, and {:?} are away",
                 self.away_since
+            );
+            let is_slow =
+                replaced.iter().any(|node| !moving.target.contains(node) && self.slow.contains(node));
+            ensure!(
+                82,
+                is_slow || mark.reason != "slow-disk",
+                "{id}: {moving:?}, and {:?} are demoted",
+                self.demoted_since
             );
             self.moves.push(mark.reason);
         }

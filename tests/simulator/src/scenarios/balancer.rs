@@ -153,7 +153,9 @@ async fn lose_other_broker(
     let Some(lost) = crash_broker(cluster, Some(slow)).await else { return Ok(()) };
     let has_two =
         |(partition, _): &(&Partition, usize)| !partition.isr.contains(&lost) && partition.isr.len() >= 2;
-    let repairs = |cluster: &SimulatedCluster| cluster.checker.balancer.moves.len();
+    let repairs = |cluster: &SimulatedCluster| {
+        cluster.checker.balancer.moves.iter().filter(|reason| *reason != "slow-disk").count()
+    };
     let earlier = repairs(cluster);
     let has_joined =
         reaches(cluster, |image| orders(image).iter().all(has_two)).await? && repairs(cluster) == earlier;
