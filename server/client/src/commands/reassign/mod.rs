@@ -71,8 +71,10 @@ pub(super) async fn rebalance(args: &ReassignArgs, cx: &mut Context<'_>) -> Resu
 
 async fn finish_rebalance(plan: &Plan, args: &ReassignArgs, cx: &mut Context<'_>) -> Result<(), Error> {
     match Box::pin(finish(Goal::Rebalance, plan, args, cx.cluster)).await?.pop_first() {
-        None if !plan.unplaced.is_empty() => {
-            cx.out.line("the rebalance has ended, and replicas stay on offline disks")
+        _ if !plan.unplaced.is_empty() => {
+            return Err(unfinished(
+                "replicas stay on offline disks: repair the disks, or add a broker".into(),
+            ));
         }
         None => cx.out.line("the rebalance is complete"),
         // The files of removed replicas are deleted later.
@@ -111,6 +113,11 @@ async fn plan(goal: Goal<'_>, layout: Layout, cx: &mut Context<'_>) -> Result<Pl
     report::print_unknown_sizes(&brokers);
     if let Goal::Rebalance = goal {
         report::print_imbalances(&brokers, &measured, &plan);
+        let offline = plan
+            .unplaced
+            .iter()
+            .map(|one| json!({ "topic": &*one.topic, "partition": one.index, "broker": one.node.0 }));
+        cx.out.set(json!({ "offline_replicas": Vec::from_iter(offline) }));
     }
     let lack_of_space = report::lack_of_space(&measured, &plan);
     cx.out.set(json!({ "lacks_space": lack_of_space.is_some() }));
