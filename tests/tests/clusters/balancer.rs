@@ -11,21 +11,21 @@ use serde_json::Value;
 
 use crate::histories::{PARTITIONS, check_history};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-const TIMES: &str = "quorate.balancer.interval.ms=500\nquorate.balancer.broker.timeout.ms=3000\nquorate.balancer.probation.ms=2000\n";
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const TIMES: &str = "quorate.balancer.interval.ms=500\nquorate.balancer.broker.timeout.ms=3000\nquorate.balancer.probation.ms=2000\n";
 
-fn command(cluster: &Cluster, args: &str) -> String {
+pub(super) fn command(cluster: &Cluster, args: &str) -> String {
     let out = cluster.quorate(&Vec::from_iter(args.split(' ')), "");
     assert!(out.ok, "{args}: {}{}", out.stdout, out.stderr);
     out.stdout
 }
 
-fn await_status(cluster: &Cluster, part: &str) {
+pub(super) fn await_status(cluster: &Cluster, part: &str) {
     wait_for(part, TIMEOUT, || command(cluster, "rebalance --status").contains(part).then_some(()));
 }
 
 /// Counts the replicas of a broker, with those that are moving.
-fn replicas(cluster: &Cluster, node: u32) -> usize {
+pub(super) fn replicas(cluster: &Cluster, node: u32) -> usize {
     let topic: Value = serde_json::from_str(&command(cluster, "topic describe history --json")).unwrap();
     let partitions = topic.pointer("/topics/0/partitions").and_then(Value::as_array).unwrap();
     let replicas = partitions.iter().flat_map(|one| one.get("replicas").and_then(Value::as_array).unwrap());

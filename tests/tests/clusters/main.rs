@@ -22,6 +22,7 @@ mod disks;
 mod doctor;
 mod etcd;
 mod faults;
+mod faulty_disks;
 mod group_clients;
 mod group_commands;
 mod group_configs;

@@ -92,7 +92,7 @@ fn the_data_of_4e628c7e_opens_on_etcd() {
 }
 
 /// Starts the nodes on an archive. Node 3 has lost its metadata image, so that it reads what the backend has stored.
-fn open(release: &str, backend: &str) -> (Cluster, Option<EtcdServer>) {
+pub(super) fn open(release: &str, backend: &str) -> (Cluster, Option<EtcdServer>) {
     let mut etcd = (backend == "etcd").then(EtcdServer::start);
     let configured = match &etcd {
         Some(etcd) => {
