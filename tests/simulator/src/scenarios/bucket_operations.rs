@@ -23,6 +23,9 @@ use crate::{
 /// Time in which a config reaches all nodes, and a change the bucket.
 pub(super) const SETTLE_TIME: Duration = Duration::from_millis(2500);
 
+/// A node may still wait for a response that an earlier fault has dropped, and reads no owner meanwhile.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The token of another cluster.
 const RIVAL: u64 = 7;
 
@@ -81,6 +84,7 @@ pub(crate) async fn lose_ownership(cluster: &mut SimulatedCluster) -> Result<(),
     let Some(store) = cluster.shared.tiering.as_ref().map(|tiering| tiering.store.clone()) else {
         return Ok(());
     };
+    advance(cluster, REQUEST_TIMEOUT).await?;
     let owner = store.object(keys::OWNER).and_then(|object| Ownership::from_object(&object).ok());
     let mut owner = owner.ok_or_else(|| Violation::new(78, "the bucket has no owner"))?;
     (owner.token, owner.losses) = (RIVAL, owner.losses + 1);
