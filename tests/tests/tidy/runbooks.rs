@@ -3,7 +3,8 @@
 use super::{is_test, production, tracked};
 
 /// The pages about Kafka's tools, its images and its results.
-const PAGES_ABOUT_KAFKA: [&str; 8] = [
+const PAGES_ABOUT_KAFKA: [&str; 9] = [
+    "docs/benchmarks.md",
     "docs/clients.md",
     "docs/container.md",
     "docs/differences.md",

@@ -19,7 +19,8 @@ use crate::cpu_seconds;
 const BUSY_CORES_MAX: f64 = 0.15;
 const BUSY_SAMPLE_TIME: Duration = Duration::from_secs(2);
 const QUIET_SAMPLE_TIME: Duration = Duration::from_millis(40);
-const QUIET_DISK_TIMEOUT: Duration = Duration::from_secs(2);
+const QUIET_DISK_TIME: Duration = Duration::from_millis(300);
+const QUIET_DISK_TIMEOUT: Duration = Duration::from_secs(10);
 const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
 /// The seconds of all cores since the start of the machine.
@@ -145,7 +146,7 @@ pub(crate) fn drain_disks() {
     rustix::fs::sync();
     wait_within(QUIET_DISK_TIMEOUT, || {
         let before = read("/proc/diskstats");
-        thread::sleep(QUIET_SAMPLE_TIME);
+        thread::sleep(QUIET_DISK_TIME);
         (read("/proc/diskstats") == before).then_some(())
     });
 }

@@ -30,7 +30,7 @@ use quorate_tests::{
 use super::{
     Writer,
     generator::{self, ACKNOWLEDGED_P99, Figures, MEGABYTES},
-    median, output,
+    machine, median, output,
 };
 
 pub(crate) const STEP: &str = "tiered";
@@ -38,7 +38,7 @@ pub(crate) const STEP: &str = "tiered";
 const TIMEOUT: Duration = Duration::from_mins(10);
 const LATENCY: Duration = Duration::from_millis(30);
 const CONFIGS: &str = "min.insync.replicas=1\nlog.retention.check.interval.ms=1000\n\
-    quorate.tiered.topic.delete.delay.ms=0\nquorate.tiered.delete.delay.ms=0\n";
+    quorate.tiered.topic.delete.delay.ms=0\nquorate.tiered.delete.delay.ms=0\nlog.segment.delete.delay.ms=0\n";
 const TIERED: &str = "--config remote.storage.enable=true --config local.retention.bytes=1";
 const PART_BYTES: usize = 8 << 20;
 /// The size and the number of the ranges that one reader loads at a time.
@@ -135,7 +135,7 @@ impl Bench {
         self.rows.push([figure.to_owned(), value]);
     }
 
-    /// Waits until the bucket is in use again and has no segment.
+    /// Waits until the bucket is in use again, and neither it nor a node has a segment of the topic.
     fn delete(&self, cluster: &Cluster, topic: &str) {
         Side::of(cluster).quorate(&format!("topic delete {topic}"));
         wait_for("the removal of the topic", TIMEOUT, || {
@@ -143,7 +143,12 @@ impl Bench {
             let is_available = node_tiers(cluster).iter().all(|node| node.bucket_problem.is_none());
             (is_available && !self.server.objects().keys().any(|key| key.ends_with(".log"))).then_some(())
         });
-        rustix::fs::sync();
+        wait_for("the deletion of its files", TIMEOUT, || {
+            let nodes = fs::read_dir(cluster.directory()).ok()?.flatten();
+            let mut logs = nodes.flat_map(|node| fs::read_dir(node.path().join("data"))).flatten().flatten();
+            logs.all(|log| !log.file_name().to_string_lossy().starts_with(topic)).then_some(())
+        });
+        machine::drain_disks();
     }
 
     fn failover(&mut self, cluster: &mut Cluster) {
@@ -178,6 +183,7 @@ impl Bench {
             // The steady load closes a segment every half second.
             let options = format!("--replication-factor 1 --config segment.bytes={} {configs}", 10 << 20);
             side.quorate(format!("topic create {topic} {options}").trim_end());
+            machine::touch_memory(20 * segment_bytes as u64);
             self.proxy.set_down(is_down);
             self.proxy.take_traffic();
             let steady = load(

@@ -97,11 +97,10 @@ impl Brokers {
         first_acknowledged(&self.bootstrap());
     }
 
-    pub(super) fn target(&mut self, topic: &str, other_topic: &str) -> Target {
+    pub(super) fn target(&mut self, topic: &str) -> Target {
         Target {
             bootstrap: self.bootstrap(),
             topic: topic.to_owned(),
-            other_topic: other_topic.to_owned(),
             pids: self.pids(),
             tls: self
                 .credentials

@@ -11,7 +11,10 @@ use quorate_tests::{
     cluster::{installed, run},
 };
 
-use super::share_loads::{self, ShareLoad};
+use super::{
+    java_loads::JavaLoad,
+    share_loads::{self, ShareLoad},
+};
 use crate::{
     generator::{self, Figures, MEGABYTES, RECORDS},
     go_client,
@@ -44,8 +47,6 @@ const FETCHED_TOPIC_BYTES: u64 = 400_000_000;
 pub(super) struct Target {
     pub(super) bootstrap: String,
     pub(super) topic: String,
-    /// An unused name, for a round with a second topic.
-    pub(super) other_topic: String,
     pub(super) pids: Vec<u32>,
     /// The address of the TLS listener, and the certificate of its authority.
     pub(super) tls: Option<(String, PathBuf)>,
@@ -80,8 +81,9 @@ pub(crate) enum Load {
         rate: u32,
         record_bytes: u32,
     },
-    AfterDeletion,
-    Zstd,
+    Java(JavaLoad),
+    /// With this compression.
+    Json(&'static str),
     BesideGzip,
     ColdReader,
     OffsetCommits {
@@ -90,13 +92,16 @@ pub(crate) enum Load {
     Transactions {
         producers: u32,
     },
-    Failover,
     Share(ShareLoad),
 }
 
 impl Load {
     /// Batches of 1 MB.
     pub(super) const LARGE_FRAMES: Self = Self::Frames { connections: 3, depth: 5, batch_records: 990 };
+
+    pub(crate) fn is_kafkas_client(self) -> bool {
+        matches!(self, Self::Java(_) | Self::Share(ShareLoad::JavaMembers(_) | ShareLoad::JavaStart))
+    }
 }
 
 /// A load with the size of one round.
@@ -130,7 +135,14 @@ impl Job {
 
     /// Returns true if each round needs a new topic, and lasts until its records are on disk.
     pub(super) fn writes_bulk(self) -> bool {
-        matches!(self.load, Load::Produce | Load::WithConsumers | Load::Frames { .. } | Load::Zstd)
+        matches!(
+            self.load,
+            Load::Produce
+                | Load::WithConsumers
+                | Load::Frames { .. }
+                | Load::Json(_)
+                | Load::Java(JavaLoad::Bulk)
+        )
     }
 
     /// The client and its arguments, without address and topic.
@@ -173,25 +185,15 @@ impl Job {
                 let time = format!("--lead-in {lead_in} --interval {:.2}", (seconds / 0.03).floor() / 100.0);
                 generate("latency", format!("--rate {rate} --record-bytes {record_bytes} {time}"))
             }
-            Load::AfterDeletion => format!(
-                "kafka-producer-perf-test --throughput 10000 --record-size 1000 --num-records {:.0} --warmup-records {:.0}",
-                (self.java_lead_in_seconds() + seconds) * 1e4,
-                self.java_lead_in_seconds() * 1e4
-            ),
-            Load::Zstd => "kcat -P -z zstd -X message.timeout.ms=60000".to_owned(),
+            Load::Java(load) => load.command(self),
+            Load::Json(codec) => format!("kcat -P -z {codec} -X message.timeout.ms=60000"),
             Load::BesideGzip => "kcat -P -X message.timeout.ms=60000".to_owned(),
             Load::OffsetCommits { groups } => format!("quorate-go-client commits {groups} {whole_seconds}"),
             Load::Transactions { producers } => {
                 format!("quorate-go-client transaction-rate 2 {partitions} {producers} {whole_seconds}")
             }
-            Load::Failover => "quorate-go-client workload 1 2".to_owned(),
             Load::Share(load) => load.command(self),
         }
-    }
-
-    /// The time in which the producer's own JVM compiles.
-    pub(super) fn java_lead_in_seconds(self) -> f64 {
-        self.seconds.min(3.0)
     }
 
     /// Passes a record through each partition of a new topic, so that its files exist and its followers fetch.
@@ -227,15 +229,13 @@ impl Job {
     /// The part of a round that does not count.
     pub(super) fn prepare(self, target: &Target) {
         match self.load {
-            Load::ColdReader => evict(&target.first_partition(), u64::MAX),
-            Load::AfterDeletion => {
-                let other = target.with_topic(&target.other_topic);
-                self.create_topic(&other, false);
-                self.write(&other, self.bytes);
-                rustix::fs::sync();
+            Load::ColdReader => {
+                evict(&target.first_partition(), u64::MAX);
+                machine::touch_memory(self.bytes / 2);
             }
+            Load::Java(JavaLoad::Everyday) => machine::touch_memory(self.bytes * target.pids.len() as u64),
             // The compressed records take a fraction of their size.
-            Load::Zstd => machine::touch_memory(self.bytes / 8),
+            Load::Json(_) => machine::touch_memory(self.bytes / 4),
             // The client's buffers take some of it.
             _ if self.writes_bulk() => {
                 machine::touch_memory(self.bytes * target.pids.len() as u64 + self.bytes / 10);
@@ -282,8 +282,8 @@ impl Job {
             }
             Load::WithConsumers => self.with_consumers(target),
             Load::OneRecordRequests => self.one_record_requests(target, previous),
-            Load::AfterDeletion => self.after_deletion(target),
-            Load::Zstd => self.produce_json(target),
+            Load::Java(load) => load.run(self, target),
+            Load::Json(_) => self.produce_json(target),
             Load::BesideGzip => self.beside_quiet_client(target, || self.produce_json(target)),
             Load::ColdReader => self.beside_quiet_client(target, || self.read_from_disk(target)),
             Load::OffsetCommits { .. } | Load::Transactions { .. } => {
@@ -342,6 +342,10 @@ impl Job {
             }
             ("kafka-producer-perf-test", _) => {
                 command = java("org.apache.kafka.tools.ProducerPerformance");
+                command.args(args.split(' ')).args(["--bootstrap-server", bootstrap, "--topic", topic]);
+            }
+            ("kafka-share-consumer-perf-test", _) => {
+                command = java("org.apache.kafka.tools.ShareConsumerPerformance");
                 command.args(args.split(' ')).args(["--bootstrap-server", bootstrap, "--topic", topic]);
             }
             ("kcat", _) => {

@@ -10,11 +10,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_tests::cluster::quorate;
-
 use super::loads::{BYTES, Job, Load, Target, named};
 use crate::{
-    generator::{self, ACKNOWLEDGED_P50, ACKNOWLEDGED_P99, Figures, MEGABYTES},
+    generator::{self, Figures, MEGABYTES},
     storage::evict_behind,
 };
 
@@ -91,39 +89,8 @@ impl Job {
         let bytes = self.bytes as f64;
         named([(MEGABYTES, bytes / 1e6 / begun.elapsed().as_secs_f64()), (BYTES, bytes)])
     }
-
-    /// Deletes the other topic at about the end of the producer's lead-in.
-    pub(super) fn after_deletion(self, target: &Target) -> Figures {
-        let report = thread::scope(|scope| {
-            let producer = scope.spawn(|| self.client(target, &self.command()));
-            thread::sleep(Duration::from_secs_f64(self.java_lead_in_seconds()));
-            let out = quorate(&["topic", "delete", &target.other_topic, "-b", &target.bootstrap], "");
-            assert!(out.ok, "{}", out.stderr);
-            join(producer)
-        });
-        java_latencies(&report).expect(&report)
-    }
 }
 
-/// Reads the summary of the records after the lead-in.
-fn java_latencies(report: &str) -> Option<Figures> {
-    let summary = report.lines().find(|line| line.contains(" steady state records sent"))?;
-    let percentile = |suffix| summary.split(", ").find_map(|part| part.strip_suffix(suffix)?.parse().ok());
-    Some(named([(ACKNOWLEDGED_P50, percentile(" ms 50th")?), (ACKNOWLEDGED_P99, percentile(" ms 99th")?)]))
-}
-
-fn join<T>(thread: ScopedJoinHandle<T>) -> T {
+pub(super) fn join<T>(thread: ScopedJoinHandle<T>) -> T {
     thread.join().unwrap_or_else(|failure| resume_unwind(failure))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_lead_in_of_the_java_producer_does_not_count() {
-        let report = "300 records sent, 90.0 ms max latency, 9 ms 50th, 70 ms 95th, 80 ms 99th, 90 ms 99.9th.\n\
-            200 steady state records sent, 9.0 ms max latency, 3 ms 50th, 6 ms 95th, 7 ms 99th, 9 ms 99.9th.\n";
-        assert_eq!(java_latencies(report), Some(named([(ACKNOWLEDGED_P50, 3.0), (ACKNOWLEDGED_P99, 7.0)])));
-    }
 }

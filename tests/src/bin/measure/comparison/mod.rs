@@ -3,6 +3,7 @@
 mod brokers;
 pub(crate) mod contender;
 mod delay;
+mod java_loads;
 mod journal;
 pub(crate) mod loads;
 mod mixed_loads;
@@ -159,8 +160,14 @@ fn warm_up(begun: Instant, runner: &mut Runner, rounds: &mut Rounds) {
         return;
     }
     let deadline = Instant::now() + Duration::from_secs_f64(*warm_up_seconds) + WARM_UP_EXTENSION;
+    // The start of a JVM would take most of a shorter round.
+    let small = if job.load.is_kafkas_client() {
+        job.at_most(job.bytes / 2, 4.0)
+    } else {
+        job.at_most(job.bytes / 8, 1.0)
+    };
     loop {
-        rounds.warm_up.push(round(begun, job.at_most(job.bytes / 8, 1.0), runner, rounds));
+        rounds.warm_up.push(round(begun, small, runner, rounds));
         if !is_kafka
             || runner.options.is_smoke
             || Instant::now() > deadline

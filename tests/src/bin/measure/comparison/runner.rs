@@ -3,19 +3,18 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::atomic::{AtomicU32, Ordering::Relaxed},
-    thread,
-    time::{Duration, Instant, SystemTime},
+    time::Instant,
 };
 
 use super::{
     brokers::Brokers,
     contender::Contender,
-    loads::{GAP, Job, Load, SECONDS, Target, named},
+    java_loads::{self, JavaLoad},
+    loads::{Job, Load, SECONDS, Target},
     share_loads::{self, ShareLoad},
     workloads::Workload,
 };
 use crate::{
-    Writer,
     generator::{self, Figures},
     machine::{self, ProcessCpu},
     options::Options,
@@ -93,12 +92,12 @@ impl<'a> Runner<'a> {
         if job.load == Load::Share(ShareLoad::Failover) {
             return share_loads::kill_leader(job, brokers, &target);
         }
-        if job.load == Load::Failover {
-            return kill_leader(brokers, &target);
+        if job.load == Load::Java(JavaLoad::Failover) {
+            return java_loads::kill_leader(job, brokers, &target);
         }
         if job.load == Load::ColdReader {
             brokers.forget_verified_batches();
-            target = brokers.target(&target.topic, &target.other_topic);
+            target = brokers.target(&target.topic);
         }
         let job = job.after(previous);
         job.prepare(&target);
@@ -125,11 +124,11 @@ impl<'a> Runner<'a> {
     /// Creates and fills the topic unless it exists.
     fn target(&mut self) -> Target {
         let (is_new, job) = (self.topic.is_none(), self.workload.job);
-        let topic = self.topic.get_or_insert_with(new_topic_name).clone();
+        let topic = self.topic.get_or_insert_with(new_name).clone();
         // A share group writes only to the state topic.
         let flushes = self.contender == Contender::KafkaSynced && !matches!(job.load, Load::Share(_));
         let brokers = self.start();
-        let target = brokers.target(&topic, &new_topic_name());
+        let target = brokers.target(&topic);
         if is_new {
             job.create_topic(&target, flushes);
             brokers.wait_in_sync(&topic);
@@ -140,7 +139,8 @@ impl<'a> Runner<'a> {
     }
 }
 
-fn new_topic_name() -> String {
+/// Returns an unused name for a topic or a group.
+pub(super) fn new_name() -> String {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     format!("load{}", COUNT.fetch_add(1, Relaxed))
 }
@@ -157,7 +157,7 @@ fn run_mixed_load(brokers: &mut Brokers, total_seconds: f64) {
         (Load::Fetch, seconds / 8.0),
     ];
     let mix = mix.map(|(load, seconds)| Job { bytes: 40_000_000, seconds, ..Job::new(load, 6) });
-    let target = brokers.target(&new_topic_name(), "");
+    let target = brokers.target(&new_name());
     mix[0].create_topic(&target, false);
     let begun = Instant::now();
     while brokers.load_seconds < total_seconds {
@@ -173,17 +173,6 @@ fn run_mixed_load(brokers: &mut Brokers, total_seconds: f64) {
         );
     }
     brokers.delete_topic(&target.topic);
-}
-
-fn kill_leader(brokers: &mut Brokers, target: &Target) -> Figures {
-    let leader = brokers.wait_in_sync(&target.topic);
-    let writer = Writer::start(&target.bootstrap, &target.topic, 2);
-    thread::sleep(Duration::from_millis(1500));
-    let killed = SystemTime::now();
-    brokers.kill(leader);
-    let gap = writer.gap_since(killed);
-    brokers.run(leader);
-    named([(GAP, gap)])
 }
 
 fn bare_round(is_direct: bool, job: Job) -> Figures {

@@ -7,17 +7,14 @@ use std::{
     time::Duration,
 };
 
-use quorate_tests::command::Background;
+use quorate_tests::{cluster::quorate, command::Background};
 
 use super::{
     brokers::Brokers,
-    loads::{Job, Load, Target, named},
+    loads::{BYTES, Job, Target, named},
+    runner::new_name,
 };
-use crate::{
-    generator::{self, Figures, RECORDS},
-    go_client, median, output,
-    single_node::used_bytes,
-};
+use crate::{generator::Figures, go_client, median, output, single_node::used_bytes};
 
 pub(super) const ACCEPTED: &str = "accepted_records_per_second";
 pub(super) const FIRST_RECORD: &str = "first_record_ms";
@@ -29,8 +26,8 @@ const IDLE_GROUPS: u32 = 40;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum ShareLoad {
-    /// Members of the generator.
-    Members(u32),
+    /// Members of Kafka's own tool.
+    JavaMembers(u32),
     GoMember,
     GoStart,
     JavaStart,
@@ -41,15 +38,16 @@ pub(crate) enum ShareLoad {
 impl ShareLoad {
     /// Returns false if timers or the layout of data determine the result, and not compiled code.
     pub(super) fn needs_warm_up(self) -> bool {
-        matches!(self, Self::Members(_) | Self::GoMember)
+        matches!(self, Self::JavaMembers(_) | Self::GoMember)
     }
 
     /// As [`Job::command`].
-    pub(super) fn command(self, Job { partitions, seconds, .. }: Job) -> String {
+    pub(super) fn command(self, Job { partitions, seconds, bytes, .. }: Job) -> String {
         match self {
-            Self::Members(members) => {
+            Self::JavaMembers(members) => {
                 format!(
-                    "quorate-load share --partitions {partitions} --connections {members} --seconds {seconds}"
+                    "kafka-share-consumer-perf-test --threads {members} --num-records {} --timeout 30000",
+                    bytes / 1000
                 )
             }
             Self::GoMember => format!("quorate-go-client share-rate {}", seconds.ceil()),
@@ -69,10 +67,14 @@ impl ShareLoad {
             median(&numbers)
         };
         match self {
-            Self::Members(_) => {
-                let mut figures = generator::figures(&output());
-                figures.insert(ACCEPTED.to_owned(), figures[RECORDS]);
-                figures
+            Self::JavaMembers(_) => {
+                let group = new_name();
+                let reset = "share.auto.offset.reset=earliest";
+                let out = quorate(&["config", "set", "--group", &group, reset, "-b", &target.bootstrap], "");
+                assert!(out.ok, "{}", out.stderr);
+                let report = job.client(target, &format!("{} --group {group}", self.command(job)));
+                let bytes = consumed_bytes(&report).filter(|bytes| *bytes >= job.bytes as f64 * 0.99);
+                named([(BYTES, bytes.expect(&report))])
             }
             Self::GoMember => named([(ACCEPTED, number())]),
             Self::GoStart | Self::JavaStart => named([(FIRST_RECORD, number())]),
@@ -90,18 +92,27 @@ impl ShareLoad {
     }
 }
 
-/// Writes records of 100 bytes in batches of 100.
+/// Reads the summary of Kafka's tool. Its rate is left out, because that includes the wait for the first assignment.
+fn consumed_bytes(report: &str) -> Option<f64> {
+    let mebibytes: f64 = report.lines().next_back()?.split(", ").nth(2)?.parse().ok()?;
+    Some(mebibytes * f64::from(1 << 20))
+}
+
+/// Writes batches of about 16 KB, as a default Java producer does. Kafka's tool gets records of 1,000 bytes, and the others of 100.
 pub(super) fn fill(job: Job, target: &Target) {
     let Job { partitions, bytes, .. } = job;
     if bytes > 0 {
-        let sizes = format!("--record-bytes 100 --batch-records 100 --max-bytes {bytes}");
+        let (size, count) = if job.load.is_kafkas_client() { (1000, 16) } else { (100, 150) };
+        // The addition covers the headers.
+        let sizes =
+            format!("--record-bytes {size} --batch-records {count} --max-bytes {}", bytes + bytes / 20);
         job.client(
             target,
             &format!("quorate-load produce --partitions {partitions} {sizes} --depth 30 --seconds 90"),
         );
     }
     // The first group has the internal topics created.
-    Job { load: Load::Share(ShareLoad::Members(1)), seconds: 1.0, ..job }.run(target, None);
+    job.client(target, &format!("quorate-load share --partitions {partitions} --connections 1 --seconds 1"));
 }
 
 /// Selects the durability of Kafka's acknowledgements. Its contenders have one state topic in common.

@@ -2,6 +2,7 @@
 
 use super::{
     contender::{ALONE, Contender, DEFAULTS, Pair, SYNCED, UNSYNCED},
+    java_loads::JavaLoad,
     loads::{BURST, COMMITS, CPU, GAP, Job, Load, MEMORY},
     share_loads::{ACCEPTED, DELIVERY_GAP, FIRST_RECORD, IDLE_BYTES, ShareLoad},
 };
@@ -17,8 +18,12 @@ const ROUND_BYTES: u64 = 4_000_000_000;
 pub(crate) const QUEUES: &str = "queues";
 
 /// Former steps, and the steps that replace them.
-pub(crate) const ALIASES: [(&str, &str); 3] =
-    [("frames", "produce"), ("record-size", "produce"), ("replicated-frames", "replication")];
+pub(crate) const ALIASES: [(&str, &str); 4] = [
+    ("deletion", "everyday"),
+    ("frames", "produce"),
+    ("record-size", "produce"),
+    ("replicated-frames", "replication"),
+];
 
 /// Workloads with the same setup share Kafka's cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,7 +63,8 @@ pub(crate) fn all() -> Vec<Workload> {
 
 fn bulk_and_latency() -> Vec<Workload> {
     let (node, nodes) = (Setup::OneNode, Setup::ThreeNodes);
-    let java = Job { seconds: 24.0, ..nodes.bulk(Load::AfterDeletion, 6) };
+    let java = Job { seconds: 24.0, bytes: 400_000_000, ..Job::new(Load::Java(JavaLoad::Everyday), 6) };
+    let single = Job { bytes: 1_000_000, ..Job::new(Load::Java(JavaLoad::OneRecordRequests), 12) };
     vec![
         Workload {
             limits: &Contender::BARE_LOOPS,
@@ -73,12 +79,15 @@ fn bulk_and_latency() -> Vec<Workload> {
             .headline(),
         nodes
             .runs("requests", "one-record requests", Job::new(Load::OneRecordRequests, 12))
-            .rows(&[SYNCED, UNSYNCED, DEFAULTS], &[RECORDS])
-            .warm_up(4.0),
+            .rows(&[ALONE], &[RECORDS]),
+        nodes
+            .runs("requests", "one-record requests of a Java producer", single)
+            .rows(&[SYNCED, UNSYNCED], &[RECORDS]),
         // Latencies suffer most from a compiler that still runs, so they follow the other loads.
         nodes
-            .runs("deletion", "Java producer at 10 MB/s after a deletion", java)
-            .rows(&[DEFAULTS], &[ACKNOWLEDGED_P50, ACKNOWLEDGED_P99])
+            .runs("everyday", "Java producer at 10 MB/s", java)
+            .rows(&[UNSYNCED, DEFAULTS], &[CPU, ACKNOWLEDGED_P50, ACKNOWLEDGED_P99])
+            .warm_up(30.0)
             .headline(),
     ]
 }
@@ -87,6 +96,7 @@ fn data_path() -> Vec<Workload> {
     let (node, nodes) = (Setup::OneNode, Setup::ThreeNodes);
     let frames = |connections, depth, batch_records| Load::Frames { connections, depth, batch_records };
     let burst = Job { bytes: 1_000_000_000, ..Job::new(Load::Produce, 3) };
+    let java = Job { bytes: 250_000_000, ..Job::new(Load::Java(JavaLoad::Bulk), 96) };
     let distant = Setup::Delayed.bulk(frames(1, 32, 990), 1);
     let steady = Job { seconds: 72.0, ..Job::new(Load::Steady { rate: 2000, record_bytes: 100 }, 6) };
     vec![
@@ -98,8 +108,11 @@ fn data_path() -> Vec<Workload> {
         .rows(&[UNSYNCED], &[ACKNOWLEDGED_MAX]),
         node.runs("cold-reader", "a reader of old records from disk", node.bulk(Load::ColdReader, 1))
             .rows(&[DEFAULTS], &[MEGABYTES, CPU, P99]),
-        node.runs("zstd", "JSON in zstd batches", node.bulk(Load::Zstd, 1)).rows(&[UNSYNCED], &[CPU]),
+        node.runs("zstd", "JSON in zstd batches", node.bulk(Load::Json("zstd"), 1)).rows(&[UNSYNCED], &[CPU]),
+        node.runs("lz4", "JSON in lz4 batches", node.bulk(Load::Json("lz4"), 1)).rows(&[UNSYNCED], &[CPU]),
         node.runs("medium-batches", "batches of 16 KB over 96 partitions", node.bulk(frames(16, 30, 16), 96))
+            .rows(&[ALONE], &[MEGABYTES, CPU]),
+        node.runs("medium-batches", "a Java producer over 96 partitions", java)
             .rows(&[SYNCED], &[MEGABYTES, CPU]),
         node.runs("burst", "a burst of 1 GB", burst).rows(&[UNSYNCED, DEFAULTS], &[BURST]),
         nodes
@@ -124,18 +137,18 @@ fn queues() -> Vec<Workload> {
     let node = Setup::OneNode;
     let job =
         |load, partitions, bytes| Job { bytes, seconds: 2.0, ..Job::new(Load::Share(load), partitions) };
-    let rate = |step, title, load, partitions| node.runs(step, title, job(load, partitions, 1_000_000_000));
     vec![
-        rate("queue-rate", "1 member on 1 partition", ShareLoad::Members(1), 1)
-            .rows(&[SYNCED, UNSYNCED], &[ACCEPTED])
-            .warm_up(20.0),
-        rate("queue-rate", "16 members on 4 partitions", ShareLoad::Members(16), 4)
-            .rows(&[SYNCED, UNSYNCED], &[ACCEPTED])
-            .warm_up(4.0),
+        node.runs(
+            "queue-rate",
+            "4 Java members on 4 partitions",
+            job(ShareLoad::JavaMembers(4), 4, 1_000_000_000),
+        )
+        .rows(&[SYNCED, UNSYNCED], &[CPU])
+        .warm_up(10.0),
         node.runs("queue-client", "a member of franz-go", job(ShareLoad::GoMember, 1, 500_000_000))
-            .rows(&[UNSYNCED], &[ACCEPTED]),
+            .rows(&[ALONE], &[ACCEPTED]),
         node.runs("queue-start", "a new share group of franz-go", job(ShareLoad::GoStart, 1, 0))
-            .rows(&[DEFAULTS], &[FIRST_RECORD]),
+            .rows(&[ALONE], &[FIRST_RECORD]),
         // The client prints three times, and the round has their median.
         node.runs("queue-start", "a new share group of Java", job(ShareLoad::JavaStart, 1, 0))
             .rows(&[DEFAULTS], &[FIRST_RECORD])
@@ -149,13 +162,14 @@ fn queues() -> Vec<Workload> {
                 "SIGKILL of a share-partition's leader",
                 job(ShareLoad::Failover, 1, 20_000_000),
             )
-            .rows(&[DEFAULTS], &[DELIVERY_GAP]),
+            .rows(&[ALONE], &[DELIVERY_GAP]),
     ]
 }
 
 fn features() -> Vec<Workload> {
     let (node, nodes) = (Setup::OneNode, Setup::ThreeNodes);
     let tls = |load| Job { is_tls: true, ..node.bulk(load, 3) };
+    let failover = Job { seconds: 6.0, ..Job::new(Load::Java(JavaLoad::Failover), 1) };
     let transactions = Job::new(Load::Transactions { producers: 16 }, 10);
     let partitions = Job { seconds: 2.0, ..Job::new(Load::Steady { rate: 1000, record_bytes: 100 }, 1000) };
     vec![
@@ -171,12 +185,11 @@ fn features() -> Vec<Workload> {
         .rows(&[UNSYNCED, DEFAULTS], &[COMMITS])
         .warm_up(6.0),
         Setup::Failover
-            .runs("leader-failover", "SIGKILL of a leader", Job::new(Load::Failover, 1))
+            .runs("leader-failover", "SIGKILL of a Java producer's leader", failover)
             .rows(&[DEFAULTS], &[GAP]),
         nodes
             .runs("transaction-rate", "transactions of 16 producers", transactions)
-            .rows(&[UNSYNCED, DEFAULTS], &[COMMITS])
-            .warm_up(15.0),
+            .rows(&[ALONE], &[COMMITS]),
         // With 20,000 open files, Quorate admits 10,000 clients.
         node.runs(
             "connections",
@@ -193,7 +206,7 @@ fn features() -> Vec<Workload> {
             .warm_up(2.0),
         nodes
             .runs("active-partitions", "a record a second to each of 1,000 partitions", partitions)
-            .rows(&[DEFAULTS], &[P50]),
+            .rows(&[ALONE], &[P50]),
     ]
 }
 

@@ -1,4 +1,4 @@
-//! Keeps the results as JSON, and generates the tables and plots of `docs/performance.md` and `README.md` from them.
+//! Keeps the results as JSON, and generates the tables and plots of the manual and the README from them.
 
 mod plots;
 mod rows;
@@ -24,6 +24,7 @@ use crate::{
 };
 
 const PAGE: &str = "docs/performance.md";
+const BENCHMARKS: &str = "docs/benchmarks.md";
 const README: &str = "README.md";
 const RESULTS: &str = "docs/performance/results.json";
 
@@ -66,6 +67,12 @@ impl Report {
             .filter_map(|workload| Some((workload, self.workloads.get(&workload.title)?)))
             .collect();
         self.write_page(PAGE, &self.sections(&all)?)?;
+        let client = self.built_in_client.as_ref().map(tables::built_in_client).unwrap_or_default();
+        let tiered = if self.tiered.is_empty() { String::new() } else { tiered::table(&self.tiered) };
+        self.write_page(
+            BENCHMARKS,
+            &[("built-in-client", client), ("tiered", tiered), ("commands", tables::commands(&all))],
+        )?;
         self.write_page(README, &[("performance", tables::summary(&all))])
     }
 
@@ -78,7 +85,7 @@ impl Report {
         fs::write(self.directory.join(path), page)
     }
 
-    fn sections(&self, all: &[Measured]) -> io::Result<[(&'static str, String); 11]> {
+    fn sections(&self, all: &[Measured]) -> io::Result<[(&'static str, String); 8]> {
         let (headline, further): (Vec<Measured>, Vec<Measured>) =
             all.iter().partition(|(workload, _)| workload.is_headline);
         let (queues, further): (Vec<Measured>, Vec<Measured>) =
@@ -105,14 +112,8 @@ impl Report {
             ("limits", sizing::disk_shares(all)),
             ("sizing", sizing::cores(all)),
             ("soak", soak),
-            (
-                "built-in-client",
-                self.built_in_client.as_ref().map(tables::built_in_client).unwrap_or_default(),
-            ),
-            ("tiered", if self.tiered.is_empty() { String::new() } else { tiered::table(&self.tiered) }),
             ("hardware", tables::hardware(all)),
             ("settings", tables::settings()),
-            ("commands", tables::commands(all)),
         ])
     }
 
@@ -142,10 +143,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_published_ratio_above_five_is_measured_with_a_client_of_kafka() {
+        let report = Report::open(false).unwrap();
+        for workload in workloads::all().iter().filter(|workload| !workload.job.load.is_kafkas_client()) {
+            for row in rows::by_workload(&[(workload, &report.workloads[&workload.title])]) {
+                assert!(row.ratio().is_none_or(|ratio| ratio <= 5.0), "{}: {}", workload.title, row.figure);
+            }
+        }
+    }
+
+    #[test]
     fn the_page_is_generated_from_the_stored_results() {
         let directory = tempfile::tempdir().unwrap();
         Report { directory: directory.path().to_owned(), ..Report::open(false).unwrap() }.save().unwrap();
-        for page in [PAGE, README] {
+        for page in [PAGE, BENCHMARKS, README] {
             let [generated, stored] =
                 [directory.path(), &root()].map(|root| fs::read(root.join(page)).unwrap());
             assert!(generated == stored, "{page} is out of date: run `make bench STEPS=render`");

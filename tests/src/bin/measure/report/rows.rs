@@ -20,8 +20,9 @@ pub(super) struct Row<'a> {
 }
 
 impl Row<'_> {
+    /// Memory has none, because Kafka's follows from its configured heap.
     pub(super) fn ratio(&self) -> Option<f64> {
-        self.measurement.ratio(self.pair, self.figure)
+        self.measurement.ratio(self.pair, self.figure).filter(|_| self.figure != MEMORY)
     }
 }
 

@@ -5,17 +5,15 @@ use super::{
     tables::{number, optional, table},
 };
 use crate::{
-    comparison::{
-        contender::{Contender, SYNCED},
-        loads::{CPU, Load},
-    },
+    comparison::{contender::Contender, loads::CPU},
     generator::MEGABYTES,
 };
 
 /// A load, its MB/s, and the title of the workload that measures it.
-const LOADS: [(&str, f64, &str); 8] = [
+const LOADS: [(&str, f64, &str); 9] = [
     ("100 MB/s produced to a cluster of three, with three replicas", 100.0, "3 nodes, bulk produce"),
-    ("10,000 one-record requests/s to that cluster", 1.0, "3 nodes, one-record requests"),
+    ("10 MB/s of a default Java producer to that cluster", 10.0, "3 nodes, Java producer at 10 MB/s"),
+    ("10,000 pipelined one-record requests/s to that cluster", 1.0, "3 nodes, one-record requests"),
     ("100 MB/s produced to a single node", 100.0, "1 node, bulk produce"),
     ("the same over TLS", 100.0, "1 node, produce over TLS"),
     ("100 MB/s of JSON, produced in zstd batches", 100.0, "1 node, JSON in zstd batches"),
@@ -40,7 +38,8 @@ pub(super) fn disk_shares(measured: &[Measured]) -> String {
         .map(|bare| measured.iter().find_map(|(_, measurement)| measurement.value(bare, MEGABYTES)));
     let Some(limit) = loops.into_iter().flatten().reduce(f64::max) else { return String::new() };
     let bulk = measured.iter().filter(|(workload, _)| {
-        workload.pairs.contains(&SYNCED) && matches!(workload.job.load, Load::Produce | Load::Frames { .. })
+        ["produce", "replication", "medium-batches"].contains(&workload.step)
+            && !workload.job.load.is_kafkas_client()
     });
     let line = |(workload, measurement): &Measured| {
         let share = |contender| {
