@@ -85,7 +85,11 @@ impl QuotaTable {
         let Usages { by_entity, next_expiry } = &mut *self.usages.lock();
         if now >= *next_expiry {
             *next_expiry = now.plus(EXPIRY_INTERVAL);
-            by_entity.retain(|_, usage| Arc::strong_count(usage) > 1 || !usage.lock().is_idle(now));
+            // Entries that only the metrics need must not take the places of active clients.
+            let has_room = by_entity.len() < USAGES_MAX / 2;
+            let is_needed =
+                |usage: &Usage| !usage.is_idle(now) || (has_room && usage.was_throttled_recently(now));
+            by_entity.retain(|_, usage| Arc::strong_count(usage) > 1 || is_needed(&usage.lock()));
         }
         let fits = by_entity.len() < USAGES_MAX || by_entity.contains_key(&own);
         let entry = by_entity.entry(if fits { own } else { (key, entity) });

@@ -151,6 +151,8 @@ fn a_throttle_is_reported_for_a_minute_and_a_rate_for_its_window() {
     node.find(KEY, "heavy", "a", 0).record(1500.0, at(0));
     node.find(KEY, "light", "a", 0).record(200.0, at(0));
     let reported = |now_ms| {
+        // A lookup expires the idle entries.
+        node.find(KEY, "other", "a", now_ms);
         let mut usages = node.table.usages(at(now_ms));
         usages.sort_by_key(|usage| usage.entity.user.clone());
         Vec::from_iter(usages.iter().map(|usage| (usage.rate, usage.limit, usage.throttle)))

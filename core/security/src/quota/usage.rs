@@ -62,8 +62,7 @@ impl Usage {
 
     /// Returns `None` if the entity has not used the quota recently.
     pub(super) fn report(&mut self, key: QuotaKey, entity: QuotaEntity, now: Moment) -> Option<QuotaUsage> {
-        let is_recent = now.since(self.throttled_until) < THROTTLE_REPORT_TIME;
-        let throttle = if is_recent { self.throttle } else { Duration::ZERO };
+        let throttle = if self.was_throttled_recently(now) { self.throttle } else { Duration::ZERO };
         let rate = match &mut self.meter {
             Meter::Rate(rate) => rate.per_second(now),
             Meter::Bucket(bucket) => bucket.per_second(now),
@@ -75,6 +74,10 @@ impl Usage {
             limit: self.limit,
             throttle,
         })
+    }
+
+    pub(super) fn was_throttled_recently(&self, now: Moment) -> bool {
+        !self.throttle.is_zero() && now.since(self.throttled_until) < THROTTLE_REPORT_TIME
     }
 
     fn record_throttle(&mut self, throttle: Duration, limit: f64, now: Moment) {
