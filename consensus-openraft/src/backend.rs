@@ -13,7 +13,7 @@ use quorate_consensus::{
     MembershipChange, MembershipError, NodeId, ProposeError, Resume, Snapshot, StartError, Status,
     Unavailable, ids::Epoch,
 };
-use quorate_consensus_kit::startup::start_voter;
+use quorate_consensus_kit::{monitor::VoterMonitor, startup::start_voter};
 
 use crate::{
     config::{Handle, OpenraftConfig},
@@ -23,7 +23,10 @@ use crate::{
 };
 
 /// A configured voter that is not started.
-pub struct Openraft(OpenraftConfig);
+pub struct Openraft {
+    config: OpenraftConfig,
+    monitor: VoterMonitor,
+}
 
 impl Openraft {
     /// Checks the configuration. No file is opened before [`Consensus::start`].
@@ -32,14 +35,21 @@ impl Openraft {
     /// [`StartError::Config`], which names the key.
     pub fn new(config: OpenraftConfig) -> Result<Self, StartError> {
         config.check()?;
-        Ok(Self(config))
+        Ok(Self { config, monitor: VoterMonitor::default() })
+    }
+
+    /// Returns the source of this voter's metrics.
+    #[must_use]
+    pub fn monitor(&self) -> VoterMonitor {
+        self.monitor.clone()
     }
 }
 
 #[async_trait]
 impl Consensus for Openraft {
     async fn start(self: Box<Self>, resume: Resume) -> Result<Arc<dyn ConsensusHandle>, StartError> {
-        let (voter, context) = start_voter("openraft", self.0, resume)?;
+        let (voter, context) = start_voter("openraft", self.config, resume)?;
+        self.monitor.attach(&voter.shared);
         let node = Arc::new(OnceLock::new());
         let started = node.clone();
         let engine = |context, recovered| async move {

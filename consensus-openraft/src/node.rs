@@ -185,7 +185,10 @@ impl Node {
         };
         self.shared.engine.lock().contacts.insert(from, self.shared.clock.now());
         match message {
-            Message::Response(response) => self.peers.pending.complete(from, id, response),
+            Message::Response(response) => {
+                self.shared.transport.count_response();
+                self.peers.pending.complete(from, id, response);
+            }
             Message::Request(request) => {
                 let Ok(permit) = self.requests.clone().try_acquire_owned() else { return };
                 let node = self.clone();

@@ -48,7 +48,11 @@ impl Peers {
 
     /// Sends a message. Returns false if it was not queued.
     pub(crate) fn send(&self, to: NodeId, id: u64, message: &Message) -> bool {
-        self.shared.transport.send(to, encode(id, message))
+        let is_queued = self.shared.transport.send(to, encode(id, message));
+        if is_queued && matches!(message, Message::Request(_)) {
+            self.shared.transport.count_request();
+        }
+        is_queued
     }
 }
 

@@ -9,7 +9,7 @@ use quorate_consensus::{
     Committed, CompactError, Consensus, ConsensusHandle, LeaderEvents, LogIndex, MembershipChange,
     MembershipError, NodeId, ProposeError, Resume, Snapshot, StartError, Status, Unavailable, ids::Epoch,
 };
-use quorate_consensus_kit::startup::start_voter;
+use quorate_consensus_kit::{monitor::VoterMonitor, startup::start_voter};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
@@ -20,7 +20,10 @@ use crate::{
 };
 
 /// A configured voter that is not started.
-pub struct Raftrs(RaftrsConfig);
+pub struct Raftrs {
+    config: RaftrsConfig,
+    monitor: VoterMonitor,
+}
 
 impl Raftrs {
     /// Checks the configuration. No file is opened before [`Consensus::start`].
@@ -29,14 +32,21 @@ impl Raftrs {
     /// [`StartError::Config`], which names the key.
     pub fn new(config: RaftrsConfig) -> Result<Self, StartError> {
         config.check()?;
-        Ok(Self(config))
+        Ok(Self { config, monitor: VoterMonitor::default() })
+    }
+
+    /// Returns the source of this voter's metrics.
+    #[must_use]
+    pub fn monitor(&self) -> VoterMonitor {
+        self.monitor.clone()
     }
 }
 
 #[async_trait]
 impl Consensus for Raftrs {
     async fn start(self: Box<Self>, resume: Resume) -> Result<Arc<dyn ConsensusHandle>, StartError> {
-        let (voter, context) = start_voter("raftrs", self.0, resume)?;
+        let (voter, context) = start_voter("raftrs", self.config, resume)?;
+        self.monitor.attach(&voter.shared);
         let (requests, received) = mpsc::channel(REQUESTS_MAX);
         let engine = |context, recovered| async {
             let engine = Engine::new(context, recovered, received);

@@ -19,6 +19,17 @@ pub(crate) fn node_of(id: u64) -> Option<NodeId> {
     i32::try_from(id.checked_sub(1)?).ok().map(NodeId)
 }
 
+pub(crate) fn is_response(message: &Message) -> bool {
+    matches!(
+        message.get_msg_type(),
+        MessageType::MsgAppendResponse
+            | MessageType::MsgHeartbeatResponse
+            | MessageType::MsgReadIndexResp
+            | MessageType::MsgRequestPreVoteResponse
+            | MessageType::MsgRequestVoteResponse
+    )
+}
+
 pub(crate) fn encode(message: &Message) -> Bytes {
     Bytes::from(message.encode_to_vec())
 }

@@ -27,7 +27,7 @@ use crate::{
     proposals::Proposals,
     reads::Reads,
     storage::Store,
-    transport::decode,
+    transport::{decode, is_response},
 };
 
 /// Inputs that are installed before the node's output is processed. One sync serves them all.
@@ -216,6 +216,9 @@ impl Engine {
             }
         };
         self.state.contacts.insert(from, self.runtime.clock.now());
+        if is_response(&message) {
+            self.shared.transport.count_response();
+        }
         self.node.step(message)
     }
 

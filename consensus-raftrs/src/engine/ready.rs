@@ -23,7 +23,7 @@ use crate::{
     config::MembershipHistory,
     node::EngineError,
     storage::{change_of, conf_change, to_kit, to_kit_hard_state},
-    transport::{encode, node_of},
+    transport::{encode, is_response, node_of},
 };
 
 impl Engine {
@@ -57,6 +57,8 @@ impl Engine {
                 self.send_snapshot(&message);
             } else if !self.shared.transport.send(to, encode(&message)) {
                 self.state.unreachable.push(to);
+            } else if !is_response(&message) {
+                self.shared.transport.count_request();
             }
         }
     }

@@ -12,6 +12,7 @@ pub mod disk;
 pub mod handle;
 pub mod log;
 pub mod membership;
+pub mod monitor;
 pub mod own_listener;
 pub mod pending_change;
 pub mod proposal_limit;

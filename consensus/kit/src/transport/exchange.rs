@@ -107,6 +107,7 @@ async fn receive(inner: &Inner, from: NodeId, mut read: impl AsyncRead + Unpin) 
             }
             Err(error) => return error.to_string(),
         };
+        inner.traffic.lock().received_bytes += body.len() as u64;
         if inner.events.send(Event::Message { from, body }).await.is_err() {
             return "the backend has stopped".to_owned();
         }
@@ -117,14 +118,17 @@ async fn send(inner: &Inner, mut write: impl AsyncWrite + Unpin, queued: &mut Qu
     let mut out = Vec::new();
     while let Some(body) = queued.queue.recv().await {
         out.clear();
+        let mut bytes = body.len();
         queued.take(&mut out, &body);
         while out.len() < WRITE_BYTES_MAX {
             let Ok(body) = queued.queue.try_recv() else { break };
+            bytes += body.len();
             queued.take(&mut out, &body);
         }
         if let Err(problem) = inner.with_timeout("sending", write.write_all(&out)).await {
             return problem;
         }
+        inner.traffic.lock().sent_bytes += bytes as u64;
     }
     "stopped".to_owned()
 }

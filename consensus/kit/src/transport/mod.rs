@@ -93,6 +93,18 @@ pub enum Event {
     },
 }
 
+/// The messages and snapshots that a transport has exchanged. Sizes exclude the headers of frames.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Traffic {
+    pub sent_bytes: u64,
+    pub received_bytes: u64,
+    /// See [`Transport::count_request`].
+    pub requests: u64,
+    /// See [`Transport::count_response`].
+    pub responses: u64,
+}
+
 /// Events that wait for the backend. When there are more, the connections are not read.
 const EVENTS_MAX: usize = 256;
 
@@ -115,6 +127,7 @@ struct Inner {
     /// The newest connection on which each peer sends a snapshot. It replaces an older one.
     snapshots_received: Mutex<BTreeMap<NodeId, TaskScope>>,
     snapshots: Mutex<Option<Arc<Snapshots>>>,
+    traffic: Mutex<Traffic>,
 }
 
 #[derive(Default)]
@@ -160,6 +173,7 @@ impl Transport {
             has_had_inbound: AtomicBool::new(false),
             snapshots_received: Mutex::default(),
             snapshots: Mutex::default(),
+            traffic: Mutex::default(),
         });
         runtime.tasks.spawn(accept::accept(inner.clone(), incoming));
         dial::poll_listed_voters(&inner);
@@ -232,6 +246,20 @@ impl Transport {
             // The change of the voters may have been cancelled.
             let _gone = reply.send(dial::fetch_info(&inner, node, &endpoint).await);
         });
+    }
+
+    /// Counts a sent request. Only the backend can distinguish requests from responses.
+    pub fn count_request(&self) {
+        self.0.traffic.lock().requests += 1;
+    }
+
+    /// Counts a received response.
+    pub fn count_response(&self) {
+        self.0.traffic.lock().responses += 1;
+    }
+
+    pub(crate) fn traffic(&self) -> Traffic {
+        *self.0.traffic.lock()
     }
 
     /// Returns the members without a connection, and the reason of each.

@@ -63,6 +63,7 @@ pub(super) async fn send(
     while let Some(chunk) = chunks.next().await {
         let chunk = chunk.map_err(|error| error.to_string())?;
         inner.with_timeout("sending", write_frame(&mut connection, &chunk)).await?;
+        inner.traffic.lock().sent_bytes += chunk.len() as u64;
     }
     let response = inner.runtime.clock.timeout(INSTALL_TIMEOUT, read_frame(&mut connection, 1)).await;
     let response = response.map_err(|_| "no response to the snapshot")?.map_err(|error| error.to_string())?;
@@ -104,6 +105,7 @@ async fn stage(
             return Err("it sent an empty chunk".to_owned());
         }
         received = received.saturating_add(chunk.len() as u64);
+        inner.traffic.lock().received_bytes += chunk.len() as u64;
         writer.push(&chunk).map_err(|error| error.to_string())?;
     }
     writer.finish().map_err(|error| error.to_string())
