@@ -1,9 +1,15 @@
 //! Counts the events of a node that no later state shows, for metrics.
 
 use std::{
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    collections::BTreeMap,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
+
+use parking_lot::Mutex;
 
 use crate::{
     ids::NodeId,
@@ -12,6 +18,7 @@ use crate::{
         internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE},
     },
     metrics::{Histogram, HistogramSnapshot},
+    runtime::Moment,
 };
 
 #[derive(Default)]
@@ -21,6 +28,8 @@ pub(super) struct Events {
     pub(super) commits: Histogram,
     group_loads: Histogram,
     transaction_loads: Histogram,
+    next_fetcher: AtomicU64,
+    fetchers: Mutex<BTreeMap<u64, (Moment, Weak<AtomicU64>)>>,
 }
 
 /// The events since the start of a node.
@@ -37,6 +46,8 @@ pub struct EventMetrics {
     pub group_loads: HistogramSnapshot,
     /// As `group_loads`, for the transaction coordinator.
     pub transaction_loads: HistogramSnapshot,
+    /// The start and the completed fetches of each replica fetcher in use, by a number that is not reused.
+    pub fetches: BTreeMap<u64, (Moment, u64)>,
 }
 
 impl Events {
@@ -56,13 +67,25 @@ impl Events {
         }
     }
 
+    /// Returns the counter of a fetcher, which is in use until it drops the counter.
+    pub(super) fn add_fetcher(&self, now: Moment) -> Arc<AtomicU64> {
+        let (counter, mut fetchers) = (Arc::default(), self.fetchers.lock());
+        fetchers.retain(|_, (_, counter)| counter.strong_count() > 0);
+        fetchers.insert(self.next_fetcher.fetch_add(1, Relaxed), (now, Arc::downgrade(&counter)));
+        counter
+    }
+
     pub(super) fn snapshot(&self) -> EventMetrics {
+        let fetchers = self.fetchers.lock().clone().into_iter();
+        let fetches = fetchers
+            .filter_map(|(id, (start, counter))| Some((id, (start, counter.upgrade()?.load(Relaxed)))));
         EventMetrics {
             isr_shrinks: self.isr_shrinks.load(Relaxed),
             isr_expansions: self.isr_expansions.load(Relaxed),
             commits: self.commits.snapshot(),
             group_loads: self.group_loads.snapshot(),
             transaction_loads: self.transaction_loads.snapshot(),
+            fetches: fetches.collect(),
         }
     }
 }

@@ -40,6 +40,7 @@ use super::{
     produce::queued,
     request::{CloseReason, ConnectionContext, PendingResponse, Response},
     response_queue::ResponseQueue,
+    send_times::SentResponses,
     share, throttling,
     turn::{Turn, TurnReader},
 };
@@ -310,6 +311,7 @@ impl ConnectionLoop {
                 self.context.record_request(begun);
                 self.detect_follower();
                 let request_bytes = frame.bytes.len();
+                let key = header::read_prefix(&frame.bytes).ok().map(|prefix| prefix.key);
                 let admitted = match &mut self.session {
                     Some(session) => session.admit(frame),
                     None => Ok(Some(frame)),
@@ -319,7 +321,7 @@ impl ConnectionLoop {
                     Ok(None) => return Ok(()),
                     Err(reason) => PendingResponse::Ready(Response::Close(reason)),
                 };
-                self.pending.push(pending, request_bytes, self.context.is_multiplexed());
+                self.pending.push(key, pending, request_bytes, self.context.is_multiplexed());
                 self.context.turn.spend(REQUEST_COST + self.clock.now().since(begun));
                 Ok(())
             }
@@ -381,10 +383,14 @@ impl ConnectionLoop {
         let mut frames: Vec<OutgoingFrame> = Vec::new();
         let mut closed = Ok(());
         let mut any = false;
-        while let Some(response) = self.pending.pop_ready() {
+        let mut sent = SentResponses::default();
+        while let Some((key, response)) = self.pending.pop_ready() {
             any = true;
             match response {
-                Response::Frame(frame) => frames.push(frame),
+                Response::Frame(frame) => {
+                    frames.push(frame);
+                    sent.add(key);
+                }
                 Response::Close(reason) => {
                     closed = Err(reason);
                     break;
@@ -404,7 +410,11 @@ impl ConnectionLoop {
                 }
                 written
             });
-            write.await?;
+            let begun = self.clock.now();
+            let result = write.await;
+            let is_to_node = self.context.hello.get().is_some();
+            self.handlers.send_times.record(sent, is_to_node, self.clock.now().since(begun));
+            result?;
         }
         closed?;
         Ok(any)

@@ -21,6 +21,7 @@ use super::{
     key_stores::KeyStores,
     other_thread::LargeResponses,
     request::{CloseReason, ConnectionContext, PendingResponse, Request, Response},
+    send_times::SendTimes,
     telemetry_receiver::Telemetry,
     validation_pool::ValidationPool,
 };
@@ -62,6 +63,7 @@ pub struct Handlers {
     pub(super) validation_pool: Arc<ValidationPool>,
     pub(super) sessions: FetchSessions,
     pub(super) request_metrics: RequestMetrics,
+    pub(super) send_times: SendTimes,
     pub(super) telemetry: Telemetry,
     loggers: OnceLock<Box<dyn Loggers>>,
     pub(super) key_stores: OnceLock<Arc<dyn KeyStores>>,
@@ -144,6 +146,7 @@ impl Handlers {
             validation_pool: ValidationPool::new(tasks.clone(), clock.clone(), tasks.cores()),
             sessions: FetchSessions::new(clock.clone(), limits.fetch_sessions),
             request_metrics: RequestMetrics::new(clock.clone()),
+            send_times: SendTimes::default(),
             telemetry: Telemetry::new(&broker),
             loggers: OnceLock::new(),
             key_stores: OnceLock::new(),

@@ -5,7 +5,7 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 use quorate_protocol::apis::ApiKey;
 
 use super::handlers::Handlers;
-use crate::metrics::{ApiSnapshot, RequestPhases, Usage};
+use crate::metrics::{ApiSnapshot, Histogram, HistogramSnapshot, RequestPhases, Usage};
 
 /// The state of the handlers at one time.
 #[derive(Clone, Debug, Default)]
@@ -43,6 +43,12 @@ impl Handlers {
     #[must_use]
     pub fn request_phases(&self, api: &ApiSnapshot) -> Option<RequestPhases> {
         matches!(api.key, ApiKey::PRODUCE | ApiKey::FETCH).then(|| self.request_metrics.phases(api))?
+    }
+
+    /// The times in which the responses of Produce or Fetch were written to their sockets.
+    #[must_use]
+    pub fn response_send_times(&self, api: &ApiSnapshot) -> Option<HistogramSnapshot> {
+        self.send_times.of(api.key, api.is_follower_fetch).map(Histogram::snapshot)
     }
 
     /// The number of fetch sessions that were closed to make room for others.

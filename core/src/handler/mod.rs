@@ -66,6 +66,7 @@ mod response_queue;
 mod routes;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod send_times;
 mod share;
 mod share_state;
 mod startup;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use quorate_protocol::apis::Pipelining;
+use quorate_protocol::apis::{ApiKey, Pipelining};
 
 use super::request::{PendingResponse, Response};
 
@@ -22,9 +22,12 @@ const WAITING_BYTES_MAX: usize = 32 << 20;
 /// Limits the waiting requests of a multiplexed connection. A blocked transaction has one.
 const MULTIPLEXED_MAX: usize = 10_000;
 
+/// A response with its API, for metrics. A malformed request has none, nor has a multiplexed one that has waited.
+type Entry = (Option<ApiKey>, PendingResponse);
+
 #[derive(Default)]
 pub(super) struct ResponseQueue {
-    ordered: VecDeque<PendingResponse>,
+    ordered: VecDeque<Entry>,
     /// The limit of `ordered` for requests of the size of the latest one.
     ordered_max: usize,
     /// The requests of a multiplexed connection, whose responses enter `ordered` when they are ready.
@@ -32,7 +35,13 @@ pub(super) struct ResponseQueue {
 }
 
 impl ResponseQueue {
-    pub(super) fn push(&mut self, pending: PendingResponse, request_bytes: usize, is_multiplexed: bool) {
+    pub(super) fn push(
+        &mut self,
+        key: Option<ApiKey>,
+        pending: PendingResponse,
+        request_bytes: usize,
+        is_multiplexed: bool,
+    ) {
         let requests_max =
             if request_bytes < BULK_REQUEST_BYTES { WAITING_PRODUCE_MAX } else { WAITING_BULK_MAX };
         self.ordered_max = (WAITING_BYTES_MAX / request_bytes.max(1)).clamp(2, requests_max);
@@ -40,7 +49,7 @@ impl ResponseQueue {
             PendingResponse::Waiting { response, .. } if is_multiplexed => {
                 self.multiplexed.get_or_insert_default().push(response);
             }
-            pending => self.ordered.push_back(pending),
+            pending => self.ordered.push_back((key, pending)),
         }
     }
 
@@ -50,7 +59,7 @@ impl ResponseQueue {
 
     /// True if a request that is declared with `next` may begin while these wait.
     pub(super) fn permits(&self, next: Pipelining) -> bool {
-        let permits = |pending: &PendingResponse| match pending {
+        let permits = |(_, pending): &Entry| match pending {
             PendingResponse::Ready(_) => true,
             PendingResponse::Appending(_) => Pipelining::Produce.permits(next),
             PendingResponse::Waiting { pipelining, .. } => pipelining.permits(next),
@@ -62,13 +71,13 @@ impl ResponseQueue {
 
     /// True if a Produce has batches left to append.
     pub(super) fn is_appending(&self) -> bool {
-        self.ordered.iter().any(|pending| matches!(pending, PendingResponse::Appending(_)))
+        self.ordered.iter().any(|(_, pending)| matches!(pending, PendingResponse::Appending(_)))
     }
 
     /// Resolves when a response has become ready, or a Produce has appended its last batch.
     pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let mut any = Poll::Pending;
-        for one in &mut self.ordered {
+        for (_, one) in &mut self.ordered {
             if let PendingResponse::Appending(appending) = one {
                 // All later requests wait for this one, or have nothing to append.
                 let Poll::Ready(next) = appending.as_mut().poll(context) else { break };
@@ -86,16 +95,16 @@ impl ResponseQueue {
         while let Some(waiting) = &mut self.multiplexed
             && let Poll::Ready(Some(response)) = waiting.poll_next_unpin(context)
         {
-            self.ordered.push_back(PendingResponse::Ready(response));
+            self.ordered.push_back((None, PendingResponse::Ready(response)));
             any = Poll::Ready(());
         }
         any
     }
 
     /// Takes the next response if it is ready.
-    pub(super) fn pop_ready(&mut self) -> Option<Response> {
+    pub(super) fn pop_ready(&mut self) -> Option<(Option<ApiKey>, Response)> {
         match self.ordered.pop_front()? {
-            PendingResponse::Ready(response) => Some(response),
+            (key, PendingResponse::Ready(response)) => Some((key, response)),
             waiting => {
                 self.ordered.push_front(waiting);
                 None
@@ -104,7 +113,7 @@ impl ResponseQueue {
     }
 
     pub(super) fn ready_bytes(&self) -> usize {
-        let bytes = |pending: &PendingResponse| match pending {
+        let bytes = |(_, pending): &Entry| match pending {
             PendingResponse::Ready(Response::Frame(frame)) => frame.len(),
             _ => 0,
         };
@@ -113,7 +122,7 @@ impl ResponseQueue {
 
     /// Cancels the requests that have no effect without their response, or that a broker repeats on its next connection.
     pub(super) fn cancel_on_close(&mut self) {
-        self.ordered.retain(|pending| {
+        self.ordered.retain(|(_, pending)| {
             !matches!(pending, PendingResponse::Waiting { is_cancelled_on_close: true, .. })
         });
         self.multiplexed = None;
@@ -121,7 +130,7 @@ impl ResponseQueue {
 
     /// Completes the last request if it is a waiting Fetch.
     pub(super) fn complete_last_early(&mut self) {
-        if let Some(PendingResponse::Waiting { complete_early, .. }) = self.ordered.back_mut()
+        if let Some((_, PendingResponse::Waiting { complete_early, .. })) = self.ordered.back_mut()
             && let Some(complete_early) = complete_early.take()
         {
             // The receiver is gone if the response is complete already.

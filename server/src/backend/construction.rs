@@ -9,7 +9,7 @@ use quorate_consensus::{
 };
 use quorate_core::{broker::metadata_log::observer_client::Observer, metadata::generation::Generation};
 
-use super::selection::SelectedBackend;
+use super::{monitors::Monitors, selection::SelectedBackend};
 use crate::{config::ServerConfig, network::peers::Routes};
 
 /// The dependencies of a backend.
@@ -24,6 +24,7 @@ pub(crate) struct BackendContext<'a> {
     #[cfg_attr(not(feature = "etcd"), expect(dead_code, reason = "only etcd has such generations"))]
     pub(super) unrecorded_generation: u64,
     pub(super) routes: Routes,
+    pub(super) monitors: Monitors,
 }
 
 impl<'a> BackendContext<'a> {
@@ -34,7 +35,15 @@ impl<'a> BackendContext<'a> {
         runtime: &'a Runtime,
     ) -> Self {
         let (directory_id, routes) = (DirectoryId::default(), Routes::default());
-        Self { config, record, runtime, directory_id, unrecorded_generation: 1, routes }
+        Self {
+            config,
+            record,
+            runtime,
+            directory_id,
+            unrecorded_generation: 1,
+            routes,
+            monitors: Monitors::default(),
+        }
     }
 
     /// Constructs the backend of a controller.
@@ -54,9 +63,17 @@ impl<'a> BackendContext<'a> {
         }
         match selected.recorded_name.as_str() {
             #[cfg(feature = "raftrs")]
-            kind @ "raftrs" => self.raft(kind, quorate_consensus_raftrs::Raftrs::new),
+            kind @ "raftrs" => self.raft(
+                kind,
+                quorate_consensus_raftrs::Raftrs::new,
+                quorate_consensus_raftrs::Raftrs::monitor,
+            ),
             #[cfg(feature = "openraft")]
-            kind @ "openraft" => self.raft(kind, quorate_consensus_openraft::Openraft::new),
+            kind @ "openraft" => self.raft(
+                kind,
+                quorate_consensus_openraft::Openraft::new,
+                quorate_consensus_openraft::Openraft::monitor,
+            ),
             #[cfg(feature = "etcd")]
             "etcd" => self.etcd(selected),
             other => Err(format!("consensus={other}: this build does not contain it")),
@@ -95,6 +112,7 @@ impl<'a> BackendContext<'a> {
         &self,
         kind: &str,
         new: impl FnOnce(quorate_consensus_kit::config::VoterConfig) -> Result<B, E>,
+        monitor: fn(&B) -> quorate_consensus_kit::monitor::VoterMonitor,
     ) -> Result<Box<dyn Consensus>, String> {
         use quorate_consensus_kit::config::{CATCH_UP_ENTRIES, Timings, VoterConfig};
         use quorate_core::{
@@ -116,7 +134,9 @@ impl<'a> BackendContext<'a> {
             runtime: Runtime { network, ..runtime.clone() },
         });
         let backend = Box::new(backend.map_err(|error| error.to_string())?);
-        Ok(Box::new(QuorumNode::new(runtime.clone(), config.node, backend, self.observer())))
+        let observer = self.observer();
+        self.monitors.add_voter(record.map(|record| record.id), observer.monitor(), monitor(&backend));
+        Ok(Box::new(QuorumNode::new(runtime.clone(), config.node, backend, observer)))
     }
 
     #[cfg(feature = "etcd")]

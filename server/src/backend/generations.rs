@@ -15,7 +15,7 @@ use quorate_core::{
 };
 use tracing::warn;
 
-use super::{construction::BackendContext, selection};
+use super::{construction::BackendContext, monitors::Monitors, selection};
 use crate::{
     config::{LoadConfig, ServerConfig, consensus::ConsensusConfig},
     network::peers::Routes,
@@ -27,7 +27,8 @@ pub(crate) struct NodeBackends {
     /// The keys of the backends when the configuration was last valid.
     latest: Mutex<ConsensusConfig>,
     runtime: Runtime,
-    routes: Routes,
+    pub(crate) routes: Routes,
+    pub(crate) monitors: Monitors,
     first_directory: DirectoryId,
     /// The generation of the log directories at the start.
     first_generation: u64,
@@ -40,7 +41,6 @@ impl NodeBackends {
         config: &ServerConfig,
         load: LoadConfig,
         runtime: &Runtime,
-        routes: Routes,
         dirs: &[MetaProperties],
         conflict: Option<String>,
     ) -> Self {
@@ -49,7 +49,8 @@ impl NodeBackends {
             load,
             latest: Mutex::new(config.consensus.clone()),
             runtime: runtime.clone(),
-            routes,
+            routes: Routes::default(),
+            monitors: Monitors::default(),
             first_directory: dirs.first().map(|dir| dir.directory).unwrap_or_default(),
             first_generation: dirs.first().map_or(1, |dir| dir.generation),
             conflict,
@@ -59,7 +60,7 @@ impl NodeBackends {
     /// The backends of a node on which a command runs. They read its configuration once.
     pub(crate) fn of_stopped_node(config: &ServerConfig, runtime: &Runtime, dirs: &[MetaProperties]) -> Self {
         let loaded = config.clone();
-        Self::new(config, Arc::new(move || Ok(loaded.clone())), runtime, Routes::default(), dirs, None)
+        Self::new(config, Arc::new(move || Ok(loaded.clone())), runtime, dirs, None)
     }
 
     /// Reads the keys of the backends again, so that a switch needs no restart.
@@ -109,10 +110,13 @@ impl Backends for NodeBackends {
             directory_id: self.first_directory,
             unrecorded_generation: self.first_generation,
             routes: self.routes.clone(),
+            monitors: self.monitors.clone(),
             ..BackendContext::new(&self.config, record, &runtime)
         };
         if !self.config.roles.controller {
-            return Ok(Box::new(context.observer()));
+            let observer = context.observer();
+            self.monitors.add_observer(record.map(|record| record.id), observer.monitor());
+            return Ok(Box::new(observer));
         }
         self.construct_controller(context).map_err(|problem| selection::problem_of(record, &problem))
     }

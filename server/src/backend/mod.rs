@@ -4,6 +4,7 @@ mod construction;
 #[cfg(feature = "etcd")]
 mod etcd_registry;
 mod generations;
+pub(crate) mod monitors;
 #[cfg(feature = "plugin")]
 mod plugin;
 pub(crate) mod selection;

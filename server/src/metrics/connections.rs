@@ -1,25 +1,32 @@
 //! Metrics of connections.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use prometheus_client::encoding::DescriptorEncoder;
+use quorate_consensus::runtime::Clock;
 use quorate_core::handler::ConnectionContext;
 
 use super::{
     Sample,
     encoding::{counter, counters, gauge, gauges, largest},
 };
+use crate::network::blocked_time::BlockedTime;
 
 /// Limits the names and versions of clients' software on a listener, which the clients choose.
 const SOFTWARE_MAX: usize = 50;
 
 /// Counts the connections of a listener that use Kafka's protocol.
-#[derive(Debug, Default)]
-pub(crate) struct ConnectionCounter(Mutex<Connections>);
+#[derive(Debug)]
+pub(crate) struct ConnectionCounter {
+    connections: Mutex<Connections>,
+    pub(crate) blocked: BlockedTime,
+}
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Connections {
+    /// Set only in a snapshot.
+    blocked: Duration,
     created: usize,
     /// By the value of `created` before them.
     open: BTreeMap<usize, Arc<ConnectionContext>>,
@@ -29,8 +36,12 @@ pub(super) struct Connections {
 pub(crate) struct OpenConnection(Arc<ConnectionCounter>, usize);
 
 impl ConnectionCounter {
+    pub(super) fn new(clock: Clock) -> Self {
+        Self { connections: Mutex::default(), blocked: BlockedTime::new(clock) }
+    }
+
     pub(crate) fn open(self: Arc<Self>, context: Arc<ConnectionContext>) -> OpenConnection {
-        let mut connections = self.0.lock();
+        let mut connections = self.connections.lock();
         let number = connections.created;
         connections.created += 1;
         connections.open.insert(number, context);
@@ -39,14 +50,14 @@ impl ConnectionCounter {
     }
 
     pub(super) fn snapshot(&self) -> Connections {
-        self.0.lock().clone()
+        Connections { blocked: self.blocked.total(), ..self.connections.lock().clone() }
     }
 }
 
 impl Drop for OpenConnection {
     fn drop(&mut self) {
         let Self(counter, number) = self;
-        counter.0.lock().open.remove(number);
+        counter.connections.lock().open.remove(number);
     }
 }
 
@@ -79,6 +90,9 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, sample: &Sample) -> fm
         format!("Open connections by client software: the {SOFTWARE_MAX} most common versions of a listener");
     let software = sample.listeners.values().flat_map(Connections::by_software);
     gauges(encoder, "kafka_server_socket_server_metrics_connections_software", &help, software)?;
+    let blocked = listeners().map(|(label, counts)| (label, counts.blocked.as_secs_f64()));
+    let help = "Time in which max.connections or max.connection.creation.rate has paused a listener";
+    counters(encoder, "quorate_acceptor_blocked_seconds", help, blocked)?;
     let clients = sample.client_connections;
     gauge(
         encoder,

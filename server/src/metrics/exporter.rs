@@ -14,8 +14,10 @@ use tokio::runtime::Handle;
 
 use super::{
     ConnectionCounter, Format, PartitionCounts, Sample,
+    apply_lag::{self, ApplyLag},
     clients::ClientsPage,
-    encoding,
+    controller, encoding,
+    fetchers::Fetches,
     history::History,
     latency::{self, Latencies, LatencyWindow, Window},
     raft::LogProgress,
@@ -29,6 +31,7 @@ use super::{
 };
 use crate::{
     audit::AuditLog,
+    backend::monitors::Monitors,
     health::leader_tracker::LeaderStatus,
     network::{certificates::Certificates, connection_limits::ConnectionLimits},
 };
@@ -43,6 +46,9 @@ pub(crate) struct Exporter {
     window: Mutex<LatencyWindow>,
     log_window: Mutex<Window<LogProgress>>,
     threads: Vec<(Handle, Mutex<Window<ThreadTime>>)>,
+    fetch_window: Mutex<Window<Fetches>>,
+    apply_lag: Mutex<ApplyLag>,
+    monitors: Monitors,
     strays: StrayScanner,
     started_ms: i64,
 }
@@ -51,8 +57,8 @@ impl Exporter {
     /// Creates the exporter, and advances its windows and the history of a broker until `scope` stops.
     pub(crate) fn start(
         handlers: &Arc<Handlers>,
-        network_threads: &[Handle],
-        client_limits: &Arc<ConnectionLimits>,
+        (network_threads, client_limits): (&[Handle], &Arc<ConnectionLimits>),
+        monitors: &Monitors,
         certificates: &Arc<Certificates>,
         audit: Arc<AuditLog>,
         scope: &TaskScope,
@@ -68,10 +74,14 @@ impl Exporter {
             window: Mutex::default(),
             log_window: Mutex::default(),
             threads: network_threads.iter().map(|thread| (thread.clone(), Mutex::default())).collect(),
+            fetch_window: Mutex::default(),
+            apply_lag: Mutex::default(),
+            monitors: monitors.clone(),
             strays: StrayScanner::default(),
             started_ms: broker.runtime.clock.wall_ms(),
         });
         scope.spawn(exporter.clone().advance_window(scope.clone()));
+        scope.spawn(exporter.clone().sample_apply_lag(scope.clone()));
         if broker.config.roles.broker {
             History::start(handlers, scope);
         }
@@ -79,7 +89,8 @@ impl Exporter {
     }
 
     pub(crate) fn connection_counter(&self, listener: &str) -> Arc<ConnectionCounter> {
-        self.listeners.lock().entry(listener.to_owned()).or_default().clone()
+        let new = || Arc::new(ConnectionCounter::new(self.broker.runtime.clock.clone()));
+        self.listeners.lock().entry(listener.to_owned()).or_insert_with(new).clone()
     }
 
     /// Renders `/metrics`.
@@ -117,6 +128,9 @@ impl Exporter {
             status: broker.consensus().map(|consensus| consensus.status()),
             base_index: progress.base,
             log_rates,
+            raft: self.monitors.read(progress.generation),
+            apply_wait: self.apply_lag.lock().longest_wait(broker.image().index, now),
+            min_fetch_rate: Fetches::read(broker).min_rate(&self.fetch_window.lock()),
             log_cleaner: broker.log_cleaner_status(),
             replicas: broker.partitions.metrics(),
             requests: broker.partitions.requests(),
@@ -124,6 +138,7 @@ impl Exporter {
             partitions_max: Values::of_broker(&broker.image(), broker.node(), &broker.config.file)
                 .get(keys::QUORATE_METRICS_PARTITIONS_MAX),
             offline_directories: broker.offline_directories().count(),
+            offline_leaders: controller::offline_leaders(broker),
             strays: self.strays.read(broker),
             disks: broker.disk_space(),
             syncs: broker.sync_latencies(),
@@ -162,6 +177,7 @@ impl Exporter {
         loop {
             let progress = LogProgress::read(&self.broker);
             self.log_window.lock().advance(progress);
+            self.fetch_window.lock().advance(Fetches::read(&self.broker));
             for (thread, window) in &self.threads {
                 window.lock().advance(ThreadTime::read(thread, self.broker.runtime.clock.now()));
             }
@@ -174,6 +190,16 @@ impl Exporter {
         }
     }
 
+    async fn sample_apply_lag(self: Arc<Self>, scope: TaskScope) {
+        let clock = &self.broker.runtime.clock;
+        while clock.timeout(apply_lag::SAMPLE_INTERVAL, scope.stopping()).await.is_err() {
+            if let Some(consensus) = self.broker.consensus() {
+                let (committed, applied) = (consensus.status().committed, self.broker.image().index);
+                self.apply_lag.lock().sample(committed, applied, clock.now());
+            }
+        }
+    }
+
     /// The latencies since the start of the node.
     fn latencies(&self, transactions: &TransactionMetrics) -> Latencies {
         let (apis, syncs) = (self.handlers.metrics().apis, self.broker.sync_latencies());
@@ -181,9 +207,12 @@ impl Exporter {
             apis.iter().filter_map(|api| Some((request_name(api), self.handlers.request_phases(api)?)));
         let (local, remote) =
             phases.map(|(name, phases)| ((name.clone(), phases.local), (name, phases.remote))).unzip();
+        let sends =
+            apis.iter().filter_map(|api| Some((request_name(api), self.handlers.response_send_times(api)?)));
         Latencies {
             local,
             remote,
+            sends: sends.collect(),
             commits: self.broker.event_metrics().commits,
             requests: apis.into_iter().map(|api| (request_name(&api), api.latency)).collect(),
             transaction_ends: Some(transactions.counters.end_latency.snapshot()),

@@ -29,6 +29,7 @@ pub(super) struct Latencies {
     pub(super) requests: Histograms,
     pub(super) local: Histograms,
     pub(super) remote: Histograms,
+    pub(super) sends: Histograms,
     pub(super) syncs: Histograms,
     pub(super) commits: HistogramSnapshot,
     pub(super) transaction_ends: Option<HistogramSnapshot>,
@@ -56,6 +57,7 @@ impl LatencyWindow {
             subtract(&mut current.requests, &oldest.requests);
             subtract(&mut current.local, &oldest.local);
             subtract(&mut current.remote, &oldest.remote);
+            subtract(&mut current.sends, &oldest.sends);
             current.commits.subtract(&oldest.commits);
             subtract(&mut current.syncs, &oldest.syncs);
             if let (Some(ends), Some(earlier)) = (&mut current.transaction_ends, &oldest.transaction_ends) {
@@ -125,6 +127,7 @@ mod tests {
                 requests: histograms.clone(),
                 local: histograms.clone(),
                 remote: histograms.clone(),
+                sends: histograms.clone(),
                 commits: histogram.snapshot(),
                 syncs: histograms,
                 transaction_ends: Some(histogram.snapshot()),
@@ -132,7 +135,7 @@ mod tests {
         };
         let slowest = |window: &LatencyWindow| {
             let recent = window.recent(current());
-            assert_eq!([&recent.requests, &recent.local, &recent.remote], [&recent.syncs; 3]);
+            assert_eq!([&recent.requests, &recent.local, &recent.remote, &recent.sends], [&recent.syncs; 4]);
             assert_eq!(recent.commits, recent.syncs["a"]);
             assert_eq!(recent.transaction_ends.as_ref(), recent.syncs.get("a"));
             quantiles("request", &recent.requests).last().map(|(_, millis)| millis.round())

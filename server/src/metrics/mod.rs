@@ -1,13 +1,16 @@
 //! `/metrics`: Kafka's metrics by the names that Strimzi's rules for the JMX exporter give them, and Quorate's own. A
 //! test generates `docs/metrics.md` from the page.
 
+mod apply_lag;
 mod balancer;
 mod certificates;
 mod clients;
 mod connections;
+mod controller;
 mod disks;
 mod encoding;
 mod exporter;
+mod fetchers;
 mod generation;
 mod groups;
 mod history;
@@ -50,7 +53,7 @@ use quorate_core::{
 
 use self::{
     connections::Connections,
-    encoding::{counter, gauge},
+    encoding::{counter, gauge, gauges},
     latency::Latencies,
     raft::LogRates,
     strays::Strays,
@@ -59,6 +62,7 @@ use self::{
 };
 use crate::{
     audit::AuditCounts,
+    backend::monitors::RaftMetrics,
     health::leader_tracker::LeaderStatus,
     network::{certificates::CertificateStatus, connection_limits::ConnectionUsage},
 };
@@ -90,6 +94,10 @@ struct Sample {
     /// The index after which the log of the node's generation begins. Until the adoption, the image is far before it.
     base_index: u64,
     log_rates: LogRates,
+    raft: Option<RaftMetrics>,
+    /// The longest wait of a committed entry that is not applied.
+    apply_wait: Duration,
+    min_fetch_rate: f64,
     log_cleaner: CleanerStatus,
     replicas: ReplicaMetrics,
     requests: Vec<(Arc<str>, RequestCounts)>,
@@ -97,6 +105,8 @@ struct Sample {
     /// `quorate.metrics.partitions.max`.
     partitions_max: usize,
     offline_directories: usize,
+    /// The replicas that are out of service, and still the leaders in the metadata.
+    offline_leaders: usize,
     strays: Option<Strays>,
     /// The log directories with free and total bytes.
     disks: Vec<(PathBuf, Option<(u64, u64)>)>,
@@ -173,8 +183,7 @@ struct Page {
 
 impl Collector for Page {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        topics::encode(&mut encoder, &self.sample.replicas)?;
-        topics::encode_requests(&mut encoder, &self.sample.requests)?;
+        topics::encode(&mut encoder, &self.sample.replicas, &self.sample.requests)?;
         partitions::encode(&mut encoder, &self.sample)?;
         threads::encode(&mut encoder, &self.sample.busy, self.sample.validation_time)?;
         quotas::encode(&mut encoder, &self.sample.quotas)?;
@@ -189,7 +198,7 @@ impl Collector for Page {
         self.encode_broker(&mut encoder)?;
         self.encode_partitions(&mut encoder)?;
         self.encode_log_cleaner(&mut encoder)?;
-        self.encode_controller(&mut encoder)?;
+        controller::encode(&mut encoder, &self.sample)?;
         balancer::encode(&mut encoder, self.sample.balancer.as_ref())?;
         groups::encode(&mut encoder, &self.sample.groups)?;
         shares::encode_deliveries(&mut encoder, &self.sample.shares)?;
@@ -216,6 +225,12 @@ impl Page {
         };
         let help = "1 starting, 2 fenced, 3 running, 6 in a controlled shutdown, 7 after it";
         gauge(encoder, "kafka_server_kafkaserver_brokerstate", help, state)?;
+        // Dashboards count the brokers by this series.
+        let help = "Partitions led by this broker";
+        gauge(encoder, "kafka_server_replicamanager_leadercount", help, self.sample.counts.led)?;
+        let help = "Fetches per second of the slowest replica fetcher in the last minute; 0 without one";
+        let rate = [([("clientId", "Replica")], self.sample.min_fetch_rate)];
+        gauges(encoder, "kafka_server_replicafetchermanager_minfetchrate", help, rate)?;
         let help = "Changes that have removed a replica from the ISR of a led partition, also those of the controller";
         counter(encoder, "kafka_server_replicamanager_isrshrinks", help, events.isr_shrinks)?;
         let help = "Changes that have added a replica to the ISR of a led partition";
@@ -237,7 +252,6 @@ impl Page {
                 "Replicas on this broker that are out of service",
                 size(self.sample.replicas.out_of_service),
             ),
-            ("leadercount", "Partitions led by this broker", counts.led),
             (
                 "underreplicatedpartitions",
                 "Partitions led by this broker with an ISR smaller than the replica set",
@@ -302,49 +316,6 @@ impl Page {
             gauge(encoder, &format!("kafka_log_{name}"), help, value)?;
         }
         Ok(())
-    }
-
-    /// Only the active controller reports cluster-wide values, as in Kafka, so that a sum over all nodes is correct.
-    fn encode_controller(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let is_active = self.sample.leader.leader == Some(self.sample.node);
-        let cluster_value = |value: i64| if is_active { value } else { 0 };
-        let image = &self.sample.image;
-        let fenced = image.brokers.values().filter(|broker| broker.fenced).count();
-        for (name, help, value) in [
-            ("activecontrollercount", "1 on the active controller", i64::from(is_active)),
-            (
-                "offlinepartitionscount",
-                "Partitions without a leader",
-                cluster_value(self.sample.counts.offline),
-            ),
-            (
-                "globalpartitioncount",
-                "Partitions of the cluster",
-                cluster_value(self.sample.counts.partitions),
-            ),
-            (
-                "preferredreplicaimbalancecount",
-                "Partitions whose leader is not the preferred one",
-                cluster_value(self.sample.counts.displaced),
-            ),
-            ("globaltopiccount", "Topics of the cluster", cluster_value(size(image.topics.len()))),
-            (
-                "activebrokercount",
-                "Brokers that are not fenced",
-                cluster_value(size(image.brokers.len() - fenced)),
-            ),
-            ("fencedbrokercount", "Brokers that are fenced", cluster_value(size(fenced))),
-        ] {
-            gauge(encoder, &format!("kafka_controller_kafkacontroller_{name}"), help, value)?;
-        }
-        // Every node reports it: a value that jumps on a new controller would look like new elections.
-        let help = "Elections of leaders that may lack acknowledged records, in the whole cluster; equal on all nodes";
-        counter(
-            encoder,
-            "kafka_controller_controllerstats_uncleanleaderelections",
-            help,
-            image.unclean_elections,
-        )
     }
 
     fn encode_consensus(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
@@ -502,6 +473,14 @@ mod tests {
         assert!(!page.contains("quorate_consensus_store"), "{page}");
         assert!(page.contains("kafka_controller_kafkacontroller_activecontrollercount 0"), "{page}");
         assert!(page.contains("kafka_controller_kafkacontroller_offlinepartitionscount 0"), "{page}");
+    }
+
+    #[test]
+    fn a_broker_adds_its_leaders_that_are_out_of_service_to_the_offline_partitions() {
+        for (leader, expected) in [(1, 3), (2, 2)] {
+            let page = render(Sample { offline_leaders: 2, ..sample(leader) }, Format::OpenMetrics).unwrap();
+            assert!(page.contains(&format!("offlinepartitionscount {expected}\n")), "{page}");
+        }
     }
 
     #[test]

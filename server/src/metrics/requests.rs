@@ -24,6 +24,9 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, sample: &Sample) -> fm
         "The part in which Produce waits for syncs and replicas, and Fetch for new records or the disk";
     let quantiles = latency::quantiles("request", &sample.latencies.remote);
     gauges(encoder, "kafka_network_requestmetrics_remotetimems", help, quantiles)?;
+    let help = "Time to write a response of Produce or Fetch to its socket, in milliseconds";
+    let quantiles = latency::quantiles("request", &sample.latencies.sends);
+    gauges(encoder, "kafka_network_requestmetrics_responsesendtimems", help, quantiles)?;
     encode_queues(encoder, &sample.handlers)?;
     let name = "kafka_server_fetchsessioncache_incrementalfetchsessionevictions";
     counter(

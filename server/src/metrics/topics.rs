@@ -10,12 +10,14 @@ use quorate_core::{
 
 use super::encoding::{counters, gauge, gauges, largest};
 
-/// Limits the topics with series, and so this part of the page to about 2 MB.
+/// Limits the topics with series. Each has up to nine.
 const TOPICS_MAX: usize = 5000;
-/// The limit for the counts of requests.
-const REQUESTED_TOPICS_MAX: usize = 1000;
 
-pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, replicas: &ReplicaMetrics) -> fmt::Result {
+pub(super) fn encode(
+    encoder: &mut DescriptorEncoder<'_>,
+    replicas: &ReplicaMetrics,
+    requests: &[(Arc<str>, RequestCounts)],
+) -> fmt::Result {
     type Value = fn(&TrafficCounts) -> u64;
     let metrics: [(&str, &str, Value); 5] = [
         ("messagesin", "Records that clients have produced", |counts| counts.produced_records),
@@ -29,8 +31,12 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, replicas: &ReplicaMetr
         let series = topics.iter().map(|(topic, counts)| ([("topic", *topic)], value(counts)));
         counters(encoder, &format!("kafka_server_brokertopicmetrics_{name}"), help, series)?;
     }
-    let help = format!("Topics whose traffic is not reported, because {TOPICS_MAX} others have had more");
-    gauge(encoder, "quorate_unreported_topics", &help, replicas.topics.len().saturating_sub(TOPICS_MAX))?;
+    encode_requests(encoder, requests)?;
+    let unreported = replicas.topics.len().max(requests.len()).saturating_sub(TOPICS_MAX);
+    let help = format!(
+        "Topics whose traffic or requests are not reported, because {TOPICS_MAX} others have had more"
+    );
+    gauge(encoder, "quorate_unreported_topics", &help, unreported)?;
     let help = "Most records that a follower on this broker lacked after its last fetch";
     let lag = [([("clientId", "Replica")], replicas.follower_lag_max)];
     gauges(encoder, "kafka_server_replicafetchermanager_maxlag", help, lag)?;
@@ -39,11 +45,8 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, replicas: &ReplicaMetr
     gauge(encoder, "quorate_uncommitted_records", help, replicas.uncommitted_records)
 }
 
-pub(super) fn encode_requests(
-    encoder: &mut DescriptorEncoder<'_>,
-    topics: &[(Arc<str>, RequestCounts)],
-) -> fmt::Result {
-    let (topics, _) = largest(topics, REQUESTED_TOPICS_MAX, |(_, counts)| {
+fn encode_requests(encoder: &mut DescriptorEncoder<'_>, topics: &[(Arc<str>, RequestCounts)]) -> fmt::Result {
+    let (topics, _) = largest(topics, TOPICS_MAX, |(_, counts)| {
         (counts.failed_produces + counts.failed_fetches, counts.produces + counts.fetches)
     });
     // A deleted topic may still have replicas beside those of a new one with its name.
@@ -70,6 +73,16 @@ fn busiest_topics(replicas: &ReplicaMetrics) -> BTreeMap<&str, &TrafficCounts> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metrics::{Format, Sample, render};
+
+    #[test]
+    fn topics_without_counts_of_requests_are_unreported() {
+        let requests =
+            (0..TOPICS_MAX + 2).map(|number| (number.to_string().into(), RequestCounts::default())).collect();
+        let page = render(Sample { requests, ..Sample::default() }, Format::OpenMetrics).unwrap();
+        assert_eq!(page.matches("totalproducerequests_total{").count(), TOPICS_MAX);
+        assert!(page.contains("quorate_unreported_topics 2\n"));
+    }
 
     #[test]
     fn the_topics_with_the_least_traffic_are_left_out() {

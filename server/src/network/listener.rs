@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::{
+    blocked_time::BlockedTime,
     connection_limits::{ConnectionLimits, Peer},
     connection_rates::ConnectionRates,
     pending_logins::PendingLogins,
@@ -188,6 +189,11 @@ pub(crate) trait Serve: Send + Sync + 'static {
         None
     }
 
+    /// Measures the waits for the limits on the number and the rate of connections.
+    fn blocked_time(&self) -> Option<&BlockedTime> {
+        None
+    }
+
     /// The connections before their login, if the listener has one.
     fn pending_logins(&self) -> Option<&Arc<PendingLogins>> {
         None
@@ -220,11 +226,13 @@ pub(crate) async fn accept_here(
         Err(error) => return warn!(target: LOGGER, listener = name, %error, "cannot accept connections"),
     };
     loop {
+        let blocked = serve.blocked_time().map(BlockedTime::begin);
         let own_permit = async { serve.permits()?.clone().acquire_owned().await.ok() };
         let (own_permit, permit) = tokio::select! { biased;
             () = tasks.stopping() => return,
             permits = async { (own_permit.await, limits.acquire().await) } => permits,
         };
+        drop(blocked);
         let accepted = tokio::select! { biased;
             () = tasks.stopping() => return,
             accepted = listener.accept() => accepted.and_then(|(stream, peer)| Ok((stream.into_std()?, peer))),
@@ -232,7 +240,10 @@ pub(crate) async fn accept_here(
         match accepted {
             Ok((stream, peer)) => {
                 let stream = match serve.rates() {
-                    Some(rates) => rates.admit(stream, peer.ip(), &tasks).await,
+                    Some(rates) => {
+                        let _blocked = serve.blocked_time().map(BlockedTime::begin);
+                        rates.admit(stream, peer.ip(), &tasks).await
+                    }
                     None => Some(stream),
                 };
                 let Some(stream) = stream else { continue };

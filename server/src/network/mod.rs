@@ -1,5 +1,6 @@
 //! The listeners of a node: their sockets, threads and limits.
 
+pub(crate) mod blocked_time;
 pub(crate) mod certificates;
 pub(crate) mod connection_limits;
 pub(crate) mod connection_rates;

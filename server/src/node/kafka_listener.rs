@@ -14,8 +14,8 @@ use tokio::sync::Semaphore;
 use crate::{
     metrics::ConnectionCounter,
     network::{
-        connection_limits::Peer, connection_rates::ConnectionRates, listener::Serve, peer_ids::PeerIds,
-        peers, pending_logins::PendingLogins, tls::Handshakes,
+        blocked_time::BlockedTime, connection_limits::Peer, connection_rates::ConnectionRates,
+        listener::Serve, peer_ids::PeerIds, peers, pending_logins::PendingLogins, tls::Handshakes,
     },
 };
 
@@ -65,6 +65,10 @@ impl Serve for Arc<KafkaListener> {
 
     fn rates(&self) -> Option<&ConnectionRates> {
         Some(&self.rates)
+    }
+
+    fn blocked_time(&self) -> Option<&BlockedTime> {
+        Some(&self.counter.blocked)
     }
 
     fn pending_logins(&self) -> Option<&Arc<PendingLogins>> {

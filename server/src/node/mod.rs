@@ -51,7 +51,7 @@ use crate::{
     http::StatusSource as _,
     logging::LogFilter,
     metrics::Exporter,
-    network::{listener::NetworkThreads, peers},
+    network::listener::NetworkThreads,
     process::{descriptors, exit::Failure, heap},
 };
 
@@ -129,11 +129,9 @@ pub(crate) fn run(
     };
     let audit = security.listeners.audit.clone();
     open_audit_file(&audit, &config.security.properties).map_err(Failure::config)?;
-    let routes = peers::Routes::default();
-    let backends =
-        Arc::new(NodeBackends::new(config, load.clone(), &runtime, routes.clone(), &dirs, conflict));
+    let backends = Arc::new(NodeBackends::new(config, load.clone(), &runtime, &dirs, conflict));
     let broker_config = BrokerConfig { backend, ..config.broker_config() };
-    let mut node = Constructed::with_backends(broker_config, security.broker, runtime, backends)
+    let mut node = Constructed::with_backends(broker_config, security.broker, runtime, backends.clone())
         .without_directories(&failed);
     if let Some(dir) = mirror_sources::directory(config) {
         let sources = SourceFiles::new(dir, node.broker().runtime.tasks.clone());
@@ -147,7 +145,7 @@ pub(crate) fn run(
     let handlers = Handlers::new(node.broker().clone());
     handlers.expose_loggers(log_filter);
     let reload = Reload { load, logins, broker: node.broker().clone() };
-    let node_io = NodeIo::open(config, sockets, security.listeners, &handlers, &routes, reload)
+    let node_io = NodeIo::open(config, sockets, security.listeners, &handlers, &backends, reload)
         .map_err(Failure::new)?;
     added_users::spawn_removal(config, node.broker().clone(), &node_io.connections);
     if mode == Mode::AsKafka {
@@ -191,7 +189,7 @@ impl NodeIo {
         sockets: Sockets,
         mut security: ListenerSecurity,
         handlers: &Arc<Handlers>,
-        routes: &peers::Routes,
+        backends: &NodeBackends,
         reload: Reload,
     ) -> io::Result<Self> {
         let (broker, connections) = (handlers.broker(), TaskScope::threaded());
@@ -201,12 +199,13 @@ impl NodeIo {
         let (certificates, audit) = (security.certificates.clone(), security.audit.clone());
         handlers.expose_key_stores(certificates.clone());
         let mut listeners = Listeners::new(config, security, handlers, &connections)?;
-        let (threads, limits) = (listeners.network_threads.all(), &listeners.client_limits);
-        let exporter = Exporter::start(handlers, threads, limits, &certificates, audit, &connections);
+        let network = (listeners.network_threads.all(), &listeners.client_limits);
+        let exporter =
+            Exporter::start(handlers, network, &backends.monitors, &certificates, audit, &connections);
         let console = listeners.start_console(&sockets)?;
         for bound in sockets.listeners {
             let counter = exporter.connection_counter(&bound.name);
-            listeners.accept_kafka(bound, counter, routes)?;
+            listeners.accept_kafka(bound, counter, &backends.routes)?;
         }
         let status = Arc::new(NodeStatus::new(broker.clone(), exporter, certificates.clone()));
         status.expose(handlers);

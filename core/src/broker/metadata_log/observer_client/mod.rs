@@ -2,6 +2,7 @@
 //! leads. It works with every backend whose voters are Quorate's nodes.
 
 mod committed_tail;
+mod monitor;
 mod observer_file;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
@@ -28,6 +29,7 @@ use quorate_protocol::{
 };
 use uuid::Uuid;
 
+pub use self::monitor::{ObserverMonitor, ObserverTraffic};
 use crate::{
     broker::storage::identity::observer_file::{Observed, Voters, load, path},
     ids::{BrokerEpoch, DirectoryId, Epoch, LogIndex, NodeId},
@@ -50,6 +52,7 @@ pub struct Observer {
     configured: Voters,
     dir: PathBuf,
     generation: Option<Generation>,
+    traffic: Arc<Mutex<ObserverTraffic>>,
 }
 
 impl Observer {
@@ -71,7 +74,7 @@ impl Observer {
             broker_epoch: BrokerEpoch::NONE,
             purpose: ConnectionPurpose::Observe,
         };
-        Self { runtime, hello, configured: voters, dir, generation: None }
+        Self { runtime, hello, configured: voters, dir, generation: None, traffic: Arc::default() }
     }
 
     /// Observes the log of a generation that has a record, beginning with its initial voters.
@@ -85,6 +88,12 @@ impl Observer {
     pub fn with_bootstrap_servers(mut self, endpoints: impl IntoIterator<Item = String>) -> Self {
         self.configured.extend((i32::MIN..-1).rev().map(NodeId).zip(endpoints));
         self
+    }
+
+    /// Returns the source of this observer's metrics.
+    #[must_use]
+    pub fn monitor(&self) -> ObserverMonitor {
+        ObserverMonitor(Arc::downgrade(&self.traffic))
     }
 
     /// Whether this node has observed before, so that its image may be ahead of its backend's log.
@@ -138,13 +147,14 @@ impl Observer {
             observed: LogIndex(0),
             has_taken_part: false,
         };
-        let Self { runtime, hello, configured, .. } = self;
+        let Self { runtime, hello, configured, traffic, .. } = self;
         let shared = Arc::new(Shared {
             runtime: runtime.clone(),
             hello,
             configured,
             former,
             generation,
+            traffic,
             state: Mutex::new(state),
             file: ObserverFile::new(recorded),
             stopped: watch::Sender::new(false),
@@ -186,6 +196,7 @@ struct Shared {
     /// The recorded voters that the configuration has replaced. The log has their endpoints until it has recorded the move.
     former: Voters,
     generation: Option<Uuid>,
+    traffic: Arc<Mutex<ObserverTraffic>>,
     state: Mutex<State>,
     file: ObserverFile,
     stopped: watch::Sender<bool>,
@@ -337,10 +348,17 @@ impl Shared {
     ) -> Result<ObserveResponse, ClientError> {
         let schema = schemas::find(ApiKey::OBSERVE).ok_or(Malformed::Version)?;
         let write = |buffer: &mut BytesMut| {
+            let header_bytes = buffer.len();
             request.encode(buffer);
+            let mut traffic = self.traffic.lock();
+            traffic.requests += 1;
+            traffic.sent_bytes += (buffer.len() - header_bytes) as u64;
             Ok(())
         };
         let (_, body) = client.send(schema, schema.max, InternalFields::default(), write, timeout).await?;
+        let mut traffic = self.traffic.lock();
+        traffic.responses += 1;
+        traffic.received_bytes += body.len() as u64;
         Ok(ObserveResponse::decode(&body)?)
     }
 

@@ -1,6 +1,12 @@
 //! The task that fetches from one node: maintains the connection, and drives the fetch session over it.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use futures_util::{
     StreamExt as _,
@@ -77,6 +83,7 @@ pub(super) async fn run(
         fetch_size: FetchSize::default(),
         backoff,
         throttle: FollowerThrottle::default(),
+        fetches: None,
         failures: 0,
         empty_rounds: 0,
         unclean_elections: 0,
@@ -99,6 +106,8 @@ struct Fetcher {
     fetch_size: FetchSize,
     backoff: Backoff,
     throttle: FollowerThrottle,
+    /// Counts the responses; `None` while the fetcher is unused.
+    fetches: Option<Arc<AtomicU64>>,
     /// Connections since the last response.
     failures: u32,
     empty_rounds: u32,
@@ -114,6 +123,7 @@ impl Fetcher {
         let mut applied = self.node.applied();
         loop {
             while self.is_unused() {
+                self.fetches = None;
                 // The leader's next process starts without a backoff.
                 self.failures = 0;
                 tokio::select! { biased;
@@ -122,6 +132,7 @@ impl Fetcher {
                 }
                 self.link.record_contact(self.node.runtime.clock.now());
             }
+            self.fetches.get_or_insert_with(|| self.node.events.add_fetcher(self.node.runtime.clock.now()));
             let error = match self.connect().await {
                 Ok((client, epoch)) => self.fetch(&client, epoch).await,
                 Err(reason) => reason,
@@ -289,6 +300,9 @@ impl Fetcher {
         sync_wait.appended(replicas.iter().cloned(), now);
         self.failures = 0;
         self.link.record_contact(now);
+        if let Some(fetches) = &self.fetches {
+            fetches.fetch_add(1, Relaxed);
+        }
         Ok(replicas)
     }
 
