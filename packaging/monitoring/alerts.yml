@@ -1,4 +1,5 @@
-# Alert rules for Prometheus. Each cluster is one scrape job whose name begins with "quorate".
+# Alert rules for Prometheus. They select the scrape jobs whose names begin with "quorate".
+# Clusters that share a job must differ in one of the labels namespace, env, kafka_cluster and strimzi_io_cluster.
 groups:
   - name: quorate
     rules:
@@ -14,7 +15,8 @@ groups:
 
       - alert: QuorateClusterAbsent
         expr: |
-          (group by (job) (last_over_time(up{job=~"quorate.*"}[1d])) unless on (job) up{job=~"quorate.*"})
+          (group by (job, namespace, env, kafka_cluster, strimzi_io_cluster) (last_over_time(up{job=~"quorate.*"}[1d]))
+            unless on (job, namespace, env, kafka_cluster, strimzi_io_cluster) up{job=~"quorate.*"})
           or on () absent(up{job=~"quorate.*"})
         for: 2m
         labels:
@@ -25,8 +27,9 @@ groups:
 
       - alert: QuorateNoActiveController
         expr: |
-          sum by (job) (kafka_controller_kafkacontroller_activecontrollercount{job=~"quorate.*"}) == 0
-          or max by (job) (up{job=~"quorate.*"}) == 0
+          min by (job, namespace, env, kafka_cluster, strimzi_io_cluster)
+            (quorate_consensus_leaderless_seconds{job=~"quorate.*"}) > 0
+          or max by (job, namespace, env, kafka_cluster, strimzi_io_cluster) (up{job=~"quorate.*"}) == 0
         for: 1m
         labels:
           severity: critical
@@ -36,7 +39,8 @@ groups:
 
       - alert: QuorateConsensusPeerUnresponsive
         expr: |
-          max by (job) (quorate_consensus_silent_peers{job=~"quorate.*"}) > 0
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster)
+            (quorate_consensus_silent_peers{job=~"quorate.*"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -46,7 +50,8 @@ groups:
 
       - alert: QuorateControllerUnstable
         expr: |
-          max by (job) (changes(quorate_consensus_epoch{job=~"quorate.*"}[15m])) > 5
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster)
+            (changes(quorate_consensus_epoch{job=~"quorate.*"}[15m])) > 5
         labels:
           severity: warning
         annotations:
@@ -55,7 +60,8 @@ groups:
 
       - alert: QuorateSwitchUnfinished
         expr: |
-          max by (job, step) (quorate_consensus_switch_step{job=~"quorate.*"}) > 0
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster, step)
+            (quorate_consensus_switch_step{job=~"quorate.*"}) > 0
         for: 1h
         labels:
           severity: warning
@@ -65,7 +71,8 @@ groups:
 
       - alert: QuorateCleanupPaused
         expr: |
-          max by (job) (quorate_log_cleanup_paused{job=~"quorate.*"}) > 0
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster)
+            (quorate_log_cleanup_paused{job=~"quorate.*"}) > 0
         for: 1h
         labels:
           severity: warning
@@ -75,7 +82,8 @@ groups:
 
       - alert: QuorateMinIsrLowered
         expr: |
-          max by (job) (quorate_partitions_lowered_min_isr{job=~"quorate.*"}) > 0
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster)
+            (quorate_partitions_lowered_min_isr{job=~"quorate.*"}) > 0
         for: 15m
         labels:
           severity: warning
@@ -85,7 +93,7 @@ groups:
 
       - alert: QuorateEtcdNearQuota
         expr: |
-          max by (job) (
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster) (
             quorate_consensus_store_used_bytes{job=~"quorate.*"}
             / quorate_consensus_store_quota_bytes{job=~"quorate.*"}
           ) > 0.8
@@ -97,7 +105,8 @@ groups:
           runbook: docs/runbooks.md#quorateetcdnearquota
       - alert: QuorateEtcdFull
         expr: |
-          max by (job) (quorate_consensus_store_warning_percent{job=~"quorate.*"}) == 100
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster)
+            (quorate_consensus_store_warning_percent{job=~"quorate.*"}) == 100
         for: 1m
         labels:
           severity: critical
@@ -107,7 +116,8 @@ groups:
 
       - alert: QuorateBrokerFenced
         expr: |
-          sum by (job) (kafka_controller_kafkacontroller_fencedbrokercount{job=~"quorate.*"}) > 0
+          sum by (job, namespace, env, kafka_cluster, strimzi_io_cluster)
+            (kafka_controller_kafkacontroller_fencedbrokercount{job=~"quorate.*"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -117,7 +127,8 @@ groups:
 
       - alert: QuorateOfflinePartitions
         expr: |
-          sum by (job) (kafka_controller_kafkacontroller_offlinepartitionscount{job=~"quorate.*"}) > 0
+          sum by (job, namespace, env, kafka_cluster, strimzi_io_cluster)
+            (kafka_controller_kafkacontroller_offlinepartitionscount{job=~"quorate.*"}) > 0
         for: 1m
         labels:
           severity: critical
@@ -157,8 +168,9 @@ groups:
 
       - alert: QuorateUncleanLeaderElection
         expr: |
-          max by (job) (kafka_controller_controllerstats_uncleanleaderelections_total{job=~"quorate.*"})
-          > max by (job) (max_over_time(
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster)
+            (kafka_controller_controllerstats_uncleanleaderelections_total{job=~"quorate.*"})
+          > max by (job, namespace, env, kafka_cluster, strimzi_io_cluster) (max_over_time(
             kafka_controller_controllerstats_uncleanleaderelections_total{job=~"quorate.*"}[1d] offset 30m
           ))
         labels:
@@ -230,7 +242,8 @@ groups:
 
       - alert: QuorateThreadSaturated
         expr: |
-          max by (job, instance) (quorate_network_thread_busy_ratio{job=~"quorate.*"}) > 0.85
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster, instance)
+            (quorate_network_thread_busy_ratio{job=~"quorate.*"}) > 0.85
         for: 15m
         labels:
           severity: warning
@@ -240,7 +253,8 @@ groups:
 
       - alert: QuorateRequestErrors
         expr: |
-          sum by (job, instance, request, error) (rate(kafka_network_requestmetrics_errors_total{
+          sum by (job, namespace, env, kafka_cluster, strimzi_io_cluster, instance, request, error)
+            (rate(kafka_network_requestmetrics_errors_total{
             job=~"quorate.*",
             error=~"UNKNOWN_SERVER_ERROR|KAFKA_STORAGE_ERROR|CORRUPT_MESSAGE|REQUEST_TIMED_OUT"
           }[5m])) > 0
@@ -286,8 +300,10 @@ groups:
 
       - alert: QuorateShareLagGrowing
         expr: |
-          sum by (job, group, topic) (quorate_share_group_lag{job=~"quorate.*"}) > 10000
-          and sum by (job, group, topic) (deriv(quorate_share_group_lag{job=~"quorate.*"}[15m])) > 0
+          sum by (job, namespace, env, kafka_cluster, strimzi_io_cluster, group, topic)
+            (quorate_share_group_lag{job=~"quorate.*"}) > 10000
+          and sum by (job, namespace, env, kafka_cluster, strimzi_io_cluster, group, topic)
+            (deriv(quorate_share_group_lag{job=~"quorate.*"}[15m])) > 0
         for: 30m
         labels:
           severity: warning
@@ -307,7 +323,9 @@ groups:
           runbook: docs/runbooks.md#quoratedeadlettersfailing
 
       - alert: QuorateStreamsGroupNotReady
-        expr: sum by (job) (kafka_server_group_coordinator_metrics_streams_group_count{job=~"quorate.*", state="NotReady"}) > 0
+        expr: |
+          sum by (job, namespace, env, kafka_cluster, strimzi_io_cluster)
+            (kafka_server_group_coordinator_metrics_streams_group_count{job=~"quorate.*", state="NotReady"}) > 0
         for: 10m
         labels:
           severity: warning
@@ -316,7 +334,9 @@ groups:
           runbook: docs/runbooks.md#quoratestreamsgroupnotready
 
       - alert: QuoratePartitionBlockedByTransaction
-        expr: max by (job, topic) (quorate_partition_blocked_seconds{job=~"quorate.*"}) > 600
+        expr: |
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster, topic)
+            (quorate_partition_blocked_seconds{job=~"quorate.*"}) > 600
         for: 1m
         labels:
           severity: warning
@@ -359,7 +379,9 @@ groups:
           runbook: docs/runbooks.md#quorateauditeventsomitted
 
       - alert: QuorateMirrorHalted
-        expr: max by (job, mirror) (quorate_mirror_halted_partitions{job=~"quorate.*"}) > 0
+        expr: |
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster, mirror)
+            (quorate_mirror_halted_partitions{job=~"quorate.*"}) > 0
         for: 1m
         labels:
           severity: critical
@@ -368,8 +390,11 @@ groups:
           runbook: docs/runbooks.md#quoratemirrorhalted
 
       - alert: QuorateMirrorLagging
-        expr: max by (job, mirror) (quorate_mirror_lag_seconds{job=~"quorate.*"}) > 60
-          or max by (job, mirror) (quorate_mirror_offset_import_age_seconds{job=~"quorate.*"}) > 60
+        expr: |
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster, mirror)
+            (quorate_mirror_lag_seconds{job=~"quorate.*"}) > 60
+          or max by (job, namespace, env, kafka_cluster, strimzi_io_cluster, mirror)
+            (quorate_mirror_offset_import_age_seconds{job=~"quorate.*"}) > 60
         for: 10m
         labels:
           severity: warning
@@ -378,7 +403,9 @@ groups:
           runbook: docs/runbooks.md#quoratemirrorlagging
 
       - alert: QuorateMirrorSourceWritten
-        expr: max by (job, mirror) (quorate_mirror_notices{job=~"quorate.*",kind="source_written"}) > 0
+        expr: |
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster, mirror)
+            (quorate_mirror_notices{job=~"quorate.*",kind="source_written"}) > 0
         labels:
           severity: critical
         annotations:
@@ -386,7 +413,9 @@ groups:
           runbook: docs/runbooks.md#quoratemirrorsourcewritten
 
       - alert: QuorateMirrorSkippedRecords
-        expr: sum by (job, mirror) (increase(quorate_mirror_skipped_offsets_total{job=~"quorate.*"}[1h])) > 0
+        expr: |
+          sum by (job, namespace, env, kafka_cluster, strimzi_io_cluster, mirror)
+            (increase(quorate_mirror_skipped_offsets_total{job=~"quorate.*"}[1h])) > 0
         labels:
           severity: warning
         annotations:
@@ -394,7 +423,9 @@ groups:
           runbook: docs/runbooks.md#quoratemirrorskippedrecords
 
       - alert: QuorateMirrorConflict
-        expr: max by (job, mirror) (quorate_mirror_notices{job=~"quorate.*",kind="conflict"}) > 0
+        expr: |
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster, mirror)
+            (quorate_mirror_notices{job=~"quorate.*",kind="conflict"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -412,7 +443,9 @@ groups:
           runbook: docs/runbooks.md#quoratebucketunavailable
 
       - alert: QuorateTieringStopped
-        expr: sum by (job, topic) (quorate_tiered_stopped_partitions{job=~"quorate.*"}) > 0
+        expr: |
+          sum by (job, namespace, env, kafka_cluster, strimzi_io_cluster, topic)
+            (quorate_tiered_stopped_partitions{job=~"quorate.*"}) > 0
         for: 5m
         labels:
           severity: critical
@@ -421,7 +454,9 @@ groups:
           runbook: docs/runbooks.md#quoratetieringstopped
 
       - alert: QuorateUploadLagging
-        expr: max by (job, topic) (quorate_tiered_upload_lag_seconds{job=~"quorate.*"}) > 900
+        expr: |
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster, topic)
+            (quorate_tiered_upload_lag_seconds{job=~"quorate.*"}) > 900
         for: 10m
         labels:
           severity: warning
@@ -439,7 +474,9 @@ groups:
           runbook: docs/runbooks.md#quorateremotereadsfailing
 
       - alert: QuorateBackupStale
-        expr: max by (job, backup) (quorate_tiered_backup_age_seconds{job=~"quorate.*"}) > 1800
+        expr: |
+          max by (job, namespace, env, kafka_cluster, strimzi_io_cluster, backup)
+            (quorate_tiered_backup_age_seconds{job=~"quorate.*"}) > 1800
         for: 5m
         labels:
           severity: warning

@@ -8,11 +8,12 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use quorate_tests::{
     clients::kcat_produce,
-    cluster::{Backend, Cluster},
+    cluster::{Backend, Cluster, wait_for},
     security::password,
 };
+use serde_json::json;
 
-use super::prometheus::Prometheus;
+use super::{TIMEOUT, prometheus::Prometheus, series::Scrape};
 
 /// The series of the alerts of Strimzi, Confluent and Grafana. Their sums are those of three brokers, and of two of them.
 const OF_KAFKA_ALERTS: [(&str, [u32; 2]); 12] = [
@@ -66,6 +67,21 @@ fn a_dead_broker_a_lost_quorum_and_a_vanished_cluster_raise_alerts() {
 }
 
 #[test]
+fn a_cluster_does_not_hide_the_faults_of_another_in_its_job() {
+    let mut healthy = Cluster::start(1, &Backend::Raftrs);
+    let mut leaderless = Cluster::prepare(3, &Backend::Raftrs);
+    leaderless.node(1).start();
+    let prometheus = Prometheus::start(&[], None);
+    let target = |cluster: &mut Cluster, env: &str| (cluster.node(1).http_port(), json!({"env": env}));
+    healthy.wait_ready();
+    prometheus.discover_labeled([target(&mut healthy, "a"), target(&mut leaderless, "b")]);
+    prometheus.wait_sum("up", 2);
+    prometheus.wait_sum(r#"ALERTS{alertname="QuorateNoActiveController",env="b"}"#, 1);
+    prometheus.discover_labeled([target(&mut healthy, "a")]);
+    prometheus.wait_sum(r#"ALERTS{alertname="QuorateClusterAbsent",env="b"}"#, 1);
+}
+
+#[test]
 fn a_secured_node_that_starts_without_a_quorum_serves_metrics_to_its_stored_users() {
     let mut cluster = Cluster::prepare_apart(1, 1, &Backend::Raftrs, "").secured();
     let port = cluster.node(2).http_port();
@@ -115,4 +131,17 @@ fn throttled_clients_rejected_batches_and_large_topics_are_named() {
     must(&cluster, "config set quorate.metrics.partitions.max=0");
     prometheus.wait_sum("quorate_unreported_replicas", 2);
     prometheus.wait_sum(r#"floor(kafka_log_log_size{topic="orders",partition=""} / 1000)"#, 12);
+}
+
+#[test]
+fn a_listener_at_its_limit_counts_as_blocked_before_the_wait_ends() {
+    let mut cluster = Cluster::start_with(1, &Backend::Raftrs, "max.connections=4\n");
+    cluster.wait_ready();
+    let _clients = [(); 5].map(|()| TcpStream::connect(cluster.bootstrap()).unwrap());
+    wait_for("a blocked listener beside an idle one", TIMEOUT, || {
+        let scrape = Scrape::of(&[cluster.node(1).http_port()], "/metrics");
+        let [full, idle] = ["PLAINTEXT", "CONTROLLER"]
+            .map(|name| scrape.sum(&format!("quorate_acceptor_blocked_seconds_total{{listener={name:?}}}")));
+        (full > idle + 0.5).then_some(())
+    });
 }

@@ -2,6 +2,7 @@
 
 mod alerting;
 mod prometheus;
+mod quorum;
 mod series;
 mod telemetry;
 mod tiers;
@@ -10,7 +11,7 @@ use std::{collections::BTreeMap, fs, path::Path, time::Duration};
 
 use quorate_tests::{
     clients::transact,
-    cluster::{Backend, Cluster, http_get, wait_within},
+    cluster::{Backend, Cluster, http_get, wait_for, wait_within},
     etcd::EtcdServer,
     generated::assert_current,
 };
@@ -24,7 +25,7 @@ use self::{
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The series that the load of the test raises above 0.
-const POSITIVE: [&str; 19] = [
+const POSITIVE: [&str; 23] = [
     r#"kafka_network_requestmetrics_errors_total{request="Metadata",error="UNKNOWN_TOPIC_OR_PARTITION"}"#,
     r#"kafka_network_requestmetrics_requests_total{request="FetchFollower"}"#,
     r#"kafka_server_brokertopicmetrics_replicationbytesin_total{topic="orders"}"#,
@@ -41,6 +42,10 @@ const POSITIVE: [&str; 19] = [
     r#"kafka_server_brokertopicmetrics_totalfetchrequests_total{topic="orders"}"#,
     r#"kafka_server_brokertopicmetrics_totalproducerequests_total{topic="orders"}"#,
     "kafka_server_raftmetrics_commit_latency_avg",
+    r#"kafka_network_requestmetrics_responsesendtimems{request="Produce"}"#,
+    r#"kafka_network_requestmetrics_responsesendtimems{request="FetchConsumer"}"#,
+    r#"kafka_network_requestmetrics_responsesendtimems{request="FetchFollower"}"#,
+    "kafka_server_replicafetchermanager_minfetchrate",
     "process_open_fds",
     "quorate_network_thread_busy_ratio",
     r#"quorate_quota_rate{quota="producer_byte_rate"}"#,
@@ -117,8 +122,18 @@ fn each_alert_has_a_runbook_and_each_runbook_an_alert() {
 }
 
 #[test]
+fn no_recording_rule_applies_to_the_targets_of_kafka() {
+    for rule in read("packaging/monitoring/kafka-names.yml").split("- record: ").skip(1) {
+        assert!(
+            Selector::all_in(rule).iter().any(|selector| selector.name.starts_with("quorate_")),
+            "{rule}"
+        );
+    }
+}
+
+#[test]
 fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() {
-    // A secured cluster with etcd has the metrics of all others, and those of certificates and the external store.
+    // A secured cluster with etcd has all metrics except those of Raft, which the source of its mirror adds.
     let etcd = EtcdServer::start();
     let configs = "offsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1\n\
                    share.coordinator.state.topic.num.partitions=1\n";
@@ -168,7 +183,7 @@ fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() 
         missing.extend(recorded.filter(|name| prometheus.sum(name).is_none()));
         missing.is_empty().then_some(scrape)
     });
-    let scrape = complete.unwrap_or_else(|| panic!("no data for {missing:#?}"));
+    let mut scrape = complete.unwrap_or_else(|| panic!("no data for {missing:#?}"));
     for wrong in [
         "quorate_none",
         r#"quorate_memory_used_bytes{budget="none"}"#,
@@ -177,6 +192,11 @@ fn a_cluster_exports_the_series_of_the_dashboard_the_alerts_and_the_reference() 
         assert!(!has_data(&scrape, wrong), "{wrong}");
     }
     prometheus.assert_rules_work();
+    let raft = wait_for("the metrics of the source", TIMEOUT, || {
+        Some(Scrape::of(&[source.node(1).http_port()], "/metrics")).filter(|raft| !raft.series.is_empty())
+    });
+    scrape.text += &raft.text;
+    scrape.series.extend(raft.series.into_iter().filter(|(series, _)| series.name.contains("_raft")));
     assert_current("docs/metrics.md", &reference_page(&scrape));
 }
 

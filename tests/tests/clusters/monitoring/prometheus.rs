@@ -49,8 +49,12 @@ impl Prometheus {
 
     /// Replaces all targets.
     pub(super) fn discover(&self, job: &str, ports: &[u16]) {
-        let targets = Vec::from_iter(ports.iter().map(|port| format!("127.0.0.1:{port}")));
-        let groups = json!([{"targets": targets, "labels": {"job": job}}]);
+        self.discover_labeled(ports.iter().map(|port| (*port, json!({"job": job}))));
+    }
+
+    pub(super) fn discover_labeled(&self, targets: impl IntoIterator<Item = (u16, Value)>) {
+        let group = |(port, labels): (u16, Value)| json!({"targets": [format!("127.0.0.1:{port}")], "labels": labels});
+        let groups = Value::from_iter(targets.into_iter().map(group));
         fs::write(self.directory.path().join("targets.json"), groups.to_string()).expect("the targets");
     }
 

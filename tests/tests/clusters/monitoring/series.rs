@@ -6,7 +6,8 @@ use quorate_tests::cluster::http_get;
 
 const METRIC_PREFIXES: [&str; 3] = ["kafka_", "process_", "quorate_"];
 /// The labels that Prometheus adds.
-pub(super) const TARGET_LABELS: [&str; 2] = ["job", "instance"];
+pub(super) const TARGET_LABELS: [&str; 6] =
+    ["job", "instance", "namespace", "env", "kafka_cluster", "strimzi_io_cluster"];
 
 /// A series, or a selector of series: a name with labels.
 #[derive(Debug)]
@@ -32,7 +33,8 @@ impl Selector {
 
     pub(super) fn all_in(query: &str) -> Vec<Self> {
         let starts = METRIC_PREFIXES.into_iter().flat_map(|prefix| query.match_indices(prefix));
-        starts.map(|(start, _)| Self::parse(&query[start..])).collect()
+        let names = starts.map(|(start, _)| Self::parse(&query[start..]));
+        names.filter(|selector| !TARGET_LABELS.contains(&selector.name.as_str())).collect()
     }
 
     fn selects(&self, series: &Self) -> bool {
