@@ -8,7 +8,11 @@ use quorate_core::{
         metadata_log::commands::{CommandError, Plan, StoppedNode},
         storage::{directory_lock::DirectoryLocks, meta_properties::MetaProperties},
     },
-    metadata::{configs::keys::INTER_BROKER_LISTENER_NAME, generation::Generation, recovery::NewLog},
+    metadata::{
+        configs::keys::INTER_BROKER_LISTENER_NAME,
+        generation::Generation,
+        recovery::{NewLog, RecoveryError},
+    },
 };
 
 use crate::{
@@ -63,7 +67,15 @@ pub(super) fn print_lease_wait(leader: NodeId) {
 
 impl From<CommandError> for Failure {
     fn from(error: CommandError) -> Self {
-        Self::new(error)
+        match error {
+            // The node in the error may be the only survivor.
+            CommandError::Plan(RecoveryError::OtherCluster(node)) => Self::new(format!(
+                "node {node} belongs to another cluster: check the configuration. Controllers that have started on empty \
+                 disks without --recovery have bootstrapped a new cluster: stop those, and empty their directories again. \
+                 Keep the directories of all other nodes"
+            )),
+            error => Self::new(error),
+        }
     }
 }
 

@@ -1,7 +1,11 @@
 //! `quorate consensus recover`: prints the plan, and prepares its generation.
 
 use quorate_client::terminal::Printer;
-use quorate_core::metadata::report::{Description, NodeReport};
+use quorate_core::metadata::{
+    Image,
+    recovery::NewLog,
+    report::{Description, NodeReport},
+};
 use serde_json::json;
 
 use super::{
@@ -25,6 +29,13 @@ pub(super) fn run(args: &RecoverArgs, out: &mut Printer) -> Result<(), Failure> 
         let id = local.runtime.rng.uuid();
         let new_plan = || local.node.plan_recovery(&log, &args.loss.without, &args.brokers, id);
         let plan = new_plan().await?;
+        if !args.allow_empty && looks_new(&plan.origin, &log) {
+            return Err(Failure::new(
+                "the metadata has no topics, and no nodes but the controllers. If they have started on empty disks without \
+                 --recovery, it is that of a new cluster: stop them, empty their directories again, and name a surviving \
+                 broker with --broker HOST:PORT. If it is your cluster, add --allow-empty",
+            ));
+        }
         local.check_backend(&plan.generation)?;
         plan.nodes.iter().for_each(|node| print_node(node, out));
         summary::print_plan(&plan.generation, &plan.origin, out)?;
@@ -46,6 +57,13 @@ pub(super) fn run(args: &RecoverArgs, out: &mut Printer) -> Result<(), Failure> 
         summary::print_pause();
         Ok(())
     })
+}
+
+/// Whether emptied controllers may have bootstrapped `image`. No surviving broker can register with such a cluster.
+fn looks_new(image: &Image, log: &NewLog) -> bool {
+    image.bootstrap.is_some_and(|bootstrap| bootstrap.generation == 1)
+        && image.topics.is_empty()
+        && image.brokers.keys().all(|broker| log.controllers.contains_key(broker))
 }
 
 fn print_node(Description { report, holdings, .. }: &Description, out: &mut Printer) {

@@ -155,3 +155,21 @@ fn a_node_without_a_file_is_restored_from_a_pipe() {
     start_all(&mut cluster);
     assert_continues(&cluster, "a");
 }
+
+#[test]
+fn the_new_cluster_of_an_emptied_controller_is_not_taken_for_the_lost_one() {
+    let mut cluster = with_orders(Cluster::prepare_apart(1, 1, &Backend::Raftrs, CONFIGS), 1);
+    wipe(&mut cluster, &[1]);
+    cluster.node(1).start();
+    cluster.node(1).wait_ready();
+    cluster.node(1).terminate();
+    assert_refused(&cluster, 1, RECOVER, "the metadata has no topics");
+    assert_prints(&cluster, 1, "recover server.properties --dry-run --allow-empty", "0 topics");
+    let with_broker = format!("{RECOVER} --broker 127.0.0.1:{}", cluster.node(2).port() + 3);
+    assert_refused(&cluster, 1, &with_broker, "Keep the directories of all other nodes");
+    wipe(&mut cluster, &[1]);
+    assert_prints(&cluster, 1, &with_broker, "Generation 2 is prepared.");
+    cluster.node(1).start();
+    cluster.wait_ready();
+    assert_continues(&cluster, "a");
+}
