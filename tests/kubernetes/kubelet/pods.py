@@ -82,7 +82,7 @@ class Pod:
         self.phase, self.is_ready, self.restarts, self.exit_code = "Pending", False, 0, None
         self.state: Json = {"waiting": {}}
         (self.container,) = self.spec["containers"]
-        assert "initContainers" not in self.spec and "startupProbe" not in self.container, "the stand-in lacks these"
+        assert "initContainers" not in self.spec, "the stand-in lacks these"
         self.update(pod)
 
     def update(self, pod: Json) -> None:
@@ -146,7 +146,8 @@ class Pod:
         self.is_ready = "readinessProbe" not in self.container
         self.report()
         exited, unhealthy = threading.Event(), threading.Event()
-        kinds = [kind for kind in ("liveness", "readiness") if f"{kind}Probe" in self.container]
+        self.has_started = "startupProbe" not in self.container
+        kinds = [kind for kind in ("startup", "liveness", "readiness") if f"{kind}Probe" in self.container]
         probes = [spawn(self.run_probe, kind, exited, unhealthy) for kind in kinds]
         self.supervise(process, unhealthy)
         exited.set()
@@ -182,15 +183,21 @@ class Pod:
         probe, results, failures = self.container[f"{kind}Probe"], self.probe_results[kind], 0
         delay = probe.get("initialDelaySeconds", 0)
         while not exited.wait(delay):
+            if kind != "startup" and not self.has_started:
+                delay = POLL_INTERVAL
+                continue
             results.append(self.probe(probe))
+            if kind == "startup" and results[-1]:
+                self.has_started = True
+                return
             delay, failures = probe["periodSeconds"], 0 if results[-1] else failures + 1
             has_failed = failures >= probe["failureThreshold"]
             if kind == "readiness" and (has_failed if self.is_ready else results[-1]):
                 self.is_ready = not self.is_ready
                 self.note("ready" if self.is_ready else "not ready")
                 self.report()
-            elif kind == "liveness" and has_failed:
-                self.note("the liveness probe has failed")
+            elif kind != "readiness" and has_failed:
+                self.note(f"the {kind} probe has failed")
                 unhealthy.set()
 
     def probe(self, probe: Json) -> bool:
@@ -217,4 +224,7 @@ class Pod:
             "conditions": [ready | {"type": "Ready"}, ready | {"type": "ContainersReady"}],
             "containerStatuses": [container | {"ready": self.is_ready, "restartCount": self.restarts, "state": self.state}],
         }
-        self.kubelet.api.send("PATCH", f"{self.path}/status", {"metadata": {"uid": self.uid}, "status": status}, tolerated=(404,))
+        patch = {"metadata": {"uid": self.uid}, "status": status}
+        if self.kubelet.api.send("PATCH", f"{self.path}/status", patch, tolerated=(404, 422)) == 422:
+            # The UID is invalid if a successor has the name. Any other invalid field is a fault.
+            wait_until(f"{self.name} is replaced", lambda: self.kubelet.worker(self.namespace, self.name) is not self)
