@@ -82,6 +82,12 @@ renders ,quorate-console.default,quorate-console,proxy 'console.enabled=true,con
 renders 1@bus-1.bus-nodes.default fullnameOverride=bus
 renders 1@quorate-bus-1. nameOverride=bus
 renders quorate-a-101.stopped "$pool,recovery.enabled=true,recovery.stopped={101}"
+sets() {
+    render "$everything,$1" --show-only templates/statefulsets.yaml
+}
+[ "$(sets 'recovery.stopped={2,101}')" = "$(sets "$pool")" ] || fail "a stopped node restarts other pods"
+[ "$(sets recovery.enabled=true | grep -c ETCD_PASSWORD)" = 1 ] || fail "a running pool has the login of etcd"
+[ "$(sets 'recovery.enabled=true,recovery.stopped={101}' | grep -c ETCD_PASSWORD)" = 2 ] || fail "a stopped pool lacks the login of etcd"
 relabeled="$everything,monitoring.relabelings[0].targetLabel=job,monitoring.relabelings[0].replacement=kafka"
 renders 'up{job="kafka"}' "$relabeled" --set-file monitoring.alerts=packaging/monitoring/alerts.yml
 renders 'action: labeldrop' "$everything,monitoring.metricRelabelings[0].action=labeldrop"
@@ -105,16 +111,23 @@ dependencies: [{name: quorate, version: $version, alias: a, condition: a.enabled
 END
 cat >"$parent/values.yaml" <<END
 a: {enabled: true, image: {repository: quorate}, security: {tlsSecret: tls}}
-b: {nameOverride: b, image: {repository: quorate}, security: {issuerRef: {name: ca}}}
+b: {instance: shop-b, image: {repository: quorate}, security: {issuerRef: {name: ca}}}
 END
 output=$("$helm" template shop "$parent")
 [ "$(count 'instance: "shop"')" = "$(count 'instance: "shop-b"')" ] || fail "two dependencies select the same pods"
+[ "$("$helm" template shop "$parent" --set a.fullnameOverride=shop-quorate)" = "$output" ] || fail "the present name changes a dependency"
+output=$("$helm" template shop "$parent" --set a.nameOverride=orders)
+[ "$(count 'configMap: {name: "shop-quorate"')" -gt 0 ] || fail "the Jobs of a renamed dependency do not find its installation"
+output=$("$helm" template shop "$parent" --is-upgrade --set a.etcd.tlsSecret=new | grep -A1 'secretName: "new"')
+[ "$(count 'optional: false')" = 1 ] || fail "a Job waits for a Secret that the parent adds"
+output=$("$helm" template shop "$parent" --is-upgrade)
+[ "$(count _QUORATE_HOOK)" = "$(count 'helm.sh/hook: pre-')" ] || fail "a Job needs a cluster that the parent adds"
 
 refuses fullnameOverride fullnameOverride=a.b
 refuses commonLabels commonLabels.quorate/pool=a
 refuses external.loadBalancerClass external.loadBalancerClass=lb
 refuses pools.a.config.log.dirs "$pool"',pools.a.config.log\.dirs=/data'
-refuses recovery.enabled 'recovery.stopped={1}'
+refuses instance instance=a.b
 refuses recovery.stopped 'recovery.enabled=true,recovery.stopped={4}'
 refuses image.repository image.repository=
 refuses replica replica=3

@@ -4,6 +4,7 @@ import contextlib
 import json
 import re
 import shlex
+import signal
 import threading
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -310,4 +311,7 @@ class Cluster:
         """No node has crashed, failed its liveness probe, or been killed."""
         for pod in self.kubelet.workers.copy().values():
             if pod.namespace == self.namespace and pod.spec["restartPolicy"] == "Always":
-                assert not pod.restarts and not pod.exit_code, f"{pod.name}: exit code {pod.exit_code}, {pod.restarts} restarts"
+                # SIGTERM ends a pod that has not started its node, as with recovery.stopped.
+                was_waiting = pod.exit_code == 128 + signal.SIGTERM and not any(pod.probe_results["startup"])
+                has_failed = pod.restarts or (pod.exit_code and not was_waiting)
+                assert not has_failed, f"{pod.name}: exit code {pod.exit_code}, {pod.restarts} restarts"

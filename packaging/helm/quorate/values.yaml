@@ -1,6 +1,8 @@
 # docs/kubernetes.md explains these values, and values.schema.json checks them.
 
-# Objects are named RELEASE-quorate. These replace the second part or all of that, except in the ConfigMap's name. They cannot
+# Identifies the cluster in its namespace, and cannot change. By default the name of the release.
+instance: ""
+# Objects are named INSTANCE-quorate. These replace the second part or all of that, except in the ConfigMap's name. They cannot
 # change after the installation.
 nameOverride: ""
 fullnameOverride: ""
@@ -145,8 +147,9 @@ jobs:
       cpu: 50m
       memory: 64Mi
 
+# With either value, the Jobs check only the configuration.
 recovery:
-  # Controllers start with --recovery and without a liveness probe, and no Job needs the cluster.
+  # Restarts the controllers, and each pool with a stopped node, with --recovery and access to etcd.
   enabled: false
   # Node ids. A new pod of such a node waits without starting it, so that `kubectl exec` can work on its volume.
   stopped: []

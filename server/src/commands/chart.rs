@@ -41,14 +41,14 @@ fn wait_for_removal(file: &Path) {
     }
 }
 
-/// A Job that runs before the manifests are applied. `helm template` has rendered it without access to the installation.
+/// A Job that runs before the manifests are applied. `helm template` renders it without access to the installation.
 #[derive(Deserialize)]
 struct Hook {
     /// The mounted ConfigMap of the installation, with a file `POD.properties` for each node. It is empty before the first one.
     installed: PathBuf,
     /// The pods of the new manifests. Each name ends with the node id.
     pods: Vec<String>,
-    /// Files that the command needs, and that the first installation may create.
+    /// Files that the command needs, and that the new manifests may create.
     requires: Vec<PathBuf>,
 }
 
@@ -67,9 +67,9 @@ impl Hook {
                 )));
             }
         }
-        let missing = self.requires.iter().find(|file| installed.is_empty() && !file.exists());
+        let missing = self.requires.iter().find(|file| !file.exists());
         if let Some(file) = missing {
-            outputln!("skipped before the first installation: {} does not exist yet", file.display());
+            outputln!("skipped: {} does not exist yet", file.display());
         }
         Ok(missing.is_some())
     }
@@ -108,10 +108,11 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_file_skips_a_hook_only_before_the_first_installation() {
+    fn a_missing_file_skips_a_hook_but_not_the_check_of_the_names() {
         assert_eq!(outcome(&["..data"], &["q-1"], "ca.crt"), Ok(true));
         assert_eq!(outcome(&["ca.crt"], &["q-1"], "ca.crt"), Ok(false));
-        assert_eq!(outcome(&["q-1.properties"], &["q-1"], "ca.crt"), Ok(false));
+        assert_eq!(outcome(&["q-1.properties"], &["q-1"], "ca.crt"), Ok(true));
+        assert!(outcome(&["q-1.properties"], &["r-1"], "ca.crt").is_err());
     }
 
     #[test]

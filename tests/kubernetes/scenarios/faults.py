@@ -111,20 +111,52 @@ def may_fail(cluster: Cluster, *nodes: int) -> Iterator[None]:
         pod.exit_code = pod.restarts = 0
 
 
-def recover(cluster: Cluster) -> None:
+def wait_until_stopped(cluster: Cluster, *nodes: int) -> None:
+    wait_until(f"the nodes {nodes} wait", lambda: all("recovery.stopped" in cluster.pod(node).output() for node in nodes))
+
+
+def one_stopped_node(cluster: Cluster) -> None:
+    with cluster.no_pod_stops(1, 3):
+        with cluster.down(2):
+            cluster.documented("recovery.stopped={2}")
+        cluster.documented("delete pod quorate-2")
+        wait_until_stopped(cluster, 2)
+        pod = cluster.pod(2)
+        assert not any(pod.next_probes("startup", 2)) and not pod.probe_results["liveness"]
+        cluster.documented("consensus rejoin")
+        cluster.documented("--no-hooks")
+        cluster.settle()
+        assert all(pod.next_probes("liveness", 1))
+
+
+def recover(cluster: Cluster, lost: tuple[int, ...] = (), option: str = "") -> None:
     cluster.documented("recovery.enabled=true")
+    if lost:
+        claims = " ".join(f"data-quorate-{node}" for node in lost)
+        cluster.documented("delete pvc", edit=("data-quorate-1 data-quorate-2", claims))
     cluster.documented("delete pods")
-    wait_until("node 1 waits", lambda: "recovery.stopped" in cluster.pod(1).output())
+    wait_until_stopped(cluster, 1)
+    assert all(cluster.pod(2).next_probes("liveness", 1))
 
     def reaches_all() -> bool:
         with contextlib.suppress(AssertionError):
-            return "Voters: 1, 2, 3" in cluster.documented("consensus recover", edit=("--yes", "--dry-run"))
+            return "Voters: 1, 2, 3" in cluster.documented("consensus recover", edit=("--yes", f"--dry-run {option}"))
         return False
 
     wait_until("no node is absent", reaches_all)
-    assert "Generation 2 is prepared" in cluster.documented("consensus recover")
+    assert "Generation 2 is prepared" in cluster.documented("consensus recover", edit=("--yes", f"--yes {option}"))
     with cluster.no_pod_stops():
-        cluster.documented("recovery.stopped=[]")
+        start_stopped_nodes(cluster)
+    end_recovery(cluster)
+
+
+def start_stopped_nodes(cluster: Cluster) -> None:
+    cluster.documented("values --set-json 'recovery.stopped=[]'")
+    cluster.kubectl("rollout", "status", "statefulsets", "--timeout=4m")
+    cluster.settle()
+
+
+def end_recovery(cluster: Cluster) -> None:
     cluster.documented("resume-cleanup")
     cluster.documented("recovery.enabled=false")
     cluster.settle()
@@ -135,7 +167,39 @@ def lost_majority(cluster: Cluster) -> None:
     """Only node 3 keeps its volume, so `recover` runs on an empty one."""
     with may_fail(cluster, 1, 2):
         cluster.kubectl("delete", "pvc/data-quorate-1", "pvc/data-quorate-2", "pod/quorate-1", "pod/quorate-2", "--now")
-    recover(cluster)
+    recover(cluster, lost=(1, 2))
+
+
+def lost_controllers(cluster: Cluster) -> None:
+    """The dedicated controllers bootstrap another cluster before the recovery begins."""
+    with cluster.no_pod_stops(100, 101, 102):
+        with cluster.down(1, 2, 3):
+            cluster.kubectl("delete", "pvc", "--selector=quorate/pool=controllers")
+        wait_until("another cluster runs", lambda: all("this cluster is new" in cluster.pod(node).output() for node in (1, 2, 3)))
+        recover(cluster, lost=(1, 2, 3), option="--broker quorate-brokers-100.quorate-nodes.kafka.svc.cluster.local:9095")
+
+
+def restored_etcd(cluster: Cluster) -> None:
+    """With a pool, whose pods otherwise have no access to etcd."""
+    data, nodes = SCRATCH / f"etcd-of-{cluster.namespace}", sorted(cluster.nodes())
+    with without_controller(cluster):
+        run("cp", "-a", data, f"{data}-snapshot")
+    cluster.create_topic("later", [[100, 101]])
+    with may_fail(cluster, *nodes):
+        cluster.etcd.kill()
+        cluster.etcd.wait()
+        run("rm", "-r", data)
+        run("mv", f"{data}-snapshot", data)
+        cluster.kubectl("delete", "secret", "etcd")
+        cluster.start_etcd()
+        cluster.documented("recovery.enabled=true", edit=("{1}", "{" + ",".join(map(str, nodes)) + "}"))
+        cluster.documented("delete pods", edit=(",quorate/pool=controllers", ""))
+        wait_until_stopped(cluster, *nodes)
+    for node in nodes:
+        cluster.quorate("consensus", "accept-restore", f"/etc/quorate/config/{cluster.pod(node).name}.properties", node=node)
+    start_stopped_nodes(cluster)
+    end_recovery(cluster)
+    cluster.delete_topic("later")
 
 
 def lost_etcd(cluster: Cluster) -> None:

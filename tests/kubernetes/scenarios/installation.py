@@ -32,6 +32,8 @@ def outside_client(cluster: Cluster) -> None:
 
 def console_and_labels(cluster: Cluster) -> None:
     """On an open cluster. Kubernetes would refuse a label that changes a selector."""
+    output = cluster.refused_upgrade({"instance": "other"})
+    assert "the volumes belong to the instance quorate" in output, output
     output = cluster.refused_upgrade({"fullnameOverride": "other"})
     assert "the volumes have the name quorate" in output, output
     cluster.upgrade({"console.enabled": True, "commonLabels.team": "shop", "config": {"quorate.console.hosts": "proxy.example"}})

@@ -74,7 +74,7 @@ share.coordinator.state.topic.min.isr={{ int $v.minInSyncReplicas }}
 controller.quorum.auto.join.enable={{ $pool.controller }}
 consensus={{ $v.consensus }}
 {{ include "quorate.providers" $ }}
-{{- if and $pool.controller $v.etcd.endpoints }}
+{{- if and $pool.usesEtcd $v.etcd.endpoints }}
 consensus.etcd.endpoints={{ join "," $v.etcd.endpoints | include "quorate.escaped" }}
 consensus.etcd.prefix={{ include "quorate.escaped" $v.etcd.prefix }}
   {{- if $v.etcd.tlsSecret }}

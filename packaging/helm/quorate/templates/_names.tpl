@@ -1,13 +1,12 @@
 {{/* The name of the bootstrap Service, and the prefix of all other names. */}}
 {{- define "quorate.name" -}}
-{{- $word := .Values.nameOverride | default "quorate" }}
-{{- .Values.fullnameOverride | default (contains $word .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name $word)) }}
+{{- $word := .Values.nameOverride | default "quorate" }}{{ $instance := include "quorate.instance" . }}
+{{- .Values.fullnameOverride | default (contains $word $instance | ternary $instance (printf "%s-%s" $instance $word)) }}
 {{- end }}
 
-{{/* Identifies the cluster in its namespace. A parent chart may have several, each with an alias and a name. */}}
+{{/* Identifies the cluster in its namespace. The guards against a new name find it by this, so it must not depend on the name. */}}
 {{- define "quorate.instance" -}}
-{{- .Release.Name }}
-{{- if and (ne .Chart.Name "quorate") (or .Values.nameOverride .Values.fullnameOverride) }}-{{ lower .Chart.Name | replace "_" "-" }}{{ end }}
+{{- .Values.instance | default .Release.Name }}
 {{- end }}
 
 {{/* It ignores nameOverride and fullnameOverride, so that a Job finds the installation when they change. */}}
@@ -88,6 +87,12 @@ annotations: {{- hasKey . "helm.sh/hook" | ternary (omit . "argocd.argoproj.io/s
   {{- $ids := list }}
   {{- range untilStep (int .firstNodeId) (int (add .firstNodeId .replicas)) 1 }}{{ $ids = append $ids (toString .) }}{{ end }}
   {{- $_ := set . "ids" $ids }}
+  {{- /* Pools without a stopped node keep their pods, which serve records during a recovery. */}}
+  {{- $takesPart := .controller }}
+  {{- range include "quorate.stopped" $ | fromJsonArray }}{{ $takesPart = or $takesPart (has . $ids) }}{{ end }}
+  {{- $_ := set . "recovers" (and ($.Values.recovery).enabled $takesPart) }}
+  {{- /* A broker needs etcd only for `accept-restore`. */}}
+  {{- $_ := set . "usesEtcd" (or .controller .recovers) }}
 {{- end }}
 {{- toJson $pools }}
 {{- end }}

@@ -39,7 +39,7 @@ securityContext:
   {{- if and $pool.controller $v.security.firstUsersSecret }}{{ $_ := set $secrets "first-users" $v.security.firstUsersSecret }}{{ end }}
   {{- if and $pool.broker $v.external.tlsSecret }}{{ $_ := set $secrets "external" $v.external.tlsSecret }}{{ end }}
 {{- end }}
-{{- if and $pool.controller $v.etcd.tlsSecret }}{{ $_ := set $secrets "etcd" $v.etcd.tlsSecret }}{{ end }}
+{{- if and $pool.usesEtcd $v.etcd.tlsSecret }}{{ $_ := set $secrets "etcd" $v.etcd.tlsSecret }}{{ end }}
 {{- toJson $secrets }}
 {{- end }}
 
@@ -76,7 +76,7 @@ securityContext:
 {{- $v := (first .).Values -}}
 - name: QUORATE_COMMAND_CONFIG
   value: /etc/quorate/config/client.properties
-{{- if and (last .).controller $v.etcd.loginSecret }}
+{{- if and (last .).usesEtcd $v.etcd.loginSecret }}
   {{- range list "username" "password" }}
 - name: QUORATE_CONSENSUS_ETCD_{{ upper . }}
   valueFrom:
@@ -98,12 +98,15 @@ The template of a pod that runs one command, from the root context and an entry 
 hook runs before the ConfigMap is created or changed.
 
 For `helm template` every rendering is an installation, and Argo CD runs the hooks of an upgrade in every sync. So such a pod compares
-the new pods with the installed ConfigMap. Without one, it skips a command that lacks the cluster, or the Secrets of a parent chart.
+the new pods with the installed ConfigMap. Without one, it skips a command that needs the cluster.
+
+A parent chart can also add the cluster or a Secret in an upgrade, after the hooks. So the check of a pool is skipped without its
+Secrets, and other commands mount only `tls`.
 */}}
 {{- define "quorate.commandPod" -}}
 {{- $ := first . }}{{ $job := last . }}{{ $pools := include "quorate.pools" $ | fromJsonArray }}
-{{- $pool := $job.pool | default (first $pools) | deepCopy }}
-{{- $readsInstallation := and $.Release.IsInstall (hasPrefix "pre-" $job.hooks) }}
+{{- $pool := $job.pool | default dict | deepCopy }}
+{{- $readsInstallation := and (hasPrefix "pre-" $job.hooks) (or $.Release.IsInstall (not $.Chart.IsRoot)) }}
 {{- $requires := list }}{{ $pods := list }}
 {{- if not $job.pool }}
   {{- $requires = list "/etc/quorate/installed/client.properties" }}
@@ -123,7 +126,9 @@ metadata:
   annotations:
     {{- with $.Values.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
     client.properties: {{ include "quorate.clientFile" $ | quote }}
+    {{- if $job.pool }}
     server.properties: {{ printf "controller.quorum.voters=%s\n%s" (include "quorate.voters" $) (include "quorate.nodeFile" (list $ $pool (first $pool.ids))) | quote }}
+    {{- end }}
 spec: {{- include "quorate.pod" $ | nindent 2 }}
   restartPolicy: Never
   nodeSelector: {{ toJson (first $pools).nodeSelector }}
@@ -149,7 +154,7 @@ spec: {{- include "quorate.pod" $ | nindent 2 }}
     - name: config
       downwardAPI:
         items:
-          {{- range list "client.properties" "server.properties" }}
+          {{- range list "client.properties" (and $job.pool "server.properties") | compact }}
           - path: {{ . }}
             fieldRef:
               fieldPath: metadata.annotations['{{ . }}']

@@ -44,7 +44,7 @@
   (dict "name" "set-voters" "hooks" $after "args" $setVoters)
   (dict "name" "unregister" "hooks" $after "args" (list "broker" "unregister" "--keep" $brokers "--timeout" "240"))) }}
 
-{{- if ($v.recovery).enabled }}{{ $jobs = $configChecks }}{{ end }}
+{{- if or ($v.recovery).enabled ($v.recovery).stopped }}{{ $jobs = $configChecks }}{{ end }}
 {{- if not $v.jobs.enabled }}{{ $jobs = list }}{{ end }}
 
 {{- range $index, $job := append $jobs (dict "name" "doctor" "hooks" "test" "args" (list "doctor") "logs" "hook-succeeded,hook-failed") }}

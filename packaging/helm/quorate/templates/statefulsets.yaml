@@ -1,13 +1,10 @@
 {{- $v := .Values }}
 {{- range include "quorate.pools" . | fromJsonArray }}
 {{- $scheme := $v.security.enabled | ternary "HTTPS" "HTTP" }}
-{{- /* Other pools keep their pods, which serve records during a recovery. */}}
-{{- $recovers := and ($v.recovery).enabled .controller }}
-{{- range .ids }}{{ $recovers = or $recovers (include "quorate.stopped" $ | fromJsonArray | has .) }}{{ end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {{- include "quorate.metadata" (list $ (trimPrefix (include "quorate.name" $) .set)) | nindent 2 }}
+metadata: {{- include "quorate.metadata" (list $ (trimPrefix (include "quorate.name" $) .set) dict (dict "quorate/source" (dir $.Template.BasePath))) | nindent 2 }}
 spec:
   serviceName: {{ include "quorate.name" $ }}-nodes
   replicas: {{ int .replicas }}
@@ -50,7 +47,7 @@ spec:
         {{- end }}
       containers:
         - {{ include "quorate.container" $ | indent 10 | trim }}
-          args: [server, /etc/quorate/config/$(POD).properties{{ if $recovers }}, --recovery{{ end }}]
+          args: [server, /etc/quorate/config/$(POD).properties{{ if .recovers }}, --recovery{{ end }}]
           env:
             - name: POD
               valueFrom:
@@ -77,10 +74,8 @@ spec:
               value: {{ not $v.upgrade.holdMetadataVersion | quote }}
             - name: QUORATE_LOG_LOSS_ACTION
               value: wait
-            {{- if $recovers }}
             - name: _QUORATE_STOP_FILE
               value: /etc/quorate/config/$(POD).stopped
-            {{- end }}
             {{- include "quorate.env" (list $ .) | nindent 12 }}
           ports:
             - {name: http, containerPort: 9644}
@@ -95,13 +90,17 @@ spec:
             - {name: controller, containerPort: 9093}
             {{- end }}
           readinessProbe: {{- toYaml $v.readinessProbe | nindent 12 }}
-          {{- if not $recovers }}
+          {{- /* It suspends the other probes while the node is in recovery.stopped. */}}
+          startupProbe:
+            httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 999999
           livenessProbe:
             httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          {{- end }}
           resources: {{ toJson .resources }}
           volumeMounts:
             - name: data

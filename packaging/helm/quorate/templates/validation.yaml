@@ -19,27 +19,30 @@
   {{- end }}
 {{- end }}
 
-{{- if gt (include "quorate.instance" . | len) 63 }}{{ fail "the name of the release and the chart's alias have over 62 characters: shorten one" }}{{ end }}
 {{- range list "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" "quorate/pool" "quorate/broker" }}
   {{- if hasKey ($v.commonLabels | default dict) . }}{{ fail (printf "commonLabels: %s is set by the chart, which selects pods by it" .) }}{{ end }}
 {{- end }}
 {{- range include "quorate.stopped" . | fromJsonArray }}
-  {{- if not $v.recovery.enabled }}{{ fail "recovery.stopped needs recovery.enabled" }}{{ end }}
   {{- if not (hasKey $owners .) }}{{ fail (printf "recovery.stopped: there is no node %s" .) }}{{ end }}
 {{- end }}
 
 {{- /* The claims are named after the pool, and no Job drains an id that stays. After `helm template`, the Jobs check this. */}}
 {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
   {{- $labels := .spec.selector.matchLabels | default dict }}{{ $pool := get $labels "quorate/pool" }}
-  {{- if and $pool (eq (get $labels "app.kubernetes.io/instance") (include "quorate.instance" $)) }}
+  {{- $instance := get $labels "app.kubernetes.io/instance" }}{{ $annotations := .metadata.annotations | default dict }}
+  {{- if and $pool (eq $instance (include "quorate.instance" $)) }}
     {{- if and (eq $pool "controllers") (ne .metadata.name (include "quorate.name" $)) }}
-      {{- fail (printf "the volumes have the name %s: nameOverride and fullnameOverride cannot change it" .metadata.name) }}
+      {{- fail (printf "the volumes have the name %s: nameOverride and fullnameOverride cannot change it, and a further cluster needs its own instance" .metadata.name) }}
     {{- end }}
     {{- range untilStep (int .spec.ordinals.start) (int (add .spec.ordinals.start .spec.replicas)) 1 }}
       {{- $owner := get $owners (toString .) | default $pool }}
       {{- if ne $owner $pool }}
         {{- fail (printf "pools.%s.firstNodeId: node %d has its volume in pools.%s: choose other ids, or keep that name" $owner . $pool) }}
       {{- end }}
+    {{- end }}
+  {{- else if and $pool (eq (get $annotations "meta.helm.sh/release-name") $.Release.Name) }}
+    {{- if or $.Chart.IsRoot (eq .metadata.name (include "quorate.name" $)) (eq (get $annotations "quorate/source") (dir $.Template.BasePath)) }}
+      {{- fail (printf "the volumes belong to the instance %s: it cannot change" $instance) }}
     {{- end }}
   {{- end }}
 {{- end }}
