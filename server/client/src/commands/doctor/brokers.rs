@@ -1,6 +1,6 @@
 //! The checks of a client's bootstrap: from the first connection to one with every broker.
 
-use std::{collections::BTreeMap, io::ErrorKind, str::FromStr};
+use std::{collections::BTreeMap, io::ErrorKind, str::FromStr, time::Duration};
 
 use quorate_metadata::configs::{CONTROLLER_KEYS, keys};
 use quorate_protocol::{
@@ -11,6 +11,7 @@ use quorate_protocol::{
     primitives::Malformed,
     schemas,
 };
+use quorate_sasl::kerberos::KerberosError;
 use quorate_tls::Certificate;
 use serde_json::json;
 
@@ -27,6 +28,7 @@ use crate::{
 pub(super) const MIN_ISR: &str = keys::MIN_INSYNC_REPLICAS.key.name;
 pub(super) const CLEANUP_PAUSED: &str = keys::QUORATE_LOG_CLEANUP_PAUSED.key.name;
 pub(super) const REPLICATION_FACTOR: &str = keys::DEFAULT_REPLICATION_FACTOR.key.name;
+const LOGIN_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The APIs that the checks need.
 const USED_APIS: [ApiKey; 14] = [
@@ -61,11 +63,14 @@ impl Broker {
 }
 
 pub(super) async fn connect(cluster: &ClusterClient, address: &str) -> Checked<Client> {
-    let error = match cluster.pool.dial(address, REQUEST_TIMEOUT).await {
+    let error = match dial(cluster, address).await {
         Ok(connection) => return Ok(Passed::ok(address).with(connection.client)),
         Err(error) => error,
     };
     check_security(cluster, &error).await?;
+    if let Some(KerberosError { finding, remedy, .. }) = kdc_fault(&error) {
+        return Err(Problem::new(format!("{address}: {finding}"), *remedy).of_check("login"));
+    }
     let remedy = match &error {
         ClientError::Connect { reason, .. } if reason.kind() == ErrorKind::ConnectionRefused => {
             "start the broker, or use an address of its config 'listeners'; in a container, publish the port"
@@ -76,6 +81,24 @@ pub(super) async fn connect(cluster: &ClusterClient, address: &str) -> Checked<C
         _ => "check the host name, and that routes and firewalls permit connections from this host",
     };
     Err(Problem::new(error, remedy))
+}
+
+/// Repeats only a login that waits for the KDC, until the timeout of the command.
+async fn dial(cluster: &ClusterClient, address: &str) -> Result<BrokerConnection, ClientError> {
+    let clock = &cluster.runtime.clock;
+    let start = clock.now();
+    loop {
+        match cluster.pool.dial(address, REQUEST_TIMEOUT).await {
+            Err(error) if kdc_fault(&error).is_some() && clock.now().since(start) < cluster.timeout => {}
+            result => return result,
+        }
+        clock.sleep(LOGIN_BACKOFF).await;
+    }
+}
+
+fn kdc_fault(error: &ClientError) -> Option<&KerberosError> {
+    let ClientError::Connect { reason, .. } = error else { return None };
+    reason.get_ref()?.downcast_ref::<KerberosError>().filter(|error| error.is_retriable)
 }
 
 /// Fails if security settings are the cause of the error of a new connection.
@@ -198,7 +221,7 @@ async fn identify(
     (id, address): (i32, &str),
     may_read_configs: bool,
 ) -> Result<Broker, Box<dyn std::error::Error>> {
-    let BrokerConnection { client, certificate, .. } = cluster.pool.dial(address, REQUEST_TIMEOUT).await?;
+    let BrokerConnection { client, certificate, .. } = dial(cluster, address).await?;
     if request_metadata(&client).await?.cluster_id.as_deref() != cluster_id {
         return Err("a broker of another cluster responds there".into());
     }
