@@ -78,7 +78,13 @@ impl ConnectionContext {
 
     /// True if the listener is for nodes, and the configs show that `principal` is one.
     pub(super) fn is_known_node(&self, security: &Security, principal: &Principal) -> bool {
-        self.purposes.intersects(ListenerPurposes::NODES) && security.is_known_node(&self.listener, principal)
+        // During a rolling change to Kerberos, this node still logs in with another mechanism.
+        let is_user_of_keytab = self.has_kerberos_login()
+            && !security.names_all_nodes()
+            && security.kerberos(&self.listener).and_then(|own| own.acceptor.own_principal())
+                == Some(principal);
+        self.purposes.intersects(ListenerPurposes::NODES)
+            && (is_user_of_keytab || security.is_known_node(&self.listener, principal))
     }
 }
 
