@@ -30,9 +30,7 @@ use process::exit;
 #[must_use]
 pub fn run() -> ExitCode {
     // Before the first thread starts.
-    if let Some(path) = jaas_file::kerberos_config(&config::environment()) {
-        kerberos::set_config_file(&path);
-    }
+    kerberos::configure(&jaas_file::kerberos_options(&config::environment()));
     let outcome = commands::run();
     logging::stop();
     let code = exit::report(outcome.and_then(|()| output::check().map_err(exit::Failure::Failed)));

@@ -64,16 +64,16 @@ impl Context {
         Duration::from_secs(self.seconds.cast_signed().try_into().unwrap_or(0))
     }
 
-    /// Returns the principals of the client and of the service.
-    pub fn principals(&self) -> Result<(String, String), Error> {
-        let (mut client, mut service) = (Name::none(self.library), Name::none(self.library));
-        // SAFETY: the handle is a context, and the two names are copies.
+    /// Returns the principal of the client.
+    pub fn client(&self) -> Result<String, Error> {
+        let mut client = Name::none(self.library);
+        // SAFETY: the handle is a context, and the name is a copy.
         check(self.library, |minor| unsafe {
             (self.library.gss_inquire_context)(
                 minor,
                 self.handle,
                 &mut client.handle,
-                &mut service.handle,
+                null_mut(),
                 null_mut(),
                 null_mut(),
                 null_mut(),
@@ -81,7 +81,7 @@ impl Context {
                 null_mut(),
             )
         })?;
-        Ok((client.text()?, service.text()?))
+        client.text()
     }
 
     /// Wraps a message in a token with a checksum, without encryption.

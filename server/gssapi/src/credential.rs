@@ -3,12 +3,14 @@
 use std::{
     ffi::{CStr, CString, c_int},
     ptr::null_mut,
+    sync::LazyLock,
 };
 
 use crate::{
     error::{Error, check},
     krb5::MemoryCache,
     library::{Handle, KERBEROS, Library, OidSet, Store},
+    memory_file::MemoryFile,
     name::Name,
 };
 
@@ -16,11 +18,15 @@ const GSS_C_INITIATE: c_int = 1;
 const GSS_C_ACCEPT: c_int = 2;
 const GSS_C_INDEFINITE: u32 = u32::MAX;
 
+/// In memory, as Java has it. The default is in `/var/tmp`, which may be read-only or full.
+static REPLAY_CACHE: LazyLock<Option<MemoryFile>> = LazyLock::new(|| MemoryFile::new(&[]).ok());
+
 /// Valid only for Kerberos, so a peer cannot select another mechanism of the library.
 pub struct Credential {
     pub(crate) library: &'static Library,
     pub(crate) handle: Handle,
     cache: Option<MemoryCache>,
+    keytab: Option<MemoryFile>,
 }
 
 // SAFETY: a credential belongs to no thread, and the library locks it during each use.
@@ -28,20 +34,23 @@ unsafe impl Send for Credential {}
 unsafe impl Sync for Credential {}
 
 impl Credential {
-    /// Accepts tickets for `principal`, or else for all principals in the keytab. Needs no KDC.
-    pub fn of_service(principal: Option<&Name>, keytab: &str) -> Result<Self, Error> {
-        let keytab = format!("FILE:{keytab}");
-        let mut store = vec![(c"keytab", keytab.as_str())];
-        store.extend(replay_cache().map(|name| (c"rcache", name)));
-        Self::acquire(principal, GSS_C_ACCEPT, &store)
+    /// Accepts the tickets that any key in the content of a keytab decrypts, under any name and version. Needs no KDC.
+    pub fn of_service(keytab: &[u8]) -> Result<Self, Error> {
+        let keytab = MemoryFile::new(keytab)?;
+        let replay_cache = REPLAY_CACHE.as_ref().map(|file| format!("file2:{}", file.path));
+        let mut store = vec![(c"keytab", keytab.path.as_str())];
+        store.extend(replay_cache.as_deref().map(|name| (c"rcache", name)));
+        let mut credential = Self::acquire(None, GSS_C_ACCEPT, &store)?;
+        credential.keytab = Some(keytab);
+        Ok(credential)
     }
 
     /// Requests a ticket-granting ticket from the KDC, and keeps all tickets in memory.
-    pub fn of_keytab(principal: &Name, keytab: &str) -> Result<Self, Error> {
-        let (keytab, cache) = (format!("FILE:{keytab}"), MemoryCache::new());
-        let store = [(c"client_keytab", keytab.as_str()), (c"ccache", cache.name.as_str())];
+    pub fn of_keytab(principal: &Name, keytab: &[u8]) -> Result<Self, Error> {
+        let (keytab, cache) = (MemoryFile::new(keytab)?, MemoryCache::new());
+        let store = [(c"client_keytab", keytab.path.as_str()), (c"ccache", cache.name.as_str())];
         let mut credential = Self::acquire(Some(principal), GSS_C_INITIATE, &store)?;
-        credential.cache = Some(cache);
+        (credential.cache, credential.keytab) = (Some(cache), Some(keytab));
         Ok(credential)
     }
 
@@ -58,7 +67,7 @@ impl Credential {
             .collect::<Result<Vec<_>, _>>()?;
         let pairs: Vec<_> =
             store.iter().zip(&values).map(|((key, _), value)| [key.as_ptr(), value.as_ptr()]).collect();
-        let mut credential = Self { library, handle: null_mut(), cache: None };
+        let mut credential = Self { library, handle: null_mut(), cache: None, keytab: None };
         // SAFETY: the name, the pairs and their strings outlive the call, and the library copies them.
         check(library, |minor| unsafe {
             (library.gss_acquire_cred_from)(
@@ -82,27 +91,4 @@ impl Drop for Credential {
         // SAFETY: this value owns the handle, and the library ignores null.
         unsafe { (self.library.gss_release_cred)(&mut 0, &mut self.handle) };
     }
-}
-
-/// Names a replay cache in memory, as Java has it. The default is in `/var/tmp`, which may be read-only or full.
-#[cfg(target_os = "linux")]
-fn replay_cache() -> Option<&'static str> {
-    use std::{
-        os::fd::{AsRawFd as _, OwnedFd},
-        sync::LazyLock,
-    };
-
-    use rustix::fs::{MemfdFlags, memfd_create};
-
-    static CACHE: LazyLock<Option<(OwnedFd, String)>> = LazyLock::new(|| {
-        let file = memfd_create("kerberos-replay-cache", MemfdFlags::CLOEXEC).ok()?;
-        let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-        std::fs::metadata(&path).is_ok().then(|| (file, format!("file2:{path}")))
-    });
-    CACHE.as_ref().map(|(_, name)| name.as_str())
-}
-
-#[cfg(not(target_os = "linux"))]
-fn replay_cache() -> Option<&'static str> {
-    None
 }

@@ -21,8 +21,6 @@ pub enum ErrorKind {
     ClockSkew,
     /// No KDC of the realm is known, or none responds.
     KdcUnavailable,
-    /// The keytab lacks the key version of the ticket.
-    KeyVersion,
     Replay,
     /// The KDC lacks the principal of the service.
     UnknownService,
@@ -41,11 +39,10 @@ impl ErrorKind {
     fn of(minor: u32) -> Self {
         match minor.cast_signed().wrapping_sub(KRB5_ERROR_BASE) {
             7 => Self::UnknownService,
-            24 | 31 | 35 | 45 => Self::WrongKey,
+            24 | 31 | 35 | 44 | 45 => Self::WrongKey,
             29 | 154 | 156 | 220 => Self::KdcUnavailable,
             34 => Self::Replay,
             33 | 37 | 148 => Self::ClockSkew,
-            44 => Self::KeyVersion,
             _ => Self::Other,
         }
     }
@@ -66,6 +63,6 @@ pub(crate) fn check(library: &Library, call: impl FnOnce(&mut u32) -> u32) -> Re
         String::from_utf8_lossy(&text.to_vec()).into_owned()
     };
     let has_details = minor.cast_signed() < 0 || (minor != 0 && major == GSS_S_FAILURE);
-    let message = if has_details { describe(minor, 2) } else { describe(major, 1) };
-    Err(Error { kind: ErrorKind::of(minor), message })
+    let details = has_details.then(|| describe(minor, 2)).filter(|text| !text.is_empty());
+    Err(Error { kind: ErrorKind::of(minor), message: details.unwrap_or_else(|| describe(major, 1)) })
 }

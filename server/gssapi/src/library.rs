@@ -114,7 +114,7 @@ functions! {
         flags: *mut u32, seconds: *mut u32
     ) -> u32;
     gss_inquire_context(
-        minor: &mut u32, context: Handle, initiator: &mut Handle, acceptor: &mut Handle, seconds: *mut u32,
+        minor: &mut u32, context: Handle, initiator: &mut Handle, acceptor: *mut Handle, seconds: *mut u32,
         mechanism: *mut Handle, flags: *mut u32, is_initiator: *mut c_int, is_open: *mut c_int
     ) -> u32;
     gss_release_buffer(minor: &mut u32, buffer: &mut Output) -> u32;
@@ -131,8 +131,11 @@ functions! {
     krb5_cc_resolve(context: Handle, name: *const c_char, cache: &mut Handle) -> i32;
     krb5_free_context(context: Handle);
     krb5_free_default_realm(context: Handle, realm: *mut c_char);
+    krb5_free_host_realm(context: Handle, realms: *const *mut c_char) -> i32;
     krb5_get_default_realm(context: Handle, realm: &mut *mut c_char) -> i32;
+    krb5_get_host_realm(context: Handle, host: *const c_char, realms: &mut *mut *mut c_char) -> i32;
     krb5_init_context(context: &mut Handle) -> i32;
+    krb5_kt_default_name(context: Handle, name: *mut c_char, length: c_int) -> i32;
 }
 
 impl Library {

@@ -6,7 +6,7 @@ use super::{
     container,
     endpoints::{self, Endpoint},
     ignored_keys,
-    jaas_file::{JVM_OPTIONS, JaasFile, kerberos_config},
+    jaas_file::{JVM_OPTIONS, JaasFile, kerberos_options},
     keys,
     origin::{Assignment, Origin},
     secret_files, security_keys,
@@ -32,7 +32,8 @@ pub(super) fn read(environment: &[(String, String)], notes: &mut Vec<String>) ->
                 None if variable == container::VARIABLE || (is_container && container::reads(variable)) => {}
                 None if secret_files::key_of(variable).is_some() => {}
                 None if variable == JVM_OPTIONS && JaasFile::of(environment).is_some() => {}
-                None if variable == JVM_OPTIONS && kerberos_config(environment).is_some() => {}
+                None if variable == JVM_OPTIONS
+                    && kerberos_options(environment).iter().any(Option::is_some) => {}
                 None if keys::misspells_protection(&key_of(name), |_| false)
                     || security_keys::resembles(&key_of(name)) =>
                 {

@@ -122,7 +122,8 @@ impl Kdc {
         run(self.connect(Command::new(binary()).args(arguments), port, lines), input, TIMEOUT)
     }
 
-    fn connect<'a>(&self, quorate: &'a mut Command, port: u16, lines: &str) -> &'a mut Command {
+    /// Gives a command this realm, and a client file that has `lines`.
+    pub fn connect<'a>(&self, quorate: &'a mut Command, port: u16, lines: &str) -> &'a mut Command {
         let file = self.client_file(&format!("bootstrap.servers=localhost:{port}\n{lines}"));
         self.apply(quorate.args(["--command-config", &file]))
     }

@@ -5,7 +5,7 @@ use std::fs;
 use quorate_consensus::runtime::Rng;
 
 use super::{
-    Kdc, SERVICE, TIMEOUT,
+    Kdc, REALM, SERVICE, TIMEOUT,
     wire::{Peer, stand_in},
 };
 use crate::{
@@ -163,7 +163,10 @@ pub fn check_clocks_and_keys(kdc: &Kdc, port: u16) {
     kdc.admin(&["cpw", "-pw", "secret", SERVICE]);
     assert_eq!(old_and_new_ticket(), [Verdict::Served, Verdict::Rejected]);
     fs::remove_file(&keytab).unwrap();
-    let wrong_version = format!("addent -password -p {SERVICE} -k 77 -e aes256-cts\nsecret\nwkt {keytab}\n");
-    kdc.tool("bin/ktutil", &[], &wrong_version);
+    // As for an account of Active Directory: one key has several names, in another case and with a wrong version.
+    let entries = ["HOST$", "kafka/LOCALHOST"].map(|name| {
+        format!("addent -password -p {name} -k 77 -e aes256-cts -s {REALM}kafkalocalhost\nsecret\n")
+    });
+    kdc.tool("bin/ktutil", &[], &format!("{}wkt {keytab}\n", entries.concat()));
     assert_eq!(old_and_new_ticket(), [Verdict::Rejected, Verdict::Served]);
 }

@@ -39,6 +39,7 @@ const API_VERSIONS_MAX: usize = 8;
 const AWAITS_CLIENT: &str = "the client has not completed it";
 const AWAITS_METADATA: &str = "this node has not loaded the metadata, which has the SCRAM users";
 const AWAITS_KEYS: &str = "the signing keys cannot be fetched from sasl.oauthbearer.jwks.endpoint.url";
+const AWAITS_KEYTAB: &str = "a read of the keytab blocks, or too many Kerberos logins are in progress";
 
 pub(super) struct Attempt<'a> {
     handlers: &'a Arc<Handlers>,
@@ -166,8 +167,9 @@ impl<'a> Attempt<'a> {
         let mut negotiation = listener.acceptor.clone().begin();
         let (request, verdict) = loop {
             let (request, message) = self.receive_message().await?;
-            let (step, next) = self.run_blocking(move || (negotiation.step(&message), negotiation)).await?;
-            negotiation = next;
+            self.awaited = Some(AWAITS_KEYTAB);
+            let step = negotiation.step(message.into()).await;
+            self.awaited = Some(AWAITS_CLIENT);
             match step {
                 Ok(ControlFlow::Continue(token)) => {
                     self.send(responses::message(request, token, None)).await?
@@ -258,19 +260,12 @@ impl<'a> Attempt<'a> {
         if !exchange.is_slow() {
             return Ok(exchange.step(&message, &inputs));
         }
-        self.run_blocking(move || exchange.step(&message, &inputs)).await
-    }
-
-    async fn run_blocking<T: Send + 'static>(
-        &mut self,
-        step: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Ended> {
         let permit = self.handlers.large_responses.permits(ApiKey::SASL_AUTHENTICATE).acquire_owned().await;
         let step = move || {
             let _permit = permit;
-            step()
+            exchange.step(&message, &inputs)
         };
-        self.handlers.broker.runtime.tasks.run_blocking(step).await.ok_or(Ended)
+        broker.runtime.tasks.run_blocking(step).await.ok_or(Ended)
     }
 
     fn admit(&mut self, session: Session) -> Result<Session, Failure> {

@@ -1,4 +1,4 @@
-//! The JAAS file and the `krb5.conf` that the options of the JVM name.
+//! The JAAS file and the Kerberos settings in the options of the JVM.
 
 use std::{fmt::Display, fs};
 
@@ -59,14 +59,13 @@ impl JaasFile {
     }
 }
 
-/// Returns the path of `krb5.conf`, if the options have one.
-pub fn kerberos_config(environment: &[(String, String)]) -> Option<String> {
-    Some(
-        system_properties(environment)?
-            .get("java.security.krb5.conf")?
-            .trim_start_matches(['"', '\''])
-            .to_owned(),
-    )
+/// Returns the path of `krb5.conf`, the default realm and its KDCs, where the options have them.
+pub fn kerberos_options(environment: &[(String, String)]) -> [Option<String>; 3] {
+    let options = system_properties(environment).unwrap_or_default();
+    ["conf", "realm", "kdc"].map(|name| {
+        let value = options.get(&format!("java.security.krb5.{name}"))?.trim_start_matches(['"', '\'']);
+        (!value.is_empty()).then(|| value.to_owned())
+    })
 }
 
 fn system_properties(environment: &[(String, String)]) -> Option<Properties> {

@@ -17,7 +17,11 @@ use std::{
 use quorate_metadata::{configs::keys, security::ScramMechanism};
 use quorate_protocol::client::ClientError;
 use quorate_sasl::LoginError;
-use quorate_security::{Principal, Properties, Secret, client_keys::SECURITY_PROTOCOL};
+use quorate_security::{
+    Principal, Properties, Secret,
+    client_keys::{SASL_MECHANISM, SECURITY_PROTOCOL},
+    sasl::kerberos::GSSAPI,
+};
 
 pub use self::{
     file::{ClientFile, Format, create_private},
@@ -64,6 +68,13 @@ impl ClientConfig {
 
     /// As [`ClientConfig::read`], for configs in memory.
     pub fn new(mut file: ClientFile) -> Result<Self, String> {
+        // Kerberos without a login module would act as the user of the ticket cache.
+        let mechanism = file.entries().rfind(|(key, _)| *key == SASL_MECHANISM);
+        if mechanism.is_none_or(|(_, name)| name.trim().eq_ignore_ascii_case(GSSAPI))
+            && let Some(jaas) = jaas_file::JaasFile::of(&environment())
+        {
+            file.add_missing_login(&jaas)?;
+        }
         let properties =
             resolve_placeholders(&mut file, |key| is_security_key(key) || key == "bootstrap.servers")?;
         // A misspelt key must not send records in plain text.

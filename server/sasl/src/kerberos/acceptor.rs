@@ -1,26 +1,33 @@
 //! The server's side of GSSAPI. It never connects to the KDC.
 
-use std::{mem, ops::ControlFlow, sync::Arc};
+use std::{mem, ops::ControlFlow, pin::Pin, sync::Arc};
 
 use quorate_gssapi::{Context, Credential, Error, ErrorKind};
 use quorate_security::{
     InvalidProperty, Principal, Properties,
     sasl::{
         Failure,
-        kerberos::{Acceptor, Negotiation, Refusal},
+        kerberos::{Acceptor, Negotiation, Outcome, Refusal},
     },
 };
+use tokio::sync::Semaphore;
 
 use super::{
+    detached,
     error::CLOCK_REMEDY,
     keytab::{Keytab, NodeAccount},
     layer,
 };
 use crate::error::printable;
 
+/// Limits the cores that peers occupy before their login.
+static STEPS: Semaphore = Semaphore::const_new(2);
+
 /// Loads the library, and checks the keytab and the rules of a listener. Blocks to read files.
 pub fn load_acceptor(listener: &Properties) -> Result<Arc<dyn Acceptor>, InvalidProperty> {
-    Ok(Arc::new(NodeAccount::read(listener)?))
+    let node = NodeAccount::read(listener)?;
+    node.rules.check_realm(listener)?;
+    Ok(Arc::new(node))
 }
 
 impl Acceptor for NodeAccount {
@@ -46,7 +53,20 @@ enum Awaited {
 }
 
 impl Negotiation for Exchange {
-    fn step(&mut self, message: &[u8]) -> Result<ControlFlow<Principal, Vec<u8>>, Refusal> {
+    fn step(&mut self, message: Vec<u8>) -> Pin<Box<dyn Future<Output = Outcome> + Send + '_>> {
+        let mut moved =
+            Self { node: self.node.clone(), awaited: mem::replace(&mut self.awaited, Awaited::Ticket) };
+        Box::pin(async move {
+            let result = detached::run(&STEPS, move || (moved.evaluate(&message), moved)).await;
+            let (outcome, next) = result.map_err(own_fault)?;
+            *self = next;
+            outcome
+        })
+    }
+}
+
+impl Exchange {
+    fn evaluate(&mut self, message: &[u8]) -> Outcome {
         let mut context = match mem::replace(&mut self.awaited, Awaited::Ticket) {
             Awaited::Ticket => match accept(&self.node.keytab, message)? {
                 (context, proof) if proof.is_empty() => context,
@@ -59,7 +79,7 @@ impl Negotiation for Exchange {
             Awaited::EmptyMessage(_) => return Err(refusal("expected an empty message".to_owned().into())),
             Awaited::Layer(mut context) => {
                 layer::verify(&mut context, message).map_err(refusal)?;
-                let (client, _) = context.principals().map_err(refusal)?;
+                let client = context.client().map_err(refusal)?;
                 return match self.node.rules.apply(&client) {
                     Ok(user) => Ok(ControlFlow::Break(Principal::user(&user))),
                     // Kafka closes the connection too, so clients outlast a rolling change of the rules.
@@ -74,32 +94,19 @@ impl Negotiation for Exchange {
 }
 
 fn accept(keytab: &Keytab, token: &[u8]) -> Result<(Context, Vec<u8>), Refusal> {
-    // The file may be in the middle of its replacement.
-    let keys = keytab.keys().map_err(|error| Refusal::retriable(Failure::new(error.to_string())))?;
-    match Context::accept(&keys, token) {
-        Err(error) if error.kind == ErrorKind::KeyVersion => accept_any_version(keytab, token),
-        result => result,
-    }
-    .map_err(refusal)
+    let keys = keytab.keys().and_then(|keys| Credential::of_service(&keys)).map_err(own_fault)?;
+    Context::accept(&keys, token).map_err(refusal)
 }
 
-/// Java accepts the right key under a wrong version number, as in a keytab that `ktutil` has derived from a password. The
-/// library tries all keys only for a credential without a name.
-fn accept_any_version(keytab: &Keytab, token: &[u8]) -> Result<(Context, Vec<u8>), Error> {
-    let (context, proof) = Context::accept(&Credential::of_service(None, &keytab.path)?, token)?;
-    let (_, service) = context.principals()?;
-    if service != keytab.principal {
-        return Err(format!("the ticket is for {service}").into());
-    }
-    Ok((context, proof))
+/// The client retries: the keytab may be in the middle of its replacement.
+fn own_fault(error: impl ToString) -> Refusal {
+    Refusal::retriable(Failure::new(error.to_string()))
 }
 
 fn refusal(error: Error) -> Refusal {
     let remedy = match error.kind {
         ErrorKind::ClockSkew => CLOCK_REMEDY,
-        ErrorKind::KeyVersion | ErrorKind::WrongKey => {
-            "compare the ticket with this node's principal and keytab"
-        }
+        ErrorKind::WrongKey => "compare the ticket with this node's principal and keytab",
         ErrorKind::Replay => "each login needs a new authenticator",
         _ => "check the client's Kerberos settings",
     };

@@ -1,6 +1,6 @@
 //! The client's side of GSSAPI. It always verifies the server.
 
-use std::{io, sync::Arc, thread};
+use std::{io, sync::Arc};
 
 use quorate_consensus::runtime::Connection;
 use quorate_gssapi::{Context, Error};
@@ -12,9 +12,10 @@ use quorate_security::{
         login_module,
     },
 };
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 
 use super::{
+    detached,
     error::KerberosError,
     keytab::{Keytab, NodeAccount},
     layer,
@@ -31,6 +32,7 @@ static STEPS: Semaphore = Semaphore::const_new(16);
 #[derive(Debug)]
 pub(crate) struct Initiator {
     account: Account,
+    is_node: bool,
     /// Only a node has the rules that decide its name.
     pub(crate) user: Option<Principal>,
 }
@@ -43,15 +45,19 @@ impl Initiator {
     ) -> Result<Option<Self>, InvalidProperty> {
         let Some(account) = Account::of_client(properties, mechanism_key)? else { return Ok(None) };
         quorate_gssapi::default_realm().map_err(|error| properties.invalid(mechanism_key, error))?;
-        if account.keytab.is_some() {
+        if !account.uses_cache {
             let key = properties.get(login_module::KEY).map_or(SASL_KERBEROS_KEYTAB, |_| login_module::KEY);
             Keytab::open(&account).map_err(|error| properties.invalid(key, error))?;
         }
-        Ok(Some(Self { account, user: None }))
+        Ok(Some(Self { account, is_node: false, user: None }))
     }
 
     pub(crate) fn of_listener(listener: &Properties) -> Result<Self, InvalidProperty> {
-        NodeAccount::read(listener).map(|NodeAccount { account, user, .. }| Self { account, user })
+        NodeAccount::read(listener).map(|NodeAccount { account, user, .. }| Self {
+            account,
+            is_node: true,
+            user,
+        })
     }
 
     pub(crate) fn unsupported(enabled: &[String]) -> LoginError {
@@ -73,6 +79,9 @@ impl Initiator {
             return Err(KerberosError::fatal(finding, "connect to a host name").into());
         }
         let slot = Slot::of(&self.account, &host.to_lowercase())?;
+        if self.is_node {
+            slot.keep_renewed()?;
+        }
         present(connection, slot.ticket().await?).await.inspect_err(|error| {
             if !matches!(error, LoginError::Io(cause) if cause.kind() != io::ErrorKind::PermissionDenied) {
                 slot.reject();
@@ -94,13 +103,11 @@ async fn present(connection: &mut Connection, ticket: Arc<Ticket>) -> Result<Ser
     requests::authenticate(connection, &step(select).await?).await
 }
 
-/// Calls the library on a thread that no runtime waits for: it requests the ticket again if the user's cache is read-only.
+/// The library may block: it requests the ticket again if the user's cache is read-only.
 async fn step<T: Send + 'static>(
     call: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, LoginError> {
-    let (permit, (sender, receiver)) = (STEPS.acquire().await, oneshot::channel());
-    thread::Builder::new().name("kerberos".to_owned()).spawn(move || drop((sender.send(call()), permit)))?;
     let remedy = "check the tickets with klist, and that the address is that of the broker";
-    let result = receiver.await.map_err(io::Error::other)?;
+    let result = detached::run(&STEPS, call).await?;
     result.map_err(|error| KerberosError::of_library("the Kerberos login has failed", &error, remedy).into())
 }

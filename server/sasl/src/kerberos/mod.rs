@@ -10,6 +10,7 @@
 //! ```
 
 mod acceptor;
+mod detached;
 mod error;
 mod initiator;
 mod keytab;
@@ -19,4 +20,4 @@ mod tickets;
 pub use acceptor::load_acceptor;
 pub use error::KerberosError;
 pub(crate) use initiator::Initiator;
-pub use quorate_gssapi::{exit_if_loaded, set_config_file};
+pub use quorate_gssapi::{configure, exit_if_loaded};

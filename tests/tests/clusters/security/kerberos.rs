@@ -6,7 +6,10 @@ use quorate_tests::{
     cluster::{Backend, Cluster, binary, http_get, run, wait_for},
     kerberos::{Kdc, MODULE, SERVICE, TIMEOUT, verdicts, wire::stand_in},
 };
-use rustix::process::Signal;
+use rustix::{
+    fs::{FlockOperation, fcntl_lock},
+    process::Signal,
+};
 
 /// Returns a broker with Kerberos for clients, and its port.
 fn start(kdc: &Kdc, extra: &str) -> (Cluster, u16) {
@@ -91,6 +94,13 @@ fn a_command_logs_in_with_each_notation_or_names_its_fault() {
     kdc.kinit("alice");
     let cache = format!("sasl.jaas.config={MODULE} useTicketCache=true;");
     assert!(succeed(&kdc, port, &cache, "topic list", "").contains("orders"));
+    succeed(
+        &kdc,
+        port,
+        &cache.replace(';', " useKeyTab=true keyTab=absent principal=alice;"),
+        "topic list",
+        "",
+    );
     fails("sasl.kerberos.service.name=other", "check sasl.kerberos.service.name");
     fails("sasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=b", "only GSSAPI");
     fails(&kdc.login("bob"), "cannot read the keytab");
@@ -103,6 +113,87 @@ fn a_command_logs_in_with_each_notation_or_names_its_fault() {
     succeed(&kdc, port, &librdkafka, "topic list", "");
     kdc.admin(&["cpw", "-randkey", "alice"]);
     fails(&librdkafka, "the current key of the principal");
+}
+
+#[test]
+fn a_command_takes_its_user_and_realm_from_the_options_of_the_jvm() {
+    let kdc = Kdc::start();
+    let (_cluster, port) = start(&kdc, "");
+    kdc.add("denied");
+    kdc.kinit("denied");
+    let config = fs::read_to_string(kdc.path("krb5.conf")).unwrap();
+    let defaults = format!("default_keytab_name = FILE:{}\ndefault_realm = OTHER.", kdc.keytab("alice"));
+    fs::create_dir(kdc.path("parts")).unwrap();
+    for (name, text) in [
+        ("jaas", format!("KafkaClient {{ {MODULE} useKeyTab=true principal=alice; }};")),
+        ("own.conf", format!("includedir {}\r\n", kdc.path("parts"))),
+        ("parts/a.conf", format!("\u{feff} {}", config.replace("default_realm = ", &defaults))),
+        ("parts/a.conf~", "[invalid".to_owned()),
+    ] {
+        fs::write(kdc.path(name), text).unwrap();
+    }
+    let options = format!(
+        "-Djava.security.krb5.conf={} -Djava.security.krb5.realm=QUORATE.TEST -Djava.security.auth.login.config={}",
+        kdc.path("own.conf"),
+        kdc.path("jaas")
+    );
+    let mut create = Command::new(binary());
+    kdc.connect(create.args(["topic", "create", "orders"]).env("KAFKA_OPTS", options), port, "");
+    let out = run(&mut create, "", TIMEOUT);
+    assert!(out.ok, "{out:?}");
+    fs::copy(kdc.path("own.conf"), kdc.path("parts/cycle")).unwrap();
+    let out = run(&mut create, "", TIMEOUT);
+    assert!(!out.ok && out.stderr.contains("more than 64 files"), "{out:?}");
+}
+
+#[test]
+fn logins_outlast_a_locked_keytab_and_an_invalid_krb5_conf() {
+    let kdc = Kdc::start();
+    let (mut cluster, port) = start(&kdc, "");
+    let (node, config) = (cluster.node(1), kdc.path("node.conf"));
+    node.kill();
+    fs::copy(kdc.path("krb5.conf"), &config).unwrap();
+    node.set_variable("KAFKA_OPTS", format!("-Djava.security.krb5.conf={config}"));
+    node.start();
+    cluster.wait_ready();
+    fs::write(&config, "[invalid").unwrap();
+    let keytab = fs::File::options().write(true).open(kdc.keytab(SERVICE)).unwrap();
+    fcntl_lock(&keytab, FlockOperation::LockExclusive).unwrap();
+    succeed(&kdc, port, &kdc.login("alice"), "topic list", "");
+    assert_eq!(cluster.node(1).terminate(), Some(0));
+    fs::write(&config, "[libdefaults]\ndns_lookup_realm = false\n").unwrap();
+    let mut check = Command::new(binary());
+    check.args(["server", "--check"]).arg(cluster.node(1).properties()).env("KRB5_CONFIG", config);
+    let out = run(check.args(["--override", "sasl.kerberos.principal.to.local.rules=DEFAULT"]), "", TIMEOUT);
+    assert!(!out.ok && out.stderr.contains("DEFAULT needs a default realm"), "{out:?}");
+}
+
+#[test]
+fn the_name_that_java_requests_precedes_that_of_the_library() {
+    let kdc = Kdc::start();
+    let (_cluster, port) = start(&kdc, "");
+    kdc.add("kafka/127.0.0.1");
+    succeed(
+        &kdc,
+        port,
+        &format!("{}bootstrap.servers=127.0.0.1:{port}", kdc.login("alice")),
+        "topic list",
+        "",
+    );
+}
+
+#[test]
+fn doctor_retries_a_login_that_waits_for_the_kdc() {
+    let kdc = Kdc::start();
+    let trace = kdc.path("trace");
+    let (_cluster, port) = start(&kdc, "");
+    kdc.signal(Signal::KILL);
+    let mut doctor = Command::new(binary());
+    doctor.args(["doctor", "--timeout", "4"]).env("KRB5_TRACE", &trace);
+    let out = run(kdc.connect(&mut doctor, port, &kdc.login("alice")), "", TIMEOUT);
+    assert!(!out.ok && out.stdout.contains("check the KDC"), "{out:?}");
+    let requests = fs::read_to_string(trace).unwrap().matches("Getting initial credentials").count();
+    assert!(requests > 1, "{requests}");
 }
 
 #[test]
@@ -179,19 +270,27 @@ fn nodes_log_in_with_a_jaas_file_and_outlast_the_removal_of_their_key() {
 #[test]
 fn without_an_authorizer_a_controller_at_an_ip_address_admits_nodes_and_no_user() {
     let kdc = Kdc::start();
+    kdc.admin(&["modprinc", "-maxlife", "4 seconds", SERVICE]);
     let lines = format!(
         "listener.security.protocol.map=CLIENT:SASL_SSL,MUTUAL:SSL,INTERNAL:SSL,CONTROLLER:SASL_PLAINTEXT\n\
-         authorizer.class.name=\nquorate.node.principal=\nlistener.name.controller.sasl.enabled.mechanisms=GSSAPI\n\
+         authorizer.class.name=\nquorate.node.principal=\nlistener.name.controller.sasl.enabled.mechanisms=GSSAPI,PLAIN\n\
+         listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
+         required username=node password=secret user_node=secret;\n\
          listener.name.controller.gssapi.{}",
         kdc.login(SERVICE)
     );
     let mut cluster = Cluster::prepare_apart(1, 1, &Backend::Raftrs, "").secured();
+    // The middle of a rolling change to Kerberos.
+    cluster.node(1).configure(|text| format!("{text}sasl.mechanism.controller.protocol=PLAIN\n"));
     for id in cluster.ids() {
         cluster.node(id).configure(|text| format!("{text}{lines}"));
         cluster.node(id).set_variable("KRB5_CONFIG", kdc.path("krb5.conf"));
         cluster.node(id).start();
     }
     cluster.wait_ready();
+    let requests = || fs::read_to_string(kdc.path("log")).unwrap().matches("TGS_REQ").count();
+    let before = requests();
+    wait_for("renewals without a new connection", TIMEOUT, || (requests() >= before + 2).then_some(()));
     let broker = cluster.node(2);
     broker.kill();
     broker.set("listener.name.controller.gssapi.sasl.jaas.config", &kdc.module("alice"));

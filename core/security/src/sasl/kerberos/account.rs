@@ -23,10 +23,12 @@ const DEFAULT_PRINCIPAL: &str = "kafkaclient";
 pub struct Account {
     /// The first component of the brokers' principals.
     pub service: String,
-    /// `None` for the tickets of `kinit`.
+    /// `None` for the tickets of `kinit`; empty for the default keytab of `krb5.conf`.
     pub keytab: Option<String>,
     /// Always set with a keytab.
     pub principal: Option<String>,
+    /// True if the tickets of `kinit` may serve. A keytab takes precedence.
+    pub uses_cache: bool,
     /// The ticket cache; `None` for the default one.
     pub cache: Option<String>,
 }
@@ -53,6 +55,7 @@ impl Account {
             // librdkafka passes the principal only to kinit.
             principal: keytab.map(|_| text(SASL_KERBEROS_PRINCIPAL).unwrap_or(DEFAULT_PRINCIPAL).to_owned()),
             keytab: keytab.map(str::to_owned),
+            uses_cache: keytab.is_none(),
             cache: None,
         }))
     }
@@ -70,8 +73,9 @@ impl Account {
         let text = |option: &str| module.option(option).filter(|value| !value.is_empty());
         let is_on = |option: &str| text(option).is_some_and(|value| value.eq_ignore_ascii_case("true"));
         let principal = text("principal");
-        let keytab = text("keyTab").filter(|_| is_on("useKeyTab") && principal.is_some());
-        if keytab.is_none() && !is_on("useTicketCache") {
+        let keytab = (is_on("useKeyTab") && principal.is_some()).then(|| text("keyTab").unwrap_or_default());
+        let uses_cache = is_on("useTicketCache");
+        if keytab.is_none() && !uses_cache {
             return Err(incomplete(properties));
         }
         Ok(Self {
@@ -79,6 +83,7 @@ impl Account {
             keytab: keytab
                 .map(|path| path.trim_start_matches("FILE:").trim_start_matches("file:").to_owned()),
             principal: principal.map(str::to_owned),
+            uses_cache,
             cache: text("ticketCache").map(str::to_owned),
         })
     }

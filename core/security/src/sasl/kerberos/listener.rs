@@ -1,6 +1,6 @@
 //! The server's side of GSSAPI. The process implements it, because the library reads files and the clock.
 
-use std::{ops::ControlFlow, sync::Arc, time::Duration};
+use std::{ops::ControlFlow, pin::Pin, sync::Arc, time::Duration};
 
 use quorate_metadata::configs::keys;
 
@@ -18,10 +18,13 @@ pub trait Acceptor: Send + Sync {
     fn own_principal(&self) -> Option<&Principal>;
 }
 
+/// The next challenge, or the user.
+pub type Outcome = Result<ControlFlow<Principal, Vec<u8>>, Refusal>;
+
 /// One login.
 pub trait Negotiation: Send {
-    /// Evaluates a client's message, and returns the next challenge or the user. May block.
-    fn step(&mut self, message: &[u8]) -> Result<ControlFlow<Principal, Vec<u8>>, Refusal>;
+    /// Evaluates a client's message. The caller limits the time.
+    fn step(&mut self, message: Vec<u8>) -> Pin<Box<dyn Future<Output = Outcome> + Send + '_>>;
 }
 
 #[derive(Debug)]

@@ -7,7 +7,7 @@ mod rules;
 mod tests;
 
 pub use account::Account;
-pub use listener::{Acceptor, Listener, Negotiation, Refusal};
+pub use listener::{Acceptor, Listener, Negotiation, Outcome, Refusal};
 pub use rules::Rules;
 
 pub use super::mechanism::GSSAPI;

@@ -10,10 +10,11 @@ use crate::{
 const KEY: &str = keys::SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES.key.name;
 const SYNTAX: &str =
     "expected DEFAULT or RULE:[N:format](pattern)s/pattern/replacement/g/L, separated by commas";
+const NO_REALM: &str = "DEFAULT needs a default realm: set default_realm under [libdefaults] in krb5.conf";
 
 #[derive(Debug)]
 pub struct Rules {
-    default_realm: String,
+    default_realm: Option<String>,
     rules: Vec<Rule>,
 }
 
@@ -35,7 +36,7 @@ struct CustomRule {
 }
 
 impl Rules {
-    pub fn read(listener: &Properties, default_realm: String) -> Result<Self, InvalidProperty> {
+    pub fn read(listener: &Properties, default_realm: Option<String>) -> Result<Self, InvalidProperty> {
         let parse = |text: &str| match text {
             "DEFAULT" => Ok(Rule::Default),
             _ => CustomRule::parse(text)
@@ -44,6 +45,14 @@ impl Rules {
         };
         let texts = items(listener.get_or_default(keys::SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES));
         Ok(Self { default_realm, rules: texts.into_iter().map(parse).collect::<Result<_, _>>()? })
+    }
+
+    /// Fails if the lack of a default realm would refuse every login.
+    pub fn check_realm(&self, listener: &Properties) -> Result<(), InvalidProperty> {
+        match (&self.default_realm, self.rules.as_slice()) {
+            (None, [Rule::Default]) => Err(listener.invalid(KEY, NO_REALM)),
+            _ => Ok(()),
+        }
     }
 
     /// Applies the first rule that matches `NAME[/HOST]@REALM`. The error is the reason for the audit log.
@@ -56,7 +65,7 @@ impl Rules {
         }
         for rule in &self.rules {
             match (rule, parts.as_slice()) {
-                (Rule::Default, [_, first, ..]) if realm == self.default_realm => {
+                (Rule::Default, [_, first, ..]) if Some(realm) == self.default_realm.as_deref() => {
                     return Ok((*first).to_owned());
                 }
                 (Rule::Custom(rule), parts) if let Some(text) = rule.select(parts) => {
@@ -65,10 +74,12 @@ impl Rules {
                 _ => {}
             }
         }
-        Err(format!(
-            "no rule of {KEY} matches; DEFAULT takes only the default realm {:?}",
-            self.default_realm
-        ))
+        Err(match &self.default_realm {
+            Some(realm) => {
+                format!("no rule of {KEY} matches; DEFAULT takes only the default realm {realm:?}")
+            }
+            None => format!("no rule of {KEY} matches; {NO_REALM}"),
+        })
     }
 }
 

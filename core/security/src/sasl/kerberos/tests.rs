@@ -10,7 +10,7 @@ use crate::{
 fn rules(text: &str) -> Result<Rules, InvalidProperty> {
     Rules::read(
         &Properties::from_iter([("sasl.kerberos.principal.to.local.rules", text)]),
-        "A.TEST".to_owned(),
+        Some("A.TEST".to_owned()),
     )
 }
 
