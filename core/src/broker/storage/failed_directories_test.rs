@@ -10,7 +10,10 @@ use crate::{
     },
     ids::{DirectoryId, LeaderEpoch, NodeId, Offset, PartitionId},
     partition::replica::{Acks, Replica},
-    runtime::simulated::Fault,
+    runtime::{
+        Disk,
+        simulated::{Crash, Fault},
+    },
 };
 use quorate_protocol::{
     bodies::{
@@ -205,6 +208,20 @@ async fn a_repaired_disk_does_not_displace_a_replica_that_was_added_again() {
             assert_eq!(values(&cluster.replica(1).unwrap()), ["before", "moved"]);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outdated_replica_that_only_the_wal_has_does_not_displace_the_new_one() {
+    let mut cluster = with_two_disks(3).await;
+    cluster.broker(1).fail_directory(DIRS[0].as_ref(), "a fault");
+    reassign(&cluster, 2).await;
+    reassign(&cluster, 1).await;
+    cluster.write("moved").await;
+    cluster.kill(1);
+    cluster.disks[&1].crash(Crash::PowerLoss);
+    assert!(!cluster.disks[&1].exists("/first/orders-0".as_ref()).unwrap());
+    restart(&mut cluster, None).await;
+    assert_eq!(values(&cluster.replica(1).unwrap()), ["before", "moved"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -57,12 +57,15 @@ impl OpenedDirectories {
         for (at, path) in node.config.log_dirs.iter().enumerate().filter(|(_, path)| !node.is_offline(path)) {
             let id = previous.storage.directories.get(at).copied().unwrap_or_default();
             let health = node.disk.health_of(path).cloned().unwrap_or_default();
-            let marked = superseded::mark(&*node.runtime.disk, &node.config.metadata_dir, (path, id));
-            if let Some(error) = marked.as_ref().err().filter(|_| node.can_spare(path)) {
-                health.record_failure(format!("its outdated replicas cannot be marked: {error}"), false);
-            }
-            let open = |()| LogDirectory::open(&node.runtime, path, id, previous, limits, health.clone());
-            match marked.map_err(WalError::Io).and_then(open) {
+            let mark = |directory| {
+                let marked = superseded::apply(&*node.runtime.disk, &node.config.metadata_dir, (path, id));
+                if let Some(error) = marked.as_ref().err().filter(|_| node.can_spare(path)) {
+                    health.record_failure(format!("its outdated replicas cannot be marked: {error}"), false);
+                }
+                marked.map(|()| directory).map_err(WalError::Io)
+            };
+            match LogDirectory::open(&node.runtime, path, id, previous, limits, health.clone()).and_then(mark)
+            {
                 Ok(directory) => opened.0.push(directory),
                 Err(WalError::Io(error))
                     if (is_disk_failure(&error) || health.failure().is_some()) && node.can_spare(path) =>

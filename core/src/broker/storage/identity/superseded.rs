@@ -43,19 +43,28 @@ pub(crate) fn record<'a>(
     save(disk, metadata_dir, &lines)
 }
 
-/// Marks the outdated replicas in a log directory, if it has returned.
-pub(crate) fn mark(disk: &dyn Disk, metadata_dir: &Path, (dir, id): (&Path, DirectoryId)) -> io::Result<()> {
+/// Marks the outdated replicas in a log directory, if it has returned. Returns the other lines, if it has any of its own.
+pub(super) fn mark(
+    disk: &dyn Disk,
+    metadata_dir: &Path,
+    (dir, id): (&Path, DirectoryId),
+) -> io::Result<Option<BTreeSet<String>>> {
     let (mut lines, prefix) = (load(disk, metadata_dir)?, format!("{id} "));
     let own = Vec::from_iter(lines.extract_if(.., |line| line.starts_with(&prefix)));
-    if own.is_empty() {
-        return Ok(());
-    }
     for replica in own.iter().filter_map(|line| Some(dir.join(line.strip_prefix(&prefix)?))) {
         if disk.exists(&replica)? {
             replace_file(disk, &replica.join(SUPERSEDED), &[])?;
         }
     }
-    save(disk, metadata_dir, &lines)
+    Ok((!own.is_empty()).then_some(lines))
+}
+
+/// Replaces the lines of a log directory with marks. Must follow the replay of its WAL, which may create a replica again.
+pub(crate) fn apply(disk: &dyn Disk, metadata_dir: &Path, (dir, id): (&Path, DirectoryId)) -> io::Result<()> {
+    let Some(others) = mark(disk, metadata_dir, (dir, id))? else { return Ok(()) };
+    // The replay syncs no directory that it creates.
+    disk.sync_dir(dir)?;
+    save(disk, metadata_dir, &others)
 }
 
 fn load(disk: &dyn Disk, metadata_dir: &Path) -> io::Result<BTreeSet<String>> {
