@@ -6,7 +6,8 @@ use super::log::Log;
 use crate::runtime::DiskFile;
 
 /// An append may wait for a page that is being written, so the last, partial page of a segment is left to its sync.
-const PAGE_BYTES: u32 = 4096;
+/// Arm kernels have pages of up to 64 KiB.
+const PAGE_BYTES: u32 = if cfg!(any(test, target_arch = "x86_64")) { 4 << 10 } else { 64 << 10 };
 
 /// The start of the write-back of a segment, up to a position. It makes nothing durable.
 pub(crate) struct WriteBackStep {
