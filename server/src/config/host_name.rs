@@ -1,11 +1,18 @@
 //! The name that a listener without a host advertises.
+//!
+//! Clients and the owner of a bucket know a node by that name, so it must not change by itself. The file `quorate.host-name` in the
+//! metadata directory has the local and the canonical name, for a start at which the lookup fails. A node that has run without
+//! this file began on 0.3.0 or earlier, and keeps the local name.
 
-use std::net::IpAddr;
+use std::{fs, io, net::IpAddr};
 
+use quorate_consensus::runtime::{Disk, replace_file};
 use quorate_core::broker::config::ListenerPurpose;
 use quorate_tls::{Acceptor, Authentication};
 
 use super::ServerConfig;
+
+const FILE: &str = "quorate.host-name";
 
 /// The name that `hostname` prints, usually without a domain.
 pub(crate) fn local() -> String {
@@ -34,12 +41,20 @@ impl ServerConfig {
     /// Gives the listeners without a host the canonical name. This is no part of reading the configuration, because health
     /// checks and reloads must not wait for DNS.
     pub(crate) fn advertise_canonical_name(&mut self, canonical: impl FnOnce() -> Option<String>) {
+        let local = local();
+        let stored = fs::read_to_string(self.metadata_dir.join(FILE));
+        if stored.is_err() && self.metadata_dir.join("quorate.life").exists() {
+            return;
+        }
+        let names = self.host_names.insert(stored.unwrap_or_default());
         // Several controllers are reached at their addresses in the voters.
         let listeners = Vec::from_iter(self.listeners.iter_mut().filter(|listener| {
             self.listeners_without_host.contains(&listener.name)
                 && (listener.purpose != ListenerPurpose::Controller || self.voters.len() == 1)
         }));
-        let Some(canonical) = (!listeners.is_empty()).then(canonical).flatten() else { return };
+        let earlier = names.trim().strip_prefix(&format!("{local} ")).map(str::to_owned);
+        let Some(canonical) = (!listeners.is_empty()).then(canonical).flatten().or(earlier) else { return };
+        *names = format!("{local} {canonical}\n");
         for listener in listeners.into_iter().filter(|listener| listener.advertised.host != canonical) {
             let properties = self.security.properties.of_listener(&listener.name);
             // Earlier releases advertised the local name, so a certificate may have no other.
@@ -51,6 +66,13 @@ impl ServerConfig {
                 listener.advertised.host.clone_from(&canonical);
             }
         }
+    }
+
+    /// Stores the result of [`Self::advertise_canonical_name`], if it has changed.
+    pub(crate) fn store_host_names(&self, disk: &dyn Disk) -> io::Result<()> {
+        let path = self.metadata_dir.join(FILE);
+        let changed = self.host_names.as_ref().filter(|_| fs::read_to_string(&path).ok() != self.host_names);
+        changed.map_or(Ok(()), |names| replace_file(disk, &path, names.as_bytes()))
     }
 }
 
@@ -91,6 +113,24 @@ mod tests {
         let hosts = Vec::from_iter(config.listeners.iter().map(|listener| listener.advertised.host.as_str()));
         assert_eq!(hosts, ["a.test", "a.test", "a.test", "d", "e", "127.0.0.1"]);
         in_image("").unwrap().advertise_canonical_name(|| panic!("a needless lookup"));
+    }
+
+    #[test]
+    fn neither_an_upgrade_nor_a_failed_lookup_changes_the_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let start = |canonical: Option<&str>| {
+            let mut config = in_image("KAFKA_LISTENERS=A://:1").unwrap();
+            config.metadata_dir = dir.path().to_owned();
+            config.advertise_canonical_name(|| canonical.map(str::to_owned));
+            config.store_host_names(&quorate_consensus::runtime::RealDisk).unwrap();
+            fs::write(dir.path().join("quorate.life"), "").unwrap();
+            config.listeners[0].advertised.host.clone()
+        };
+        assert_eq!([None, Some("a.test"), None].map(start), [&*local(), "a.test", "a.test"]);
+        fs::write(dir.path().join(FILE), "another-host a.test\n").unwrap();
+        assert_eq!(start(None), local());
+        fs::remove_file(dir.path().join(FILE)).unwrap();
+        assert_eq!([Some("a.test"); 2].map(start), [local(), local()]);
     }
 
     #[test]

@@ -41,6 +41,8 @@ pub(crate) struct ServerConfig {
     pub(crate) listeners: Vec<ListenerConfig>,
     /// The listeners that advertise the name of this host.
     pub(crate) listeners_without_host: Vec<String>,
+    /// The content of `quorate.host-name`; `None` for a node that keeps the local name.
+    pub(crate) host_names: Option<String>,
     /// A controller listener that is not bound, because it would bypass the security of the others.
     pub(crate) closed_listener: Option<String>,
     /// `inter.broker.listener.name`; empty if the node is no broker.
@@ -155,6 +157,7 @@ impl Reader<'_> {
             roles,
             listeners,
             listeners_without_host,
+            host_names: None,
             closed_listener: self.settings.closed_listener.clone(),
             inter_broker_listener,
             bootstrap_servers: if voters.is_empty() { servers } else { Vec::new() },

@@ -45,6 +45,10 @@ pub(super) fn open(config: &ServerConfig, runtime: &Runtime) -> Result<NodeDirec
     let _locks = lock_without(config, &runtime, &failed)?;
     let dirs = open_without(config, &runtime, &failed)?;
     mounts.remember();
+    // A full disk must not stop a node whose retention would make room.
+    if let Err(error) = config.store_host_names(&*runtime.disk) {
+        tracing::warn!("the host name cannot be stored in {}: {error}", config.metadata_dir.display());
+    }
     Ok(NodeDirectories { disk, dirs, failed, _locks })
 }
 
