@@ -45,6 +45,7 @@ fn start_with_printed_lines(definition: &str) -> ServerConfig {
     for (name, value) in definition.lines().filter_map(|line| line.trim().split_once('=')) {
         lines = lines.replace(&format!("<the value of {name}>"), value);
     }
+    assert!(!lines.contains("<a new password>") || start(&format!("{definition}\n{lines}")).is_err());
     let lines = lines.replace("<a new password>", "secret").replace("<the id of this broker>", "2");
     start(&format!("{definition}\n{lines}")).unwrap_or_else(|next| panic!("{error}\nand then: {next}"))
 }
@@ -54,7 +55,7 @@ fn the_printed_voters_follow_the_id_and_the_address() {
     for (id, host, voters, is_voter) in [
         (2, "b02.test", "1@b01.test:9650,2@b02.test:9650,3@b03.test:9650", true),
         (4, "b4", "1@b1:9650,2@b2:9650,3@b3:9650", false),
-        (2, "localhost", "1@localhost:9650,2@localhost:9651,3@localhost:9652", true),
+        (2, "localhost", "1@localhost:9651,2@localhost:9652,3@localhost:9653", true),
         (102, "10.0.0.7", "101@kafka-1:9650,102@kafka-2:9650,103@kafka-3:9650", true),
         (-1, "b2", "1@b1:9650,2@b2:9650,3@b3:9650", true),
     ] {
@@ -70,6 +71,28 @@ fn the_printed_voters_follow_the_id_and_the_address() {
             let port = config.listeners.get(1).map(|listener| listener.bind.port);
             assert_eq!(port, config.voters.get(&config.node).map(|voter| voter.port), "{definition}");
         }
+    }
+}
+
+#[test]
+fn brokers_on_loopback_print_the_same_voters_and_stay_on_loopback() {
+    for id in 0..3 {
+        let file = format!("zookeeper.connect=zk\nbroker.id={id}\nlisteners=A://localhost:{}", 9092 + id);
+        let config = start_with_printed_lines(&file);
+        let voters = "0@localhost:9650,1@localhost:9651,2@localhost:9652";
+        assert_eq!(config.file["controller.quorum.voters"], voters);
+        assert_eq!(config.listeners[1].bind.to_string(), format!("localhost:{}", 9650 + id));
+    }
+}
+
+#[test]
+fn a_further_broker_that_starts_alone_gets_the_lines_as_a_warning() {
+    for id in [0, 2] {
+        let file = format!("zookeeper.connect=zk\nbroker.id={id}");
+        let sources =
+            Sources { file: Some((Path::new("f"), &file)), environment: Vec::new(), overrides: &[] };
+        let notes = Settings::gather(&sources).unwrap().notes;
+        assert_eq!(notes.iter().any(|note| note.contains("controller.quorum.voters=")), id == 2);
     }
 }
 

@@ -158,8 +158,8 @@ impl Settings {
         errors.extend(tiered::complete_switch(&mut gathered, roles));
         gathered.set_default_listeners();
         if !is_in_image && is_checkable {
-            let definition = Definition::new(&mut gathered, environment, &assignments, root, &mut errors);
-            remedy = container::remedy_without_image(&definition);
+            let mut definition = Definition::new(&mut gathered, environment, &assignments, root, &mut errors);
+            remedy = container::remedy_without_image(&mut definition);
         }
         gathered.set_default_session_timeout();
         gathered.limit_heartbeat_interval();

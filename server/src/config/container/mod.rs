@@ -73,6 +73,7 @@ pub(super) fn complete(definition: &mut Definition<'_>) -> Option<Remedy> {
     set_initial_controllers(definition);
     let is_debezium = set_id_of_debezium(definition);
     reject_commands(definition);
+    remedy::reject_placeholder(definition);
     let stored_id = data::set_log_dirs(definition);
     listeners::set_defaults(definition);
     let remedy = zookeeper::check(definition, stored_id.is_some());

@@ -13,7 +13,7 @@ use super::{
     listeners::{CLIENT_PORT, SUGGESTED_PORT, free_port},
 };
 use crate::config::{
-    endpoints::is_loopback,
+    endpoints::{Endpoint, is_loopback},
     origin::{ConfigError, Origin},
     variables::{KAFKA_PREFIX, PREFIXES},
 };
@@ -37,12 +37,20 @@ impl Remedy {
         lines.add_security();
         let problem = format!(
             "Quorate does not use ZooKeeper, so {reason}.\n\
-             With several brokers, add to each the lines that it prints, with your first three as the voters, and start them empty:\n{}\
+             With several brokers, add to each the lines that it prints, and start them empty. All need the same voters, with the ids and \
+             hosts of your first three:\n{}\
              A broker that is no voter needs {}=broker. If this is the only broker, {if_alone}.",
             lines.text,
             lines.spelled(keys::PROCESS_ROLES.name)
         );
         Self { error: ConfigError { origin: lines.origin, problem }, values: lines.values }
+    }
+}
+
+/// Everybody knows the placeholder of a line that was pasted unchanged. In a JAAS module it is a syntax error.
+pub(super) fn reject_placeholder(definition: &mut Definition<'_>) {
+    if let Some((NEW_PASSWORD, origin)) = definition.with_origin(CONTROLLER[1]) {
+        definition.fail(origin, "replace the placeholder with a password of your own".to_owned());
     }
 }
 
@@ -74,7 +82,10 @@ impl Lines<'_> {
             } else {
                 format!("PLAINTEXT://:{CLIENT_PORT}")
             };
-            self.add(keys::LISTENERS.name, &format!("{others},{}://:{port}", self.listener));
+            // No host may reach the controller that cannot reach the broker.
+            let host = bound(definition).map(|bound| bound.host).unwrap_or_default();
+            let address = Endpoint { host, port: *port };
+            self.add(keys::LISTENERS.name, &format!("{others},{}://{address}", self.listener));
         }
     }
 
@@ -199,12 +210,16 @@ impl Lines<'_> {
     }
 }
 
+/// The address that the definition binds for the other brokers, unless that is every interface.
+fn bound(definition: &Definition<'_>) -> Option<Endpoint> {
+    let bound = definition.inter_broker_endpoint(keys::LISTENERS);
+    bound.filter(|bound| definition.is_set(keys::LISTENERS) && !bound.is_wildcard())
+}
+
 /// Guesses the ids, hosts and ports of the first three brokers from those of this one.
 fn voters(definition: &Definition<'_>) -> [(i64, String, u16); 3] {
     let address = definition.inter_broker_endpoint(keys::ADVERTISED_LISTENERS);
-    let bound =
-        definition.inter_broker_endpoint(keys::LISTENERS).filter(|_| definition.is_set(keys::LISTENERS));
-    let address = address.or(bound).filter(|address| !address.is_wildcard());
+    let address = address.or_else(|| bound(definition)).filter(|address| !address.is_wildcard());
     let host = address.as_ref().map_or("", |address| &address.host);
     let (label, domain) = host.split_at(host.find('.').unwrap_or(host.len()));
     let (stem, digits) = label.split_at(label.trim_end_matches(|c: char| c.is_ascii_digit()).len());
@@ -212,17 +227,20 @@ fn voters(definition: &Definition<'_>) -> [(i64, String, u16); 3] {
     let id = definition.id().map(i64::from);
     // The hosts kafka1 to kafka3 may have the ids 0 to 2, or 101 to 103.
     let shift = id.map_or(0, |id| (id - number.unwrap_or(id % 100)).max(-1));
-    // Bitnami's definition of a cluster has no addresses, and the ids 0 to 2.
+    // Kafka's quick start has broker 1 at localhost:9093. Bitnami's definition of a cluster has no addresses, and the ids 0 to 2.
+    let local_port = address.as_ref().filter(|address| is_loopback(address)).map(|address| address.port);
     let is_from_zero = number.or(id.map(|id| id - shift)) == Some(0)
+        || local_port.is_some_and(|port| Some(i64::from(port) - i64::from(CLIENT_PORT)) == id)
         || (definition.is_bitnami() && address.is_none() && matches!(id, Some(1 | 2)));
     let (port, width) =
         (free_port(definition, SUGGESTED_PORT), if digits.starts_with('0') { digits.len() } else { 1 });
     [0, 1, 2].map(|index: u16| {
-        let n = i64::from(index) + i64::from(!is_from_zero);
+        let position = index + u16::from(!is_from_zero);
+        let n = i64::from(position);
         match &address {
-            // The brokers share the network of their host.
+            // The brokers share the network of their host. An id has the same port whichever ids the others have.
             Some(address) if is_loopback(address) => {
-                (n + shift, "localhost".to_owned(), port.saturating_add(index))
+                (n + shift, "localhost".to_owned(), port.saturating_add(position))
             }
             _ if number.is_some() => (n + shift, format!("{stem}{n:0width$}{domain}"), port),
             _ => (n + shift, format!("kafka-{n}"), port),

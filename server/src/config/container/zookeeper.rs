@@ -18,6 +18,8 @@ const REPLICAS: [&Key; 5] = [
     &keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.key,
 ];
 
+const IF_ALONE: &str = "remove the address of ZooKeeper instead";
+
 /// A node that has data is a cluster already, and only gets a warning.
 pub(super) fn check(definition: &mut Definition<'_>, has_data: bool) -> Option<Remedy> {
     let (servers, origin) = definition.zookeeper.clone().filter(|_| definition.is_single())?;
@@ -25,7 +27,7 @@ pub(super) fn check(definition: &mut Definition<'_>, has_data: bool) -> Option<R
     let doubt = doubt(definition, address.as_ref(), servers);
     if let Some(doubt) = doubt.as_ref().filter(|_| !has_data) {
         let reason = format!("this broker would not find any others, and {doubt}");
-        return Some(Remedy::new(definition, origin, &reason, "remove the address of ZooKeeper instead"));
+        return Some(Remedy::new(definition, origin, &reason, IF_ALONE));
     }
     let although = doubt.map(|doubt| format!(", although {doubt}")).unwrap_or_default();
     definition.note(format!(
@@ -34,13 +36,20 @@ pub(super) fn check(definition: &mut Definition<'_>, has_data: bool) -> Option<R
     None
 }
 
-/// Outside of the image, no default gives a broker its id and its controller listener.
-pub(in crate::config) fn remedy_without_image(definition: &Definition<'_>) -> Option<Remedy> {
-    let (_, origin) = definition.zookeeper.clone().filter(|_| definition.is_single())?;
-    let reason = "this broker needs an id and controllers, which the first brokers can be themselves";
-    let if_alone = "make it the only voter, with both roles and a controller listener";
-    (definition.id().is_none() || !definition.has_controller_listener())
-        .then(|| Remedy::new(definition, origin, reason, if_alone))
+/// Outside of the image, no default gives a broker its id, and only one without `listeners` gets a controller listener. That
+/// one starts, on loopback, so its remedy is a warning.
+pub(in crate::config) fn remedy_without_image(definition: &mut Definition<'_>) -> Option<Remedy> {
+    let (servers, origin) = definition.zookeeper.clone().filter(|_| definition.is_single())?;
+    if definition.id().is_none() || !definition.has_controller_listener() {
+        let reason = "this broker needs controllers, which the first brokers can be themselves";
+        let if_alone = "make it the only voter, with both roles and a controller listener";
+        return Some(Remedy::new(definition, origin, reason, if_alone));
+    }
+    let doubt = doubt(definition, definition.inter_broker_endpoint(keys::LISTENERS).as_ref(), servers)?;
+    let reason = format!("this node is a cluster of its own, although {doubt}");
+    let remedy = Remedy::new(definition, origin, &reason, IF_ALONE);
+    definition.note(remedy.error.to_string());
+    None
 }
 
 /// Returns why there may be other brokers. They would connect to this one at `address`.
@@ -63,7 +72,7 @@ fn doubt(definition: &Definition<'_>, address: Option<&Endpoint>, servers: &str)
     match definition.id() {
         Some(0 | 1) | None if is_unreachable => None,
         Some(1) | None if has_published_port || is_one_word => None,
-        // Bitnami's definition of a cluster differs from that of one broker only by its ids.
+        // Bitnami's definition of one broker. That of a cluster has the same variables, unless it has ids.
         None if host.is_empty() && is_on_one_machine && definition.is_bitnami() => None,
         Some(0) if is_one_word && has_one_replica => None,
         Some(1) if has_one_replica || is_unnumbered => None,
