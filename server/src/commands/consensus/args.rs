@@ -46,9 +46,6 @@ pub(crate) struct RecoverArgs {
     /// The inter-broker listener of a surviving broker, if no controller has kept any metadata; may be repeated
     #[arg(long = "broker", value_name = "HOST:PORT")]
     pub(crate) brokers: Vec<String>,
-    /// Recover a cluster without topics, although controllers may have bootstrapped it after the loss of their disks
-    #[arg(long)]
-    pub(crate) allow_empty: bool,
     #[command(flatten)]
     pub(crate) loss: LossArgs,
 }

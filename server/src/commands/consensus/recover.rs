@@ -29,16 +29,13 @@ pub(super) fn run(args: &RecoverArgs, out: &mut Printer) -> Result<(), Failure> 
         let id = local.runtime.rng.uuid();
         let new_plan = || local.node.plan_recovery(&log, &args.loss.without, &args.brokers, id);
         let plan = new_plan().await?;
-        if !args.allow_empty && looks_new(&plan.origin, &log) {
-            return Err(Failure::new(
-                "the metadata has no topics, and no nodes but the controllers. If they have started on empty disks without \
-                 --recovery, it is that of a new cluster: stop them, empty their directories again, and name a surviving \
-                 broker with --broker HOST:PORT. If it is your cluster, add --allow-empty",
-            ));
-        }
         local.check_backend(&plan.generation)?;
         plan.nodes.iter().for_each(|node| print_node(node, out));
         summary::print_plan(&plan.generation, &plan.origin, out)?;
+        if looks_new(&plan.origin, &log) {
+            out.push("warnings", LOOKS_NEW.into());
+            out.text(&format!("\nWarning: {LOOKS_NEW}.\n"));
+        }
         summary::print_unknown_logs(&local.config, &local.runtime, &plan.remotes, &plan.origin, out).await?;
         if args.loss.dry_run {
             outputln!("Dry run: nothing was changed.");
@@ -58,6 +55,9 @@ pub(super) fn run(args: &RecoverArgs, out: &mut Printer) -> Result<(), Failure> 
         Ok(())
     })
 }
+
+const LOOKS_NEW: &str = "this recovers no topics. Controllers that have started on empty disks without --recovery have the \
+    metadata of a new cluster: stop those, empty their directories again, and name a surviving broker with --broker HOST:PORT";
 
 /// Whether emptied controllers may have bootstrapped `image`. No surviving broker can register with such a cluster.
 fn looks_new(image: &Image, log: &NewLog) -> bool {

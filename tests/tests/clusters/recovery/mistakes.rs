@@ -163,8 +163,7 @@ fn the_new_cluster_of_an_emptied_controller_is_not_taken_for_the_lost_one() {
     cluster.node(1).start();
     cluster.node(1).wait_ready();
     cluster.node(1).terminate();
-    assert_refused(&cluster, 1, RECOVER, "the metadata has no topics");
-    assert_prints(&cluster, 1, "recover server.properties --dry-run --allow-empty", "0 topics");
+    assert_prints(&cluster, 1, "recover server.properties --dry-run", "this recovers no topics");
     let with_broker = format!("{RECOVER} --broker 127.0.0.1:{}", cluster.node(2).port() + 3);
     assert_refused(&cluster, 1, &with_broker, "Keep the directories of all other nodes");
     wipe(&mut cluster, &[1]);
