@@ -8,7 +8,7 @@ use std::{fmt, io, net::TcpListener as StdListener, sync::Arc, time::Duration};
 use axum::{
     Json, Router,
     extract::{RawQuery, Request, State},
-    http::{HeaderMap, StatusCode, header},
+    http::{HeaderMap, StatusCode, Uri, header},
     middleware,
     response::{IntoResponse, Response},
     routing::get,
@@ -32,7 +32,7 @@ use self::authentication::BasicAuthentication;
 use crate::{
     config::security::HTTP_LISTENER as LISTENER_NAME,
     health::readiness::Readiness,
-    metrics::Format,
+    metrics::{Format, View},
     network::{
         connection_limits::{ConnectionLimits, Peer},
         listener::{self, NetworkThreads, Serve},
@@ -46,7 +46,7 @@ pub(crate) type Page = Result<String, fmt::Error>;
 /// The state of the node, read for each request.
 pub(crate) trait StatusSource: Send + Sync + 'static {
     fn readiness(&self) -> Readiness;
-    fn metrics(&self, format: Format) -> BoxFuture<'_, Page>;
+    fn metrics(&self, view: View, format: Format) -> BoxFuture<'_, Page>;
     /// The metrics that clients have pushed; `None` if telemetry is disabled.
     fn client_metrics(&self, format: Format) -> Option<Page>;
 }
@@ -218,11 +218,13 @@ async fn readyz(State(server): State<Arc<Server>>, RawQuery(query): RawQuery) ->
     (code, Json(readiness))
 }
 
-async fn metrics(State(server): State<Arc<Server>>, headers: HeaderMap) -> Response {
+async fn metrics(State(server): State<Arc<Server>>, uri: Uri, headers: HeaderMap) -> Response {
+    let is_for_kafka = uri.query().is_some_and(|query| query.split('&').any(|pair| pair == "view=kafka"));
+    let view = if is_for_kafka { View::Kafka } else { View::Full };
     let (status, format) = (server.status.clone(), accepted_format(&headers));
     server
         .node_pages
-        .respond(async move |permit| page_response(status.metrics(format).await, format, permit))
+        .respond(async move |permit| page_response(status.metrics(view, format).await, format, permit))
         .await
 }
 

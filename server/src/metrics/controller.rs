@@ -6,7 +6,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 use quorate_core::broker::Broker;
 
 use super::{
-    Sample,
+    Sample, View,
     encoding::{counter, gauge},
     size,
 };
@@ -32,7 +32,7 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, sample: &Sample) -> fm
         ("fencedbrokercount", "Brokers that are fenced", size(fenced)),
     ];
     // Dashboards also average these, which a 0 of another node would falsify. Without a leader, alerts on their sums need the 0.
-    if is_active || leader.leader.is_none() {
+    if is_active || leader.leader.is_none() || sample.view == View::Full {
         values.extend([
             ("globalpartitioncount", "Partitions of the cluster", counts.partitions),
             ("globaltopiccount", "Topics of the cluster", size(image.topics.len())),

@@ -13,7 +13,7 @@ use quorate_core::{
 use tokio::runtime::Handle;
 
 use super::{
-    ConnectionCounter, Format, PartitionCounts, Sample,
+    ConnectionCounter, Format, PartitionCounts, Sample, View,
     apply_lag::{self, ApplyLag},
     clients::ClientsPage,
     controller, encoding,
@@ -94,7 +94,12 @@ impl Exporter {
     }
 
     /// Renders `/metrics`.
-    pub(crate) async fn node_page(&self, leader: LeaderStatus, format: Format) -> Result<String, fmt::Error> {
+    pub(crate) async fn node_page(
+        &self,
+        leader: LeaderStatus,
+        view: View,
+        format: Format,
+    ) -> Result<String, fmt::Error> {
         let broker = &self.broker;
         // See the login of the HTTP listener.
         let has_names = broker.has_current_image();
@@ -111,6 +116,7 @@ impl Exporter {
         let (busy, log_rates) = (busy.collect(), progress.rates(&self.log_window.lock()));
         let listeners = self.listeners.lock().clone();
         let sample = Sample {
+            view,
             node: broker.node(),
             state: broker.config.roles.broker.then(|| *broker.state().borrow()),
             started_ms: self.started_ms,

@@ -69,9 +69,19 @@ use crate::{
 
 pub(crate) use self::{connections::ConnectionCounter, encoding::Format, exporter::Exporter};
 
+/// Selects the series of a page.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum View {
+    #[default]
+    Full,
+    /// Without the constant zeros that falsify the averages and counts of Kafka's dashboards.
+    Kafka,
+}
+
 /// The state that the metrics show.
 #[derive(Debug, Default)]
 struct Sample {
+    view: View,
     node: NodeId,
     /// `None` on a dedicated controller.
     state: Option<BrokerState>,
@@ -225,9 +235,6 @@ impl Page {
         };
         let help = "1 starting, 2 fenced, 3 running, 6 in a controlled shutdown, 7 after it";
         gauge(encoder, "kafka_server_kafkaserver_brokerstate", help, state)?;
-        // Dashboards count the brokers by this series.
-        let help = "Partitions led by this broker";
-        gauge(encoder, "kafka_server_replicamanager_leadercount", help, self.sample.counts.led)?;
         let help = "Fetches per second of the slowest replica fetcher in the last minute; 0 without one";
         let rate = [([("clientId", "Replica")], self.sample.min_fetch_rate)];
         gauges(encoder, "kafka_server_replicafetchermanager_minfetchrate", help, rate)?;
@@ -245,6 +252,11 @@ impl Page {
 
     fn encode_partitions(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let counts = &self.sample.counts;
+        // Kafka's dashboards count the brokers by this series.
+        if self.sample.state.is_some() || self.sample.view == View::Full {
+            let help = "Partitions led by this broker";
+            gauge(encoder, "kafka_server_replicamanager_leadercount", help, counts.led)?;
+        }
         for (name, help, value) in [
             ("partitioncount", "Replicas on this broker", counts.replicas),
             (
@@ -473,6 +485,16 @@ mod tests {
         assert!(!page.contains("quorate_consensus_store"), "{page}");
         assert!(page.contains("kafka_controller_kafkacontroller_activecontrollercount 0"), "{page}");
         assert!(page.contains("kafka_controller_kafkacontroller_offlinepartitionscount 0"), "{page}");
+    }
+
+    #[test]
+    fn only_the_view_for_kafka_omits_the_zeros_of_a_standby_controller() {
+        for view in [View::Full, View::Kafka] {
+            let page = render(Sample { view, ..sample(2) }, Format::OpenMetrics).unwrap();
+            for name in ["_leadercount", "_globaltopiccount", "_globalpartitioncount", "_activebrokercount"] {
+                assert_eq!(page.contains(name), view == View::Full, "{name}");
+            }
+        }
     }
 
     #[test]

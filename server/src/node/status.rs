@@ -31,7 +31,7 @@ use crate::{
         warnings,
     },
     http::{Page, StatusSource},
-    metrics::{Exporter, Format},
+    metrics::{Exporter, Format, View},
     network::certificates::Certificates,
 };
 
@@ -188,8 +188,8 @@ impl StatusSource for NodeStatus {
         readiness
     }
 
-    fn metrics(&self, format: Format) -> BoxFuture<'_, Page> {
-        Box::pin(self.exporter.node_page(self.leader.now(), format))
+    fn metrics(&self, view: View, format: Format) -> BoxFuture<'_, Page> {
+        Box::pin(self.exporter.node_page(self.leader.now(), view, format))
     }
 
     fn client_metrics(&self, format: Format) -> Option<Page> {

@@ -33,6 +33,7 @@ impl Prometheus {
             "rule_files": files,
             "scrape_configs": [{
                 "job_name": "quorate",
+                "params": {"view": ["kafka"]},
                 "basic_auth": user.map(|user| json!({"username": user, "password": password(user)})),
                 "file_sd_configs": [{"files": ["targets.json"], "refresh_interval": "1s"}],
             }],
