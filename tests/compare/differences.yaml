@@ -95,9 +95,9 @@
 - section: AlterConfigs, IncrementalAlterConfigs
   quote: A broker cannot have its own
   request: "IncrementalAlterConfigs: unclean.leader.election.enable=*"
-  field: ["*/errorCode", "*/configSource"]
-  kafka: [NONE, "2"]
-  quorate: [INVALID_CONFIG, "3"]
+  field: "*/configSource"
+  kafka: "2"
+  quorate: "3"
 
 - section: AlterConfigs, IncrementalAlterConfigs
   quote: The deletion of a value that is not set
