@@ -82,6 +82,7 @@ renders ,quorate-console.default,quorate-console,proxy 'console.enabled=true,con
 renders 1@bus-1.bus-nodes.default fullnameOverride=bus
 renders 1@quorate-bus-1. nameOverride=bus
 renders quorate-a-101.stopped "$pool,recovery.enabled=true,recovery.stopped={101}"
+renders quorate-drain 'recovery.stopped={2}'
 sets() {
     render "$everything,$1" --show-only templates/statefulsets.yaml
 }
@@ -118,8 +119,6 @@ output=$("$helm" template shop "$parent")
 [ "$("$helm" template shop "$parent" --set a.fullnameOverride=shop-quorate)" = "$output" ] || fail "the present name changes a dependency"
 output=$("$helm" template shop "$parent" --set a.nameOverride=orders)
 [ "$(count 'configMap: {name: "shop-quorate"')" -gt 0 ] || fail "the Jobs of a renamed dependency do not find its installation"
-output=$("$helm" template shop "$parent" --is-upgrade --set a.etcd.tlsSecret=new | grep -A1 'secretName: "new"')
-[ "$(count 'optional: false')" = 1 ] || fail "a Job waits for a Secret that the parent adds"
 output=$("$helm" template shop "$parent" --is-upgrade)
 [ "$(count _QUORATE_HOOK)" = "$(count 'helm.sh/hook: pre-')" ] || fail "a Job needs a cluster that the parent adds"
 

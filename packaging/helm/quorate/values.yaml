@@ -147,11 +147,11 @@ jobs:
       cpu: 50m
       memory: 64Mi
 
-# With either value, the Jobs check only the configuration.
 recovery:
-  # Restarts the controllers, and each pool with a stopped node, with --recovery and access to etcd.
+  # Restarts the controllers, and each pool with a stopped node, with --recovery and access to etcd. The Jobs check only the configuration.
   enabled: false
   # Node ids. A new pod of such a node waits without starting it, so that `kubectl exec` can work on its volume.
+  # It implies upgrade.canStop=false.
   stopped: []
 
 console:

@@ -32,6 +32,15 @@ pub(super) fn skips(command: &Command) -> Result<bool, Failure> {
     hook.skips()
 }
 
+/// Fails the startup probe while the node is stopped. Otherwise its command prints the version, as in earlier releases.
+pub(super) fn startup_probe() -> Result<(), Failure> {
+    let is_probe = std::env::args_os().skip(1).eq(["--version", "unless-stopped"]);
+    if is_probe && std::env::var_os(STOP_FILE_VARIABLE).is_some_and(|file| Path::new(&file).exists()) {
+        return Err(Failure::Failed("this node is in the chart's value recovery.stopped".to_owned()));
+    }
+    Ok(())
+}
+
 fn wait_for_removal(file: &Path) {
     if file.exists() {
         errorln!("quorate: this node starts when you remove it from the chart's value recovery.stopped");
@@ -41,14 +50,14 @@ fn wait_for_removal(file: &Path) {
     }
 }
 
-/// A Job that runs before the manifests are applied. `helm template` renders it without access to the installation.
+/// A Job that runs before the manifests are applied. `helm template` has rendered it without access to the installation.
 #[derive(Deserialize)]
 struct Hook {
     /// The mounted ConfigMap of the installation, with a file `POD.properties` for each node. It is empty before the first one.
     installed: PathBuf,
     /// The pods of the new manifests. Each name ends with the node id.
     pods: Vec<String>,
-    /// Files that the command needs, and that the new manifests may create.
+    /// Files that the command needs, and that the first installation may create.
     requires: Vec<PathBuf>,
 }
 
@@ -67,9 +76,9 @@ impl Hook {
                 )));
             }
         }
-        let missing = self.requires.iter().find(|file| !file.exists());
+        let missing = self.requires.iter().find(|file| installed.is_empty() && !file.exists());
         if let Some(file) = missing {
-            outputln!("skipped: {} does not exist yet", file.display());
+            outputln!("skipped before the first installation: {} does not exist yet", file.display());
         }
         Ok(missing.is_some())
     }
@@ -108,11 +117,10 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_file_skips_a_hook_but_not_the_check_of_the_names() {
+    fn a_missing_file_skips_a_hook_only_before_the_first_installation() {
         assert_eq!(outcome(&["..data"], &["q-1"], "ca.crt"), Ok(true));
         assert_eq!(outcome(&["ca.crt"], &["q-1"], "ca.crt"), Ok(false));
-        assert_eq!(outcome(&["q-1.properties"], &["q-1"], "ca.crt"), Ok(true));
-        assert!(outcome(&["q-1.properties"], &["r-1"], "ca.crt").is_err());
+        assert_eq!(outcome(&["q-1.properties"], &["q-1"], "ca.crt"), Ok(false));
     }
 
     #[test]

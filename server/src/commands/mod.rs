@@ -24,6 +24,7 @@ use crate::process::{decoder, exit::Failure};
 /// Parses the command line, and runs its command.
 pub(crate) fn run() -> Result<(), Failure> {
     signals::emulate_default_actions().map_err(Failure::new)?;
+    chart::startup_probe()?;
     let command = Cli::parse().command;
     if chart::skips(&command)? {
         return Ok(());

@@ -136,7 +136,7 @@ def recover(cluster: Cluster, lost: tuple[int, ...] = (), option: str = "") -> N
         cluster.documented("delete pvc", edit=("data-quorate-1 data-quorate-2", claims))
     cluster.documented("delete pods")
     wait_until_stopped(cluster, 1)
-    assert all(cluster.pod(2).next_probes("liveness", 1))
+    wait_until("node 2 is live", lambda: any(cluster.pod(2).probe_results["liveness"]))
 
     def reaches_all() -> bool:
         with contextlib.suppress(AssertionError):

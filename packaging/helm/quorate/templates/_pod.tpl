@@ -100,13 +100,14 @@ hook runs before the ConfigMap is created or changed.
 For `helm template` every rendering is an installation, and Argo CD runs the hooks of an upgrade in every sync. So such a pod compares
 the new pods with the installed ConfigMap. Without one, it skips a command that needs the cluster.
 
-A parent chart can also add the cluster or a Secret in an upgrade, after the hooks. So the check of a pool is skipped without its
-Secrets, and other commands mount only `tls`.
+A parent chart can also add the cluster in an upgrade, and creates its Secrets after the hooks. Once the cluster is installed, a missing
+Secret fails the check of a pool, because the new pods could not start.
 */}}
 {{- define "quorate.commandPod" -}}
 {{- $ := first . }}{{ $job := last . }}{{ $pools := include "quorate.pools" $ | fromJsonArray }}
 {{- $pool := $job.pool | default dict | deepCopy }}
-{{- $readsInstallation := and (hasPrefix "pre-" $job.hooks) (or $.Release.IsInstall (not $.Chart.IsRoot)) }}
+{{- $isAdded := not (or $.Chart.IsRoot (lookup "v1" "ConfigMap" $.Release.Namespace (include "quorate.configMap" $))) }}
+{{- $readsInstallation := and (hasPrefix "pre-" $job.hooks) (or $.Release.IsInstall $isAdded) }}
 {{- $requires := list }}{{ $pods := list }}
 {{- if not $job.pool }}
   {{- $requires = list "/etc/quorate/installed/client.properties" }}

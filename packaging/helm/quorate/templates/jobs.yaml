@@ -24,7 +24,7 @@
 {{- $configChecks := $jobs }}
 
 {{- /* A rollback is often the repair of a pod that is down. */}}
-{{- if $v.upgrade.canStop }}
+{{- if and $v.upgrade.canStop (not ($v.recovery).stopped) }}
   {{- $jobs = append $jobs (dict "name" "can-stop" "hooks" "pre-upgrade" "args" (list "broker" "can-stop" "--each" "--timeout" "30")) }}
 {{- end }}
 
@@ -44,7 +44,7 @@
   (dict "name" "set-voters" "hooks" $after "args" $setVoters)
   (dict "name" "unregister" "hooks" $after "args" (list "broker" "unregister" "--keep" $brokers "--timeout" "240"))) }}
 
-{{- if or ($v.recovery).enabled ($v.recovery).stopped }}{{ $jobs = $configChecks }}{{ end }}
+{{- if ($v.recovery).enabled }}{{ $jobs = $configChecks }}{{ end }}
 {{- if not $v.jobs.enabled }}{{ $jobs = list }}{{ end }}
 
 {{- range $index, $job := append $jobs (dict "name" "doctor" "hooks" "test" "args" (list "doctor") "logs" "hook-succeeded,hook-failed") }}

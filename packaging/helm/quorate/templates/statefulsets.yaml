@@ -92,7 +92,7 @@ spec:
           readinessProbe: {{- toYaml $v.readinessProbe | nindent 12 }}
           {{- /* It suspends the other probes while the node is in recovery.stopped. */}}
           startupProbe:
-            httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
+            exec: {command: [quorate, --version, unless-stopped]}
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 999999

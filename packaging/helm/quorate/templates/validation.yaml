@@ -43,6 +43,8 @@
   {{- else if and $pool (eq (get $annotations "meta.helm.sh/release-name") $.Release.Name) }}
     {{- if or $.Chart.IsRoot (eq .metadata.name (include "quorate.name" $)) (eq (get $annotations "quorate/source") (dir $.Template.BasePath)) }}
       {{- fail (printf "the volumes belong to the instance %s: it cannot change" $instance) }}
+    {{- else if not (hasKey $annotations "quorate/source") }}
+      {{- fail (printf "the volumes belong to the instance %s: it cannot change, and a further cluster needs a separate upgrade" $instance) }}
     {{- end }}
   {{- end }}
 {{- end }}
