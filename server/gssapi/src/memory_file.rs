@@ -5,6 +5,8 @@ use std::{
     os::fd::{AsRawFd as _, OwnedFd},
 };
 
+use rustix::process::{Resource, getrlimit};
+
 pub(crate) struct MemoryFile {
     pub(crate) descriptor: OwnedFd,
     pub(crate) path: String,
@@ -12,6 +14,10 @@ pub(crate) struct MemoryFile {
 
 impl MemoryFile {
     pub(crate) fn new(content: &[u8]) -> Result<Self, String> {
+        // A write beyond this limit would end the process.
+        if getrlimit(Resource::Fsize).current.is_some_and(|limit| limit < content.len() as u64) {
+            return Err("cannot create a file in memory: raise 'ulimit -f'".to_owned());
+        }
         #[cfg(target_os = "linux")]
         let created = rustix::fs::memfd_create("kerberos", rustix::fs::MemfdFlags::CLOEXEC);
         #[cfg(not(target_os = "linux"))]

@@ -19,7 +19,7 @@ use quorate_protocol::client::ClientError;
 use quorate_sasl::LoginError;
 use quorate_security::{
     Principal, Properties, Secret,
-    client_keys::{SASL_MECHANISM, SECURITY_PROTOCOL},
+    client_keys::{SASL_MECHANISM, SASL_MECHANISMS, SECURITY_PROTOCOL},
     sasl::kerberos::GSSAPI,
 };
 
@@ -68,15 +68,16 @@ impl ClientConfig {
 
     /// As [`ClientConfig::read`], for configs in memory.
     pub fn new(mut file: ClientFile) -> Result<Self, String> {
+        let mut properties =
+            resolve_placeholders(&mut file, |key| is_security_key(key) || key == "bootstrap.servers")?;
         // Kerberos without a login module would act as the user of the ticket cache.
-        let mechanism = file.entries().rfind(|(key, _)| *key == SASL_MECHANISM);
-        if mechanism.is_none_or(|(_, name)| name.trim().eq_ignore_ascii_case(GSSAPI))
+        let mechanism = properties.get(SASL_MECHANISM).or_else(|| properties.get(SASL_MECHANISMS));
+        if mechanism.is_none_or(|name| name.trim().eq_ignore_ascii_case(GSSAPI))
             && let Some(jaas) = jaas_file::JaasFile::of(&environment())
         {
             file.add_missing_login(&jaas)?;
+            properties = file.entries().collect();
         }
-        let properties =
-            resolve_placeholders(&mut file, |key| is_security_key(key) || key == "bootstrap.servers")?;
         // A misspelt key must not send records in plain text.
         if properties.get(SECURITY_PROTOCOL).is_none() && file.entries().any(|(key, _)| is_security_key(key))
         {

@@ -51,6 +51,8 @@ struct State {
     /// The end of the last request, and its error.
     completed_ms: i64,
     error: Option<KerberosError>,
+    /// The keys of the last request, if they were wrong.
+    wrong_keys: Option<Vec<u8>>,
 }
 
 impl Slot {
@@ -115,7 +117,10 @@ impl Slot {
             Some(_) => "check that the keytab has the current key of the principal",
             None => "run kinit",
         };
-        let result = self.request().map_err(|error| KerberosError::of_library(&self.lack(), &error, remedy));
+        let (keys, result) = (self.keys(), self.request());
+        let wrong_keys =
+            keys.filter(|_| result.as_ref().is_err_and(|error| error.kind == ErrorKind::WrongKey));
+        let result = result.map_err(|error| KerberosError::of_library(&self.lack(), &error, remedy));
         if let Err(error) = &result
             && matches!(*self.state.borrow(), State { is_kept: true, ticket: Some(_), error: None, .. })
         {
@@ -125,9 +130,23 @@ impl Slot {
         self.state.send_modify(|state| {
             (state.requested_ms, state.completed_ms) = (None, Clock::system().wall_ms());
             (state.error, state.is_rejected) = (result.as_ref().err().cloned(), false);
+            state.wrong_keys = wrong_keys;
             // Its destructor reads krb5.conf, so it runs after the unlock.
             replaced = result.ok().and_then(|ticket| state.ticket.replace(Arc::new(ticket)));
         });
+    }
+
+    fn keys(&self) -> Option<Vec<u8>> {
+        self.account.keytab.as_ref().and_then(|_| Keytab::open(&self.account).ok()?.keys().ok())
+    }
+
+    /// Wrong keys are not tried again, because that locks an account.
+    fn renews_without_login(&self, now_ms: i64) -> bool {
+        let state = self.state.borrow();
+        let has_paused = state.error.is_none() || now_ms.abs_diff(state.completed_ms) >= RENEWAL_BACKOFF_MS;
+        let (is_kept, wrong_keys) = (state.is_kept, state.wrong_keys.clone());
+        drop(state);
+        is_kept && wrong_keys.map_or(has_paused, |wrong| self.keys().is_some_and(|keys| keys != wrong))
     }
 
     fn request(&self) -> Result<Ticket, Error> {
@@ -181,12 +200,6 @@ impl State {
         self.ticket.as_ref().filter(|ticket| now_ms < ticket.expiry_ms)
     }
 
-    /// A refusal of the KDC is not retried, because repeated wrong keys lock an account.
-    fn renews_without_login(&self, now_ms: i64) -> bool {
-        let has_paused = now_ms.abs_diff(self.completed_ms) >= RENEWAL_BACKOFF_MS;
-        self.is_kept && self.error.as_ref().is_none_or(|error| error.is_retriable && has_paused)
-    }
-
     /// Returns true if the caller has to send the request.
     fn begin_request(&mut self, now_ms: i64) -> bool {
         let is_due =
@@ -205,7 +218,7 @@ fn renew_kept_tickets() {
     loop {
         thread::park_timeout(Duration::from_millis(REQUEST_INTERVAL_MS));
         let (slots, now_ms) = (Vec::from_iter(SLOTS.lock().values().cloned()), Clock::system().wall_ms());
-        for slot in slots.iter().filter(|slot| slot.state.borrow().renews_without_login(now_ms)) {
+        for slot in slots.iter().filter(|slot| slot.renews_without_login(now_ms)) {
             // Without a thread, the request is still due in the next round.
             let _ = slot.request_if_due(now_ms);
         }

@@ -138,7 +138,10 @@ fn a_command_takes_its_user_and_realm_from_the_options_of_the_jvm() {
         kdc.path("jaas")
     );
     let mut create = Command::new(binary());
-    kdc.connect(create.args(["topic", "create", "orders"]).env("KAFKA_OPTS", options), port, "");
+    let placeholder = "sasl.mechanism=${env:MECHANISM}\nconfig.providers=env\n\
+        config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider";
+    create.args(["topic", "create", "orders"]).env("KAFKA_OPTS", options).env("MECHANISM", "GSSAPI");
+    kdc.connect(&mut create, port, placeholder);
     let out = run(&mut create, "", TIMEOUT);
     assert!(out.ok, "{out:?}");
     fs::copy(kdc.path("own.conf"), kdc.path("parts/cycle")).unwrap();
@@ -291,6 +294,11 @@ fn without_an_authorizer_a_controller_at_an_ip_address_admits_nodes_and_no_user(
     let requests = || fs::read_to_string(kdc.path("log")).unwrap().matches("TGS_REQ").count();
     let before = requests();
     wait_for("renewals without a new connection", TIMEOUT, || (requests() >= before + 2).then_some(()));
+    kdc.admin(&["cpw", "-randkey", SERVICE]);
+    wait_for("a failed renewal", TIMEOUT, || cluster.logs().find("cannot renew a Kerberos ticket"));
+    let before = requests();
+    kdc.admin(&["ktadd", "-k", &kdc.keytab(SERVICE), SERVICE]);
+    wait_for("renewals with the new key", TIMEOUT, || (requests() >= before + 2).then_some(()));
     let broker = cluster.node(2);
     broker.kill();
     broker.set("listener.name.controller.gssapi.sasl.jaas.config", &kdc.module("alice"));
