@@ -33,7 +33,9 @@ pub(crate) fn run(command: &LogDirsCommand) -> Result<(), Failure> {
 
 /// Removes missing log directories from the node's `meta.properties`, after which their replicas count as lost.
 fn accept_loss(args: &AcceptLossArgs, out: &mut Printer) -> Result<(), Failure> {
-    let (settings, config) = server::load(args.file.as_deref(), &args.overrides, config::environment())?;
+    let (settings, mut config) = server::load(args.file.as_deref(), &args.overrides, config::environment())?;
+    // Afterwards a new metadata directory looks used, and needs the file of the host name.
+    config.advertise_canonical_name(|| None);
     for note in &settings.notes {
         errorln!("quorate: {note}");
     }
@@ -56,6 +58,7 @@ fn accept_loss(args: &AcceptLossArgs, out: &mut Printer) -> Result<(), Failure> 
     let directories = (config.log_dirs.as_slice(), config.metadata_dir.as_path());
     let accepted = log_dirs::accept_loss(&runtime, directories, config.node, &kind);
     let accepted = accepted.map_err(directories::log_dir_failure)?;
+    config.store_host_names(&*runtime.disk).map_err(Failure::new)?;
     out.set(json!({
         "node": config.node.0, "log_dirs": [], "lacks_votes": lacks_votes, "lost_partition_count": null, "lost_partitions": [],
     }));

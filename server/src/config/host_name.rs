@@ -1,6 +1,6 @@
 //! The name that a listener without a host advertises.
 //!
-//! Clients and the owner of a bucket know a node by that name, so it must not change by itself. The file `quorate.host-name` in the
+//! Clients and the owner of a bucket know a node by that name, so it changes only with DNS. The file `quorate.host-name` in the
 //! metadata directory has the local and the canonical name, for a start at which the lookup fails. A node that has run without
 //! this file began on 0.3.0 or earlier, and keeps the local name.
 
@@ -53,7 +53,9 @@ impl ServerConfig {
                 && (listener.purpose != ListenerPurpose::Controller || self.voters.len() == 1)
         }));
         let earlier = names.trim().strip_prefix(&format!("{local} ")).map(str::to_owned);
-        let Some(canonical) = (!listeners.is_empty()).then(canonical).flatten().or(earlier) else { return };
+        // While DNS is down, the system may answer with the local name.
+        let found = (!listeners.is_empty()).then(canonical).flatten().filter(|name| *name != local);
+        let Some(canonical) = found.or(earlier) else { return };
         *names = format!("{local} {canonical}\n");
         for listener in listeners.into_iter().filter(|listener| listener.advertised.host != canonical) {
             let properties = self.security.properties.of_listener(&listener.name);
@@ -127,6 +129,7 @@ mod tests {
             config.listeners[0].advertised.host.clone()
         };
         assert_eq!([None, Some("a.test"), None].map(start), [&*local(), "a.test", "a.test"]);
+        assert_eq!(start(Some(&local())), "a.test");
         fs::write(dir.path().join(FILE), "another-host a.test\n").unwrap();
         assert_eq!(start(None), local());
         fs::remove_file(dir.path().join(FILE)).unwrap();
