@@ -230,7 +230,8 @@ fn voters(definition: &Definition<'_>) -> [(i64, String, u16); 3] {
     // Kafka's quick start has broker 1 at localhost:9093. Bitnami's definition of a cluster has no addresses, and the ids 0 to 2.
     let local_port = address.as_ref().filter(|address| is_loopback(address)).map(|address| address.port);
     let is_from_zero = number.or(id.map(|id| id - shift)) == Some(0)
-        || local_port.is_some_and(|port| Some(i64::from(port) - i64::from(CLIENT_PORT)) == id)
+        || local_port
+            .is_some_and(|port| Some(i64::from(port) - i64::from(CLIENT_PORT)) == id.filter(|id| *id < 3))
         || (definition.is_bitnami() && address.is_none() && matches!(id, Some(1 | 2)));
     let (port, width) =
         (free_port(definition, SUGGESTED_PORT), if digits.starts_with('0') { digits.len() } else { 1 });
