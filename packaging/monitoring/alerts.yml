@@ -13,9 +13,12 @@ groups:
           summary: "{{ $labels.instance }} does not respond to scrapes"
           runbook: docs/runbooks.md#quoratenodedown
 
+      # A target that has only gained a label is not absent.
       - alert: QuorateClusterAbsent
         expr: |
-          (group by (job, namespace, env, kafka_cluster, strimzi_io_cluster) (last_over_time(up{job=~"quorate.*"}[1d]))
+          (group by (job, namespace, env, kafka_cluster, strimzi_io_cluster) (last_over_time(up{job=~"quorate.*"}[1d])
+              unless (last_over_time(up{job=~"quorate.*", env="", kafka_cluster="", strimzi_io_cluster=""}[1d])
+                and on (job, namespace, instance) up{job=~"quorate.*"}))
             unless on (job, namespace, env, kafka_cluster, strimzi_io_cluster) up{job=~"quorate.*"})
           or on () absent(up{job=~"quorate.*"})
         for: 2m
