@@ -174,7 +174,8 @@ def lost_controllers(cluster: Cluster) -> None:
     """The dedicated controllers bootstrap another cluster before the recovery begins."""
     with cluster.no_pod_stops(100, 101, 102):
         with cluster.down(1, 2, 3):
-            cluster.kubectl("delete", "pvc", "--selector=quorate/pool=controllers")
+            # kubectl may mistake a new claim for the deleted one, and wait for ever.
+            cluster.kubectl("delete", "pvc", "--wait=false", "--selector=quorate/pool=controllers")
         wait_until("another cluster runs", lambda: all("this cluster is new" in cluster.pod(node).output() for node in (1, 2, 3)))
         recover(cluster, lost=(1, 2, 3), option="--broker quorate-brokers-100.quorate-nodes.kafka.svc.cluster.local:9095")
 
