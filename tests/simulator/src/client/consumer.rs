@@ -17,7 +17,7 @@ use quorate_core::protocol::{
 };
 
 use super::{ClusterClient, SharedHistory, TopicMetadata, read_committed};
-use crate::topics::{SPARSE, Topic};
+use crate::topics::{LOOSE, SPARSE, Topic};
 
 /// Timestamp of ListOffsets for the log start.
 const EARLIEST: i64 = -2;
@@ -59,7 +59,14 @@ impl Consumer {
         while self.topic == SPARSE && self.index % 3 != 0 && !self.history.lock().finishing {
             self.client.pause().await;
         }
+        // After an unclean election the log may grow past the position between two fetches, and this consumer compares no epochs.
+        let mut must_reread = self.topic == LOOSE && self.mode == Mode::Committed;
         loop {
+            if must_reread && self.history.lock().finishing {
+                (must_reread, self.next) = (false, Offset(0));
+                let own = self.topic_id.map(|topic| PartitionId { topic, index: self.index });
+                self.history.lock().transactions.consumed.retain(|id, _| Some(*id) != own);
+            }
             if self.poll().await.is_none() {
                 self.client.invalidate(&self.topic);
                 self.client.pause().await;
