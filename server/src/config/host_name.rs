@@ -144,7 +144,7 @@ mod tests {
             format!("KAFKA_LISTENERS=SSL://:1 KAFKA_SSL_KEYSTORE_LOCATION={}", store.path().display());
         for (hosts, expected) in [(["a", "b"], "a"), (["a", "a.test"], "a.test"), (["b", "c"], "a.test")] {
             let issued = authority.issue_node("node", &hosts, Validity::days(1)).unwrap();
-            std::fs::write(&store, issued.key_store().expose()).unwrap();
+            fs::write(&store, issued.key_store().expose()).unwrap();
             let mut config = in_image(&variables).unwrap();
             config.listeners[0].advertised.host = "a".to_owned();
             config.advertise_canonical_name(|| Some("a.test".to_owned()));

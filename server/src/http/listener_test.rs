@@ -22,7 +22,7 @@ impl StatusSource for Fixed {
         // More than the buffers of a socket.
         Some(Ok("#".repeat(32 << 20)))
     }
-    fn metrics(&self, _: crate::metrics::View, _: Format) -> BoxFuture<'_, Page> {
+    fn metrics(&self, _: View, _: Format) -> BoxFuture<'_, Page> {
         Box::pin(async { Ok("# EOF\n".to_owned()) })
     }
 }
