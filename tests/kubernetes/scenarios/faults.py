@@ -119,6 +119,8 @@ def one_stopped_node(cluster: Cluster) -> None:
     with cluster.no_pod_stops(1, 3):
         with cluster.down(2):
             cluster.documented("recovery.stopped={2}")
+        # The kernel drops a SIGTERM for process 1 until that has a handler.
+        wait_until_stopped(cluster, 2)
         cluster.documented("delete pod quorate-2")
         wait_until_stopped(cluster, 2)
         pod = cluster.pod(2)
