@@ -89,7 +89,9 @@ fn used(cluster: &SimulatedCluster, node: NodeId) -> u64 {
 
 impl Capacities {
     fn fill(&self, cluster: &SimulatedCluster, node: NodeId, added_bytes: u64) -> f64 {
-        (used(cluster, node) + added_bytes) as f64 / self.0.get(&node).copied().unwrap_or(u64::MAX) as f64
+        // A broker without replicas has the capacity 0.
+        let capacity = self.0.get(&node).copied().unwrap_or(u64::MAX).max(1);
+        (used(cluster, node) + added_bytes) as f64 / capacity as f64
     }
 
     fn apply(&self, cluster: &SimulatedCluster, used: impl Fn(NodeId) -> u64) {
