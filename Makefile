@@ -253,24 +253,30 @@ compare: deps test-programs ## compares every version of every API with Apache K
 corpus: deps test-programs ## records the requests of real clients as seeds for the fuzz test
 	$(TARGET)/debug/corpus
 
-# One build, so that the three programs share their dependencies.
-MEASURE = $(CARGO) build --release --locked --workspace --bin quorate --bin quorate-load --bin measure && \
-	$(TARGET)/release/measure
+# Cargo builds the programs of `tests` with any of its tests. The broker is built apart: with --workspace it would get their features,
+# such as the clock of tokio that can be paused.
+.PHONY: measured-programs
+measured-programs:
+	$(TEST) --test tidy --no-run
+	$(CARGO) build --release --locked -p quorate -p quorate-load --bin quorate --bin quorate-load
 
-bench: ## compares with Apache Kafka on an idle machine and writes docs/performance.md (STEPS=quick selects steps)
+OPTIMIZED = QUORATE_BINARY="$(abspath $(or $(QUORATE_BINARY),$(TARGET)/release/quorate))" \
+	QUORATE_LOAD_BINARY="$(abspath $(or $(QUORATE_LOAD_BINARY),$(TARGET)/release/quorate-load))"
+MEASURE = $(OPTIMIZED) $(TARGET)/debug/measure
+
+bench: measured-programs ## compares with Apache Kafka on an idle machine and writes docs/performance.md (STEPS=quick selects steps)
 	tests/install.sh bench
 	$(if $(filter tiered,$(STEPS)),tests/install.sh seaweedfs)
 	$(MEASURE) $(STEPS)
 
-soak: ## checks that memory, descriptors and latency stay flat under load for 30 minutes (ARGS=--minutes=5)
+soak: measured-programs ## checks that memory, descriptors and latency stay flat under load for 30 minutes (ARGS=--minutes=5)
 	$(MEASURE) soak $(ARGS)
 
 .PHONY: scale
 scale: ## measures the controller's decisions and plans for 200 brokers and 500,000 partitions
 	$(CARGO) run --release --locked -p quorate-controller --example scale
 
-backends: ## measures the consensus backends and writes docs/performance.md (ARGS=load selects a part); keep the machine otherwise idle
+backends: measured-programs ## measures the consensus backends and writes docs/performance.md (ARGS=load selects a part); keep the machine otherwise idle
 	tests/install.sh bench
-	$(CARGO) build --release --locked --workspace --examples --lib
-	$(MAKE) build
-	$(CARGO) run --release --locked -p quorate-tests --bin backends -- $(ARGS)
+	$(CARGO) build --release --locked --examples $(addprefix -p quorate-consensus-,etcd openraft raftrs)
+	$(OPTIMIZED) $(TARGET)/debug/backends $(ARGS)
