@@ -6,7 +6,6 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use futures_util::{StreamExt as _, stream};
 use quorate_core::{
     protocol::{
         bodies::{
@@ -18,7 +17,6 @@ use quorate_core::{
     },
     tiered::manifest::RemoteSegment,
 };
-use quorate_store::StoreConfig;
 use quorate_tests::{
     clients::Client,
     cluster::{Backend, Cluster, http_get, quorate, wait_for},
@@ -45,8 +43,6 @@ const TIERED: &str = "--config remote.storage.enable=true --config local.retenti
 /// Deletes no local segment, as an untiered topic.
 const UPLOADED: &str = "--config remote.storage.enable=true";
 const PART_BYTES: usize = 8 << 20;
-/// The size and the number of the ranges that one reader loads at a time.
-const CHUNKS: (u64, usize) = (4 << 20, 8);
 
 /// A figure and its value.
 pub(crate) type Row = [String; 2];
@@ -258,30 +254,9 @@ impl Bench {
         let bytes = 20 * self.scale.segment_bytes;
         let read = load(cluster, &format!("fetch --topic large --seconds 60 --max-bytes {bytes}"));
         let loaded = self.proxy.take_traffic().response_bytes as f64;
-        let share = 100.0 * read[MEGABYTES] / self.store_rate();
-        let value = format!("{:.0} MB/s, {share:.0} % of the store's", read[MEGABYTES]);
-        self.row("the same: rate", value);
+        self.row("the same: rate", format!("{:.0} MB/s", read[MEGABYTES]));
         self.row("the same: bytes loaded for each byte read", format!("{:.2}", loaded / read["bytes"]));
         self.proxy.set_latency(Duration::ZERO);
-    }
-
-    /// Loads ranges of segments without a broker, and returns the MB/s.
-    fn store_rate(&self) -> f64 {
-        let (url, endpoint) =
-            (format!("s3://{}/cluster", s3::BUCKET), format!("http://127.0.0.1:{}", self.proxy.port()));
-        let config = StoreConfig::s3_with_keys(&url, &endpoint, s3::ACCESS_KEY, s3::SECRET_KEY);
-        let store = quorate_store::open(&config).expect("the store");
-        let segments = self.server.objects().into_iter().filter(|(key, _)| key.ends_with(".log"));
-        let mut ranges = Vec::new();
-        for (key, size) in segments.skip(40).take(10) {
-            let starts = (0..size).step_by(CHUNKS.0 as usize);
-            ranges.extend(starts.map(|start| (key.clone(), start..size.min(start + CHUNKS.0))));
-        }
-        let gets =
-            stream::iter(&ranges).map(|(key, range)| store.get_range(key, range.clone())).buffered(CHUNKS.1);
-        let (runtime, begun) = (tokio::runtime::Runtime::new().expect("a runtime"), Instant::now());
-        let bytes = runtime.block_on(gets.fold(0, async |sum, bytes| sum + bytes.expect("a range").len()));
-        bytes as f64 / 1e6 / begun.elapsed().as_secs_f64()
     }
 
     fn new_replica(&mut self, cluster: &Cluster) {
