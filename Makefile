@@ -269,7 +269,8 @@ bench: measured-programs ## compares with Apache Kafka on an idle machine and wr
 	$(if $(filter tiered,$(STEPS)),tests/install.sh seaweedfs)
 	$(MEASURE) $(STEPS)
 
-soak: measured-programs ## checks that memory, descriptors and latency stay flat under load for 30 minutes (ARGS=--minutes=5)
+soak: deps measured-programs ## checks that memory, descriptors and latency stay flat under load for an hour (ARGS=--minutes=5)
+	$(if $(HAS_S3),tests/install.sh seaweedfs,@echo "the bucket is a directory: the S3 server needs micromamba" >&2)
 	$(MEASURE) soak $(ARGS)
 
 .PHONY: scale

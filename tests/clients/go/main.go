@@ -14,6 +14,7 @@
 //	quorate-go-client commit-gap BOOTSTRAP TOPIC GROUP SECONDS     prints the coordinator, and the longest time without a commit
 //	quorate-go-client latency    BOOTSTRAP TOPIC RATE SECONDS      prints the 99th percentile of the times to produce a record
 //	quorate-go-client drain      BOOTSTRAP TOPIC PARTITION RECORDS consumes without printing
+//	quorate-go-client soak       BOOTSTRAP TOPIC COMPACTED SECONDS checks transactions, groups, a queue and compaction at once
 //
 // To prepare measurements:
 //
@@ -146,6 +147,8 @@ func main() {
 		setConfig(bootstrap, kmsg.ConfigResourceTypeTopic, topic, args[4], args[5])
 	case "set-group-config":
 		setConfig(bootstrap, kmsg.ConfigResourceTypeGroupConfig, args[3], args[4], args[5])
+	case "soak":
+		soak(bootstrap, topic, args[4], time.Duration(number(5))*time.Second)
 	case "dump":
 		dump(bootstrap, topic, number(4), args[5])
 	default:

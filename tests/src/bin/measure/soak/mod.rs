@@ -1,5 +1,7 @@
 //! `make soak`: checks that memory, descriptors and latency of three nodes stay flat at half their maximum rate.
 
+mod features;
+
 use std::{
     fs,
     io::{BufRead as _, BufReader},
@@ -13,6 +15,7 @@ use quorate_tests::{
 };
 use serde::{Deserialize, Serialize};
 
+use self::features::FeatureLoad;
 use crate::{
     generator::{self, Figures, P50, P99, RECORDS, UNDELIVERED},
     machine, median,
@@ -20,12 +23,12 @@ use crate::{
     output, resident,
 };
 
-const DURATION: Duration = Duration::from_mins(30);
+const DURATION: Duration = Duration::from_hours(1);
 const SAMPLE_SECONDS: f64 = 10.0;
 const DISK_BYTES_MAX: u64 = 10_000_000_000;
 /// Each of 18 replicas keeps 256 MiB and a segment: 6 GB.
-const CONFIGS: &str =
-    "log.retention.bytes=268435456\nlog.segment.bytes=67108864\nlog.retention.check.interval.ms=1000\n";
+const CONFIGS: &str = "log.retention.bytes=268435456\nlog.segment.bytes=67108864\n\
+    log.retention.check.interval.ms=1000\nlog.segment.delete.delay.ms=1000\n";
 const TOPIC_ARGS: &str = "--topic soak --partitions 6 --replicas 3 --record-bytes 1000";
 
 pub(crate) const ELAPSED: &str = "elapsed_seconds";
@@ -65,17 +68,21 @@ pub(crate) struct Trend {
 
 pub(crate) fn run(options: &Options) -> Soak {
     let (duration, probe_seconds) =
-        if options.is_smoke { (Duration::from_secs(8), 1) } else { (DURATION, 40) };
+        if options.is_smoke { (Duration::from_secs(30), 1) } else { (DURATION, 40) };
     let seconds = options.time.unwrap_or(duration).as_secs_f64();
-    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, CONFIGS);
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (_bucket, configs) = features::start_bucket(directory.path());
+    let mut cluster = Cluster::start_with(3, &Backend::Raftrs, &(configs + CONFIGS));
     cluster.wait_ready();
+    let mut features = FeatureLoad::start(&cluster);
     // Retention starts after 2 GB. Most of the probe must follow, because deletions slow the disk.
     let probe = format!("produce {TOPIC_ARGS} --seconds {probe_seconds} --max-bytes 6000000000");
     let maximum = generator::figures(&output(&mut generator::command(&probe, &cluster.bootstrap())))[RECORDS];
     let mut soak =
         Soak { machine: machine::describe(), records_per_second: (maximum / 2.0).round(), ..Soak::default() };
     println!("soak: {seconds} s at half of {maximum:.0} records/s");
-    soak.failure = soak.sample(&mut cluster, seconds).err();
+    soak.failure =
+        soak.sample(&mut cluster, &mut features, seconds).and_then(|()| features.finish(&mut cluster)).err();
     if soak.failure.is_some() {
         eprintln!("{}", cluster.logs());
     }
@@ -106,7 +113,12 @@ impl Soak {
         Some(Trend { start, end, allowed: start * check.factor + check.margin })
     }
 
-    fn sample(&mut self, cluster: &mut Cluster, seconds: f64) -> Result<(), String> {
+    fn sample(
+        &mut self,
+        cluster: &mut Cluster,
+        features: &mut FeatureLoad,
+        seconds: f64,
+    ) -> Result<(), String> {
         let (rate, interval) = (self.records_per_second, SAMPLE_SECONDS.min(seconds / 16.0));
         let bytes = rate * seconds * 2000.0;
         let args = format!(
@@ -117,6 +129,7 @@ impl Soak {
         let pids = [1, 2, 3].map(|id| cluster.node(id).pid());
         let largest = |of: fn(u32) -> f64| pids.map(of).into_iter().fold(0.0, f64::max);
         for line in BufReader::new(client.0.stdout.take().expect("a pipe")).lines().map_while(Result::ok) {
+            features.check_running()?;
             let mut sample = generator::figures(&line);
             match sample.get(UNDELIVERED) {
                 Some(0.0) => return Ok(()),
