@@ -3,7 +3,6 @@
 use std::{
     collections::BTreeMap,
     fs,
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     process::Command,
     thread,
@@ -155,15 +154,6 @@ pub(crate) fn drain_disks() {
 pub(crate) fn raise_open_files() {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).expect("more descriptors");
-}
-
-/// The disk space of a directory with all that it contains.
-pub(crate) fn disk_bytes(directory: &Path) -> u64 {
-    let size = |entry: fs::DirEntry| match entry.metadata() {
-        Ok(metadata) if metadata.is_dir() => disk_bytes(&entry.path()),
-        metadata => metadata.map_or(0, |metadata| metadata.blocks() * 512),
-    };
-    fs::read_dir(directory).into_iter().flatten().flatten().map(size).sum()
 }
 
 /// Describes the date, the commit, the hardware and the software of a measurement.

@@ -5,8 +5,10 @@ mod features;
 use std::{
     fs,
     io::{BufRead as _, BufReader},
+    os::unix::fs::MetadataExt as _,
+    path::Path,
     process::Stdio,
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use quorate_tests::{
@@ -26,6 +28,8 @@ use crate::{
 const DURATION: Duration = Duration::from_hours(1);
 const SAMPLE_SECONDS: f64 = 10.0;
 const DISK_BYTES_MAX: u64 = 10_000_000_000;
+/// A broker frees deleted segments in steps, for up to four minutes.
+const DELETION_TIME_MAX: Duration = Duration::from_mins(5);
 /// Each of 18 replicas keeps 256 MiB and a segment: 6 GB.
 const CONFIGS: &str = "log.retention.bytes=268435456\nlog.segment.bytes=67108864\n\
     log.retention.check.interval.ms=1000\nlog.segment.delete.delay.ms=1000\n";
@@ -143,13 +147,30 @@ impl Soak {
             );
             println!("  {sample:.1?}");
             self.samples.push(sample);
-            self.disk_bytes_max = self.disk_bytes_max.max(machine::disk_bytes(cluster.directory()));
+            self.disk_bytes_max =
+                self.disk_bytes_max.max(retained_bytes(cluster.directory(), DELETION_TIME_MAX));
             if self.disk_bytes_max > DISK_BYTES_MAX {
                 return Err(format!("the logs take {} bytes despite their retention", self.disk_bytes_max));
             }
         }
         Err("the generator ended with an error".to_owned())
     }
+}
+
+/// The allocated bytes, without the files that were renamed for their deletion within `grace`.
+fn retained_bytes(path: &Path, grace: Duration) -> u64 {
+    let Ok(metadata) = path.symlink_metadata() else { return 0 };
+    if metadata.is_dir() {
+        return fs::read_dir(path)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| retained_bytes(&entry.path(), grace))
+            .sum();
+    }
+    let changed = UNIX_EPOCH + Duration::from_secs(metadata.ctime().unsigned_abs());
+    let is_deleted = path.extension().is_some_and(|extension| extension == "deleted");
+    if is_deleted && changed.elapsed().unwrap_or_default() < grace { 0 } else { metadata.blocks() * 512 }
 }
 
 #[cfg(test)]
@@ -180,6 +201,17 @@ mod tests {
     fn growth_at_the_start_and_single_peaks_pass() {
         assert_eq!(soak(MEMORY, |at| at.min(45)).verdict(), Ok(()));
         assert_eq!(soak(P99, |at| if at > 175 { 900 } else { 50 }).verdict(), Ok(()));
+    }
+
+    #[test]
+    fn a_deleted_segment_counts_once_it_is_overdue() {
+        let directory = tempfile::tempdir().unwrap();
+        for name in ["0.log.deleted", "1.log"] {
+            fs::write(directory.path().join(name), vec![1; 65_536]).unwrap();
+        }
+        let [recent, overdue] =
+            [DELETION_TIME_MAX, Duration::ZERO].map(|grace| retained_bytes(directory.path(), grace));
+        assert!(0 < recent && recent < overdue, "{recent}, {overdue}");
     }
 
     #[test]
