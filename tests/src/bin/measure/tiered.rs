@@ -318,6 +318,6 @@ impl Bench {
         let figure =
             format!("restore of a cluster with {partitions} partitions, with 30 ms added: all serve");
         self.row(&figure, format!("{:.1} s", begun.elapsed().as_secs_f64()));
-        self.row("the same: segments loaded", self.proxy.take_traffic().count("GET", ".log").to_string());
+        self.row("the same: reads in segments", self.proxy.take_traffic().count("GET", ".log").to_string());
     }
 }

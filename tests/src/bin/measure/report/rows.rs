@@ -13,6 +13,8 @@ use crate::comparison::{
 /// Like with like comes first.
 pub(super) const PAIRS: [Pair; 3] = [SYNCED, UNSYNCED, DEFAULTS];
 
+const LARGE_RATIO: f64 = 5.0;
+
 #[derive(Clone, Copy)]
 pub(super) struct Row<'a> {
     pub(super) workload: &'a Workload,
@@ -22,17 +24,27 @@ pub(super) struct Row<'a> {
 }
 
 impl Row<'_> {
-    /// Memory has none, because Kafka's follows from its configured heap.
+    /// Memory has none, because Kafka's follows from its configured heap. A large ratio must hold for the two closest rounds too.
     pub(super) fn ratio(&self) -> Option<f64> {
+        let is_steady = self
+            .spreads()
+            .is_some_and(|(ours, other)| (ours.0 / other.1).max(other.0 / ours.1) > LARGE_RATIO);
+        self.ratio_of_medians().filter(|ratio| *ratio <= LARGE_RATIO || is_steady)
+    }
+
+    fn ratio_of_medians(&self) -> Option<f64> {
         self.measurement.ratio(self.pair, self.figure).filter(|_| self.figure != MEMORY)
+    }
+
+    fn spreads(&self) -> Option<((f64, f64), (f64, f64))> {
+        let spread = |side| self.measurement.contenders.get(&side)?.spread(self.figure);
+        spread(self.pair.ours).zip(spread(self.pair.other?))
     }
 
     /// Greater if Quorate is ahead, and equal if the ranges of the rounds overlap.
     pub(super) fn verdict(&self) -> Option<Ordering> {
-        let spread = |side| self.measurement.contenders.get(&side)?.spread(self.figure);
-        let spreads = spread(self.pair.ours).zip(spread(self.pair.other?));
-        let overlap = spreads.is_some_and(|(ours, other)| ours.0 <= other.1 && other.0 <= ours.1);
-        self.ratio().map(|ratio| if overlap { Ordering::Equal } else { ratio.total_cmp(&1.0) })
+        let overlap = self.spreads().is_some_and(|(ours, other)| ours.0 <= other.1 && other.0 <= ours.1);
+        self.ratio_of_medians().map(|ratio| if overlap { Ordering::Equal } else { ratio.total_cmp(&1.0) })
     }
 }
 

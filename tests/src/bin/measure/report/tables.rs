@@ -124,7 +124,7 @@ pub(crate) fn soak(soak: &Soak) -> String {
         Some(vec![check.title.to_owned(), number(trend.start), number(trend.end), number(trend.allowed)])
     });
     format!(
-        "The soak {}. It ran for {:.0} minutes at {} records/s, with at most {:.1} GB on disk ({}).\n\n{}",
+        "The soak {}. It ran for {:.0} minutes at {} records/s, with at most {:.1} GB of logs ({}).\n\n{}",
         soak.verdict().map_or_else(|reason| format!("**failed**: {reason}"), |()| "passed".to_owned()),
         soak.samples.last().map_or(0.0, |sample| sample[crate::soak::ELAPSED] / 60.0),
         number(soak.records_per_second),
@@ -258,6 +258,23 @@ mod tests {
             let rounds = Rounds { measured: vec![round; 3], ..Rounds::default() };
             let measurement =
                 Measurement { contenders: [(Contender::Kafka, rounds)].into(), ..Measurement::default() };
+            let text = comparison(&[(&workloads::all()[0], &measurement)]);
+            assert!(text.contains(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_large_ratio_is_shown_only_if_all_rounds_support_it() {
+        let rounds = |rates: [f64; 3]| Rounds {
+            measured: rates.map(|rate| named([(MEGABYTES, rate)])).into(),
+            ..Rounds::default()
+        };
+        for (best, expected) in [(110.0, "(100–110) | 9.00 |"), (400.0, "(100–400) | – |")] {
+            let contenders = [
+                (Contender::Synced, rounds([900.0; 3])),
+                (Contender::KafkaSynced, rounds([100.0, 100.0, best])),
+            ];
+            let measurement = Measurement { contenders: contenders.into(), ..Measurement::default() };
             let text = comparison(&[(&workloads::all()[0], &measurement)]);
             assert!(text.contains(expected), "{text}");
         }
