@@ -228,7 +228,6 @@ shift 3
     tools_start_as_each_image_does tools_run_edited_steps tools_evaluate_the_variables_of_wurstmeister \
     tools_ignore_no_command_and_no_file tools_announce_no_start_without_a_quorum testcontainers_start_the_image
 cd "$TMPDIR"
-trap print_logs EXIT
 
 # Both manifests are loaded: that of OCI for the files, and Docker's to run, because Podman 4 reads a health check only there.
 podman load --quiet --input "$archive" >/dev/null
@@ -239,8 +238,16 @@ podman pull --quiet "docker-archive:$archive" >/dev/null
 podman pull --quiet "docker-archive:$tools_archive" >/dev/null
 cp -a "$(podman image mount quorate:tools)" tools
 
+failed=
 for case; do
-    "$case"
+    # The shell ignores `set -e` in a condition, so the case runs in the background.
+    "$case" &
+    if wait $!; then
+        echo "ok: $case"
+    else
+        print_logs
+        failed="$failed $case"
+    fi
     podman rm --all --force --time 0 >/dev/null
-    echo "ok: $case"
 done
+[ -z "$failed" ] || fail "these cases have failed:$failed"

@@ -7,6 +7,7 @@ Needs root, the packages of packaging/image/test.sh, and `tests/install.sh compo
 import os
 import re
 import sys
+import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -27,7 +28,8 @@ def definition(name: str) -> Iterator[Project]:
         for service in project.services:
             print(f"the log of {service}:", *project.log(service).splitlines()[-30:], sep="\n")
         raise
-    project.down("--volumes", "--timeout", "0")
+    finally:
+        project.down("--volumes", "--timeout", "0")
 
 
 def serves_and_keeps_its_data(name: str, cluster: Cluster) -> None:
@@ -154,10 +156,17 @@ def main(arguments: list[str]) -> None:
         isolate = ROOT / "packaging/image/isolate.sh"
         os.execv(isolate, [str(isolate), sys.executable, "-B", __file__, "--isolated", *arguments])
     cases = {case.__name__: case for case in CASES}
+    failed = []
     with engine(arguments[1]):
         for name in arguments[2:] or cases:
-            cases[name]()
-            print(f"ok: {name}", flush=True)
+            try:
+                cases[name]()
+                print(f"ok: {name}", flush=True)
+            except Exception:
+                traceback.print_exc()
+                failed.append(name)
+    if failed:
+        sys.exit(f"these cases have failed: {' '.join(failed)}")
 
 
 if __name__ == "__main__":
