@@ -42,6 +42,7 @@ compile() (
 copy_documents() {
     install -D -m 644 -t "$1" README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md LICENSE
     install -D -m 644 -t "$1/docs" docs/*.md docs/*.png docs/*.svg
+    install -D -m 644 -t "$1/docs/performance" docs/performance/*
 }
 
 # copy_monitoring DIRECTORY
