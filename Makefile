@@ -10,9 +10,10 @@ TEST = $(CARGO) test --locked --workspace
 # .config/nextest.toml has the tiers and the time limits.
 NEXTEST = CARGO="$(shell command -v $(CARGO))" .deps/bin/cargo-nextest nextest run --locked --workspace
 TARGET = $(or $(CARGO_TARGET_DIR),target)
+SUDO = $(if $(filter 0,$(shell id -u)),,sudo)
 
 help: ## this text
-	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 14
+	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 15
 
 build: ## the release binary
 	$(CARGO) build --release --locked --bin quorate
@@ -21,17 +22,27 @@ build: ## the release binary
 package: ## stripped binary, Debian package, static tarball, container images, SBOMs and checksums in target/dist (ARCH=aarch64 cross-compiles)
 	$(if $(ARCH),packaging/cross.sh $(ARCH)) packaging/build.sh
 
-package-test: deps ## installs and starts the packages without changing this machine, and installs from git; uses sudo
+package-test: ## runs clusters from the packages and the images without changing this machine, and installs from git; uses sudo
+	$(MAKE) -j1 --keep-going test-packages test-images test-definitions test-install
+
+.PHONY: test-packages test-images test-definitions test-install
+test-packages:
+	$(SUDO) packaging/test.sh
+
+test-images:
 	tests/install.sh testcontainers
-	$(if $(filter 0,$(shell id -u)),,sudo) packaging/test.sh
-	$(if $(filter 0,$(shell id -u)),,sudo) packaging/image/test.sh target/dist/*-linux.oci.tar target/dist/*-tools.oci.tar
+	$(SUDO) packaging/image/test.sh target/dist/*-linux.oci.tar target/dist/*-tools.oci.tar
+
+test-definitions:
 	tests/install.sh compose
-	$(if $(filter 0,$(shell id -u)),,sudo) .deps/python/bin/python -B packaging/image/definitions/test.py target/dist/*-tools.oci.tar
+	$(SUDO) .deps/python/bin/python -B packaging/image/definitions/test.py target/dist/*-tools.oci.tar
+
+test-install:
 	packaging/test-install.sh
 
 book: ## renders docs/ to target/book
-	@command -v mdbook >/dev/null || { echo "run 'cargo install --locked mdbook@0.5.2' first" >&2; exit 1; }
-	mdbook build docs
+	tests/install.sh mdbook
+	.deps/bin/mdbook build docs
 
 deps: ## installs the test dependencies (clients, etcd, jars) into .deps
 	tests/install.sh
@@ -52,6 +63,7 @@ one: deps ## the tests whose names contain NAME, with their output
 # The test programs are compiled during the downloads.
 test: ## also real clusters on every backend, conformance, real clients and the main browser flows
 	$(MAKE) -j2 deps test-programs
+	python3 -B tests/releases/check_test.py
 	$(NEXTEST) --profile main
 
 # These repeat a test of the other tiers with a further backend or further clients, or test the simulator itself.
@@ -85,6 +97,10 @@ tiered: test-programs ## tiered storage on an S3 server, and compared with Apach
 	$(TARGET)/debug/compare tiered
 
 verify: test-all check ## the tests and the checks of CI
+
+.PHONY: release-check
+release-check: ## every suite that has not passed on this commit, and one table (SUITES="compare soak" selects some, SUITES=none only prints)
+	@python3 -B tests/releases/check.py $(TARGET)/release-check $(SUITES)
 
 check: ## formatting, lints, the chart, documentation, the public API, licences, tidiness
 	$(MAKE) -j2 --output-sync=recurse check-rust check-others
@@ -159,6 +175,8 @@ sanitize: ## the plugin interface in Rust, and libraries in C, correct and hosti
 	SANITIZE=address,undefined $(CHECK) -p quorate-consensus-plugin --test blocked_entries --test hostile
 	SANITIZE=address,undefined $(CHECK) -p quorate-tests --test in_process shared_folder_in_c
 
+# tests/install.sh puts Node.js there if that of the system is too old.
+clients migration: export PATH := $(CURDIR)/.deps/conda/nodejs/bin:$(PATH)
 clients: ## every feature with thirteen clients (CLIENTS="kcat sarama" selects some); writes docs/clients.md
 	tests/install.sh clients
 	CLIENTS="$(or $(CLIENTS),all)" UPDATE_DOCS=1 $(TEST) --test cli --test clusters matrix:: -- --nocapture
@@ -229,7 +247,7 @@ upgrade: deps ## rolling upgrades under load from two releases, built from git u
 kubernetes: ## the Helm chart on the control plane of Kubernetes, under load (NAME=etcd selects scenarios); uses sudo
 	tests/install.sh kubernetes
 	$(if $(BINARY),,$(TEST) --test cli --no-run)
-	$(RELEASES) && $(if $(filter 0,$(shell id -u)),,sudo) .deps/python/bin/python -B tests/kubernetes/main.py \
+	$(RELEASES) && $(SUDO) .deps/python/bin/python -B tests/kubernetes/main.py \
 		--binary $(or $(BINARY),$(TARGET)/debug/quorate) --last-release-binary $$last --older-release-binary $$older $(ARGS) $(NAME)
 
 .PHONY: arm
@@ -237,14 +255,14 @@ ARM = aarch64-unknown-linux-gnu
 arm: ## kills three aarch64 nodes in turn under qemu-user, with a checked load (BINARY=… skips the build); uses sudo
 	tests/install.sh arm
 	$(if $(BINARY),,packaging/cross.sh aarch64 $(CARGO) build --locked --bin quorate --target $(ARM))
-	$(if $(filter 0,$(shell id -u)),,sudo) env PYTHONPATH=tests/power_cuts .deps/python/bin/python -B tests/arm/main.py \
+	$(SUDO) env PYTHONPATH=tests/power_cuts .deps/python/bin/python -B tests/arm/main.py \
 		$(or $(BINARY),$(TARGET)/$(ARM)/debug/quorate)
 
 .PHONY: power-cuts
 power-cuts: ## cuts the power of a cluster on ext4 and XFS, on loop devices (ARGS="--cuts 50 --seed 1"); uses sudo
 	tests/install.sh power-cuts
 	$(if $(BINARY),,$(TEST) --test cli --no-run)
-	$(if $(filter 0,$(shell id -u)),,sudo) .deps/python/bin/python -B tests/power_cuts/main.py \
+	$(SUDO) .deps/python/bin/python -B tests/power_cuts/main.py \
 		--binary $(or $(BINARY),$(TARGET)/debug/quorate) $(ARGS)
 
 compare: deps test-programs ## compares every version of every API with Apache Kafka from its jars (APIS="Fetch" selects APIs)
@@ -258,7 +276,7 @@ corpus: deps test-programs ## records the requests of real clients as seeds for 
 .PHONY: measured-programs
 measured-programs:
 	$(TEST) --test tidy --no-run
-	$(CARGO) build --release --locked -p quorate -p quorate-load --bin quorate --bin quorate-load
+	$(CARGO) build --release --locked -p quorate-load --bin quorate-load $(if $(QUORATE_BINARY),,-p quorate --bin quorate)
 
 OPTIMIZED = QUORATE_BINARY="$(abspath $(or $(QUORATE_BINARY),$(TARGET)/release/quorate))" \
 	QUORATE_LOAD_BINARY="$(abspath $(or $(QUORATE_LOAD_BINARY),$(TARGET)/release/quorate-load))"

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Usage: packaging/test-install.sh [OPTION…]
 # Installs the last commit from its git URL as the README does, and writes and reads a record on three nodes. The options
-# go to `cargo install`. The nodes use 30 ports from PORT, by default 9692.
+# go to `cargo install`, which builds nothing if target/installed has that commit. The nodes use 30 ports from PORT, by default 9692.
 set -eu
 
 fail() {
@@ -19,7 +19,9 @@ cd "$scratch"
 # Hides a protoc that this machine may have.
 mkdir path
 ln -s /bin/false path/protoc
-env -u PROTOC PATH="$scratch/path:$PATH" "${CARGO:-cargo}" install --locked --git "file://$root" --root "$scratch" "$@" quorate
+env -u PROTOC PATH="$scratch/path:$PATH" "${CARGO:-cargo}" install --locked --git "file://$root" --rev "$(git -C "$root" rev-parse HEAD)" \
+    --root "$root/target/installed" --target-dir "$root/target/installed/build" "$@" quorate
+cp -r "$root/target/installed/bin" .
 
 bin/quorate dev --nodes 3 --port "$port" >log 2>&1 &
 cluster=$!

@@ -14,7 +14,7 @@
 # `tests/install.sh helm` installs only Helm, and `tests/install.sh kubernetes` only the programs of tests/kubernetes.
 # `tests/install.sh seaweedfs` installs only that S3 server, and `tests/install.sh tiered` adds it and a storage plugin for Apache Kafka.
 # `tests/install.sh arm` installs only the C compiler and the emulator for aarch64, and the Python client.
-# `tests/install.sh nextest` installs only the test runner, and needs only cargo.
+# `tests/install.sh nextest` installs only the test runner, and `tests/install.sh mdbook` only mdBook. Both need only cargo.
 set -eu
 root=$(cd "$(dirname "$0")/.." && pwd)
 deps="$root/.deps"
@@ -82,8 +82,10 @@ python_client() {
 
 # The clients of `make clients`, which are not part of every test.
 more_clients() {
-    node -e 'process.exit(parseInt(process.versions.node) < 22 ? 1 : 0)' ||
-        fail "@platformatic/kafka needs Node.js 22 or later: install it with npm and its headers, and put it in PATH"
+    PATH="$deps/conda/nodejs/bin:$PATH"
+    node -e 'process.exit(parseInt(process.versions.node) < 22 ? 1 : 0)' || conda_program nodejs 22.22.3 node ||
+        fail "@platformatic/kafka needs Node.js 22 or later: install it with npm and its headers, or install micromamba"
+    hash -r
     shared_librdkafka
     files="$root/tests/clients/python/requirements-more.txt"
     if step python-more "$files"; then
@@ -394,12 +396,15 @@ arm | helm | kubernetes | seaweedfs)
     "$1"
     exit
     ;;
-esac
-
-if [ "${1:-}" = lint ]; then
+lint)
     linters
     exit
-fi
+    ;;
+mdbook)
+    cargo_program mdbook 0.5.2
+    exit
+    ;;
+esac
 
 cargo_program cargo-nextest 0.9.132
 [ "${1:-}" != nextest ] || exit 0

@@ -41,7 +41,7 @@ find_files() {
         case $kind in
         *.py | '#!'*python*)
             python+=("$file")
-            [[ /$file == */tests/* && $file != tests/releases/api/* ]] || typed+=("$file")
+            [[ /$file == */tests/* && $file != tests/releases/api/* && $file != tests/releases/check.py ]] || typed+=("$file")
             ;;
         *.go) go+=("$file") ;;
         *.sh | '#!'*sh) shell+=("$file") ;;
