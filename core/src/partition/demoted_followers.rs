@@ -1,5 +1,7 @@
 //! Followers with slow disks. They stay out of the ISR while it has two members and `min.insync.replicas` without them. They
 //! keep fetching, so that they join at once when the partition needs them.
+//!
+//! The leader decides which of them it can spare, because only it has the lag of the other followers.
 
 use super::{Follower, LeaderState};
 use crate::{

@@ -6,6 +6,17 @@
 //!       └──────────────── a change of the brokers drops it ──────────────┘
 //! ```
 //! It decides from the state, not from events, and stores no plan. Its timers start with the controller's epoch.
+//!
+//! Each broker measures its replicas on a thread of its own (`broker::replication::load`). Its heartbeats carry the time of
+//! its syncs and the space of its disks. They carry the sizes and rates of all replicas only when the controller is about to
+//! plan. The crate `quorate-planner` then plans on a pooled thread.
+//!
+//! - An unknown load is not zero. In an automatic plan, a broker without a fresh report receives nothing, and a partition
+//!   without a size does not move.
+//! - The image marks each automatic move (`metadata::balancer`). The mark is committed before the reassignment, and no
+//!   request of an operator is committed between them. So a move is checked against every earlier request.
+//! - Preferred elections avoid a *demoted* broker: one with a slow or full disk. A full disk demotes it only for the replicas
+//!   on that disk.
 
 mod absences;
 #[cfg(test)]

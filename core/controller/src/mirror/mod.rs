@@ -1,4 +1,11 @@
 //! Compares a mirror with the state that was read from its source, and plans the changes that make them equal.
+//!
+//! - A copy takes the source's topic id only if no topic of this cluster can have had it. Logs, offsets and objects are
+//!   stored by id, and outlast a deletion on a stopped broker or in the bucket.
+//! - The image has the source's configs as they were last copied. The controller and a return merge later changes against
+//!   them.
+//! - A topic keeps the options with which it was copied. The mirror's spec has only those for new copies.
+//! - A difference from the source that the controller cannot remove is reported as a *notice*.
 
 mod access;
 mod configs;

@@ -1,7 +1,8 @@
 //! Imports the offsets of a mirror's source, and lowers offsets whose records are not in the log any more.
 //!
 //! A commit in this cluster wins over an import, unless it is from before the topic began to follow the source: the group has
-//! continued there since. The index of the image that a commit was made with decides this, so that no clock does.
+//! continued there since. A commit in a mirrored topic records the index of its image. That index decides this, and orders
+//! the commit against a resync, so that no clock does.
 
 use std::time::Duration;
 

@@ -2,6 +2,11 @@
 //!
 //! The topic is not compacted. The state of a share-partition is its last snapshot, merged with the updates after it. The
 //! driver deletes the log below the oldest snapshot in use, and `snapshots` keeps that one recent.
+//!
+//! - Writes are merged, so they may be repeated or overtaken. A read fences earlier leaders, and a reset fences earlier state
+//!   epochs.
+//! - A deletion names the creation time of its state, so a late one leaves the next state alone.
+//! - The log is pruned only below snapshots that are committed, and synced on the leader.
 
 mod config;
 mod ranges;

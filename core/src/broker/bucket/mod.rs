@@ -1,4 +1,13 @@
 //! The object store of a node, with timeouts, retries, limits and counters, and the verification that it is this cluster's.
+//!
+//! - The *claim* is a random id in the image and in the bucket. A node uses a bucket only if both are equal. A new cluster
+//!   with the same `cluster.id` has another claim.
+//! - A restore, or a copy of the disks, has the claim of its original. Such clusters are *rivals*, and only one of them, the
+//!   *owner*, may write. So a node writes only while the object `owner` has a *token* of its own image. A cluster that starts
+//!   at none of the owner's addresses gets one only from its operator, or after a recovery.
+//! - A *challenge* tests whether the owner still runs. A *takeover* is a change to an owner with other records. It keeps the
+//!   replaced manifests, and each cluster reads and continues only its own.
+//! - A *drill* is a restore that only reads the bucket.
 
 pub(super) mod addresses;
 pub(super) mod backups;

@@ -1,4 +1,22 @@
 //! The metadata log as every node reads it: the committed entries, the image that they make, and the snapshots of it.
+//!
+//! A *generation* is one metadata log, and has a number. A switch of the backend, a recovery and a restore each continue an
+//! image, the *origin*, in a new generation. The backend sees an ordinary empty log.
+//! 1. A record, `Generation`, names the backend, the voters and the origin. In a switch, the last command of the old log
+//!    decides it: the *barrier*. After a loss, one of the `commands` *prepares* it on a stopped node. That replaces nothing:
+//!    the node starts the new backend only if no other controller objects, and otherwise *abandons* the record (`prepared`,
+//!    `launch`).
+//! 2. The leader of the new log writes the first image as ordinary entries: the *adoption* (`new_log`). No controller is
+//!    active before it. From then on the generation has *served*: it supersedes the old one, and each node stores its record
+//!    before it acts (`generations`).
+//! 3. The core adds a base to the backend's indexes and epochs, so all other code sees one log whose numbers grow
+//!    (`current_log`).
+//! 4. Nodes request later records from each other, and follow them (`discovery`). A node with data that a recovery has not
+//!    considered stores that it is superseded, and exits. Two recoveries that replace the same log are *rivals*. If both have
+//!    served, neither follows the other, and both report it (`record`).
+//!
+//! In a switch, the old log is the *source* and the new one the *target*. A *rehearsal* is a copy of the image that tests the
+//! target before the barrier. A backend with an external store may keep the records there too (`registry`).
 
 mod admin_logging;
 mod applier;

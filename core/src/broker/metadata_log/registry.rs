@@ -1,7 +1,7 @@
 //! The records of a cluster's generations in an external store, beside their logs.
 //!
-//! An empty controller finds its generation there without another node. And the store decides between rivals that cannot reach
-//! each other: it holds one prepared generation, and only that one can be started.
+//! An empty controller finds its generation there without another node. And the store decides between rivals that cannot
+//! reach each other: it holds one prepared generation, and only that one can be started, by a compare-and-set.
 
 use std::sync::Arc;
 

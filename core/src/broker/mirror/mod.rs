@@ -7,6 +7,18 @@
 //!              └──────────────────────────┴──────── reporter ◄─────────┘
 //! ```
 //! A [partition](partition::LedPartition) is in one of these places at a time, so every error leads to a new verification.
+//!
+//! A *mirror* copies topics from another cluster, its *source*. A *copy* is a mirrored topic that is not promoted. The
+//! leaders append the source's bytes unchanged, and only their memory has the progress. A *halt* stops the copying of one
+//! partition. The other parts of a mirror, each with its rules:
+//! - `metadata::mirror` has the states, halts, fences and promotions. They are in the image, so they survive a change of the
+//!   leader and an interrupted command.
+//! - `partition::mirror` decides whether the source continues a log, and which batches may be appended.
+//! - `partition::replica::mirror` has the rules of leader epochs, producer states and resyncs.
+//! - `controller::mirror` plans the topics, configs and ACLs that the active controller copies.
+//! - In `offsets`, each coordinator imports the offsets of its groups.
+//! - The process supplies the sources as `MirrorSources`, and a node only reads them (`broker::mirror_source`). The commands
+//!   in `quorate_client::mirror` drive the promotion and the return.
 
 mod append;
 pub(super) mod check;

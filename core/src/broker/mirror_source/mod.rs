@@ -1,4 +1,8 @@
 //! The client with which a node reads the source of a mirror. It changes nothing there.
+//!
+//! The tasks of a fetcher share one `SourceClient`, which limits the size of responses and repeats no request. The
+//! `ClusterClient` of the commands does not fit here: it belongs to one command and retries, and its crate would link TLS and
+//! the schemas into the core.
 
 mod access;
 mod batches;

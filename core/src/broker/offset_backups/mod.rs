@@ -4,6 +4,8 @@
 //!   read the object ─► import the restores that it does not list ─► export ─► replace the object ─► serve the restored topics
 //! ```
 //! The object is the only record of an import. So a coordinator that fails before the last step leaves the import to the next.
+//!
+//! A restore stays in the image until all coordinators have imported their offsets.
 
 mod drill;
 mod export;

@@ -7,6 +7,26 @@
 //! ```
 //! One thread serves all partitions, and starts with the first tiered topic. A partition has a task only while it has work.
 //! Pooled threads read the disks.
+//!
+//! The *bucket* is the store that `quorate.tiered.url` names, which may also be a directory. The image has only the claim and
+//! the ownership of the bucket, and the life of each topic's prefix. So uploads, reads and retention need no consensus. The
+//! *tiered epoch* numbers the prefixes of a topic, and rises when tiering is enabled again. A *retired* prefix awaits its
+//! removal.
+//!
+//! - A conditional PUT of the manifest is the `commit`. A leader first writes its epoch and a new *writer* number, which
+//!   fences the former writer.
+//! - The segments are authoritative: `bucket::inspection` rebuilds a manifest from them.
+//! - A key is never used twice. The `sweep` deletes only objects that no writer can commit any more, and whose offsets have
+//!   expired or are in other segments. Only the sweep deletes a whole segment that was never committed, because a restore may
+//!   add that to the manifest.
+//!
+//! The other parts of tiered storage, each with its rules:
+//! - `log::tiers` has the offsets of the tiers, and `partition::replica::tiering` their replication, retention and elections.
+//! - `broker::bucket` sends the requests to the store, and decides whether this node may use it.
+//! - `broker::controller::tiering` has the claim, the ownership, the backup of the metadata, and the removal and restore of
+//!   topics.
+//! - `broker::remote_reads` serves reads and searches. `broker::offset_backups` and `broker::topic_backups` keep the offsets
+//!   of groups and small compacted topics in the bucket.
 
 mod commit;
 mod deletions;

@@ -6,9 +6,13 @@
 //! ```
 //! [`StartOffsets`] owns the first three. The leader epochs cover both tiers.
 //!
-//! A log is *confirmed* once it has a tiered end offset, from the manifest or from a leader that is confirmed. Until then it has
-//! no checkpoint, and takes over the log start offset of the bucket even if that is lower than its own. So a lost checkpoint or
-//! lost metadata does not raise the log start offset, which would delete the records in the bucket.
+//! The log start offset is the partition's: retention and DeleteRecords raise it, and the manifest follows. The local start
+//! is the offset in `log-start-offset-checkpoint`. Recovery, repairs and moves handle only the records from there on. For a
+//! read between the two, the replica returns `Located::Remote`.
+//!
+//! A log is *confirmed* once it has a tiered end offset, from the manifest or from a leader that is confirmed. Until then it
+//! has no checkpoint, and takes over the log start offset of the bucket even if that is lower than its own. So a lost
+//! checkpoint or lost metadata does not raise the log start offset, which would delete the records in the bucket.
 
 mod checkpoint;
 mod offsets;

@@ -2,6 +2,10 @@
 //!
 //! A procedure takes a [`Session`], prints nothing, and keeps no state outside of the two clusters. So it continues when it is
 //! run again after an interruption. Its error is a sentence for the user, with the next command.
+//!
+//! Only these procedures write to a source, with the operator's login. They drive a promotion and a return step by step. A
+//! promotion first adds the *fence*: the ACLs that stop the source's producers. It then proves that the copy is complete, and
+//! `metadata::apply` rejects it if the leader epochs have changed since that proof. The simulator runs the procedures too.
 
 pub mod catch_up;
 pub mod check;

@@ -1,4 +1,7 @@
 //! Decides the start offset of a share-partition in a copy. A lower one only repeats records, so every doubt selects it.
+//!
+//! The image has the leader epochs at which a partition began to follow the source, or was truncated. They order the state of
+//! a share group against an import, which never replaces progress that was made in this cluster.
 
 use quorate_protocol::share::StateSummary;
 

@@ -1,5 +1,13 @@
-//! The mirror role: a replica whose log is or was a copy of another cluster's. A topic's mirror state changes only together with the
-//! leader epoch, so a follower has the promotion before it fetches a batch of that epoch.
+//! The mirror role: a replica whose log is or was a copy of another cluster's.
+//!
+//! - Each change of a topic's mirror state raises its leader epochs. That voids the responses in flight, and a follower has
+//!   the promotion before it fetches a batch of that epoch.
+//! - Batches keep the source's leader epochs, and the partition's own epoch is at least 2¹⁵ above them (`epochs`). So no
+//!   epoch has writers in both clusters, and the epochs in committed offsets stay valid.
+//! - Every replica drops its producer states when its log reaches the epoch of the promotion. A copied producer id is
+//!   harmless then, whatever ids this cluster allocates.
+//! - A `resync` truncates a copy that has diverged. If the leader epochs cannot distinguish the two histories, the topic gets
+//!   a new id instead, and is copied again.
 
 mod append;
 mod epochs;

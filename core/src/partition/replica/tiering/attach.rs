@@ -1,8 +1,11 @@
 //! Compares the log of a new leader with the manifest.
 //!
-//! The bucket has only committed records, so the log of a cleanly elected leader has them all. If it does not, one of the two is
-//! not what it seems, and nothing is deleted from either. After an unclean election the bucket wins, so that a manifest never
-//! loses records at its end. Such a leader is *held*: it serves nothing before it has compared its log.
+//! The bucket has only committed records, so the log of a cleanly elected leader has them all. If it does not, one of the two
+//! is not what it seems, and nothing is deleted from either.
+//!
+//! After an unclean election the bucket wins. Such a leader is *held*: it serves nothing and stays in recovery until it has
+//! fenced the manifest and compared its log. If the log does not fit, it starts at the end of the manifest. So no election
+//! truncates a manifest, and every restore is an unclean election of empty logs.
 
 use std::sync::Arc;
 
