@@ -1,7 +1,8 @@
 //! Defers the controlled shutdown of a broker while it would take a partition below its minimum ISR.
 //!
-//! A shutdown that is permitted counts at once in [`Liveness`], so that the next request sees it. The broker repeats its request
-//! until the image has the shutdown, so that the next controller sees it too.
+//! The request is a shutdown heartbeat with a tagged field, and the active controller serializes these requests. A shutdown
+//! that is permitted counts at once in [`Liveness`], so that the next request sees it. The broker repeats its request until
+//! the image has the shutdown, so that the next controller permits no second one either.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,7 @@
 //! Shares a network thread between its connections. Each works for one turn, and continues after the event loop has looked
 //! at its sockets.
+//!
+//! A turn ends after about 0.5 ms of work, after copying 256 KiB of records, or after 1 MiB of `sendfile`.
 
 use std::{
     future::poll_fn,

@@ -7,8 +7,9 @@
 //!   └──── InitProducerId ─────┴──────────────────────────── AddPartitions ────────────────────────────────┘
 //! ```
 //!
-//! `metadata` has these transitions, and `rules` selects one for a request. `leader` holds the requests that arrive before the
-//! markers are written, where Kafka responds with CONCURRENT_TRANSACTIONS and the client backs off.
+//! `metadata` has these transitions, and `rules` selects one for a request. `leader` holds the requests that arrive before
+//! the markers are written, where Kafka responds with CONCURRENT_TRANSACTIONS and the client backs off. So the completion of
+//! one transaction shares a round of replication with the beginning of the next.
 
 mod config;
 mod connections;

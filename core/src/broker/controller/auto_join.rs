@@ -1,6 +1,8 @@
 //! Adds or replaces a voter at its own request (`controller.quorum.auto.join.enable`), by the changes that an operator would make.
 //!
-//! No state spans the removal and the addition. After a crash between them the node is no voter, and its next request adds it.
+//! The Raft handshake shows the active controller whether a voter has returned with another disk. Such a voter is removed and
+//! added again. No state spans the removal and the addition. After a crash between them the node is no voter, and its next
+//! request adds it.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

@@ -1,8 +1,11 @@
 //! Runs coordinators: the state machines of [`crate::coordinator`] in the partitions of an internal topic.
 //!
 //! Each replica of such a partition has a task. As a follower, it applies the committed records, so that it can take over at
-//! once. As the leader, it handles requests, appends their records, and responds when these are committed. The tasks run on
-//! the [threads] of their coordinator, so that a slow disk does not delay other requests.
+//! once. As the leader, it handles requests and appends their records. The tasks run on the [threads] of their coordinator,
+//! so that a slow disk does not delay other requests.
+//!
+//! The leader sends a response or a marker only when the records that it depends on are committed. So no client acts on a
+//! state that a failover loses.
 
 pub(crate) mod groups;
 mod incoming_markers;

@@ -1,7 +1,8 @@
 //! Copies of segments, for reads without the replica's lock.
 //!
-//! Appends do not change the bytes that a copy describes. A truncation or the log cleaner may, so the log accepts the result
-//! of a snapshot only if neither has run since.
+//! Appends do not change the bytes that a copy describes. A truncation, the log cleaner or a deletion may, so the log accepts
+//! the result of a snapshot only if none of them has affected it. These snapshots are unrelated to those of producer states
+//! and of the metadata.
 
 use std::{ops::Range, sync::Arc};
 

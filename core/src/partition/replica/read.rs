@@ -1,4 +1,8 @@
 //! Reads for consumers and followers, and the check whether their logs diverge from the leader's.
+//!
+//! A read takes a snapshot of the segments under the replica's lock, and finds and verifies its batches without it. It holds
+//! the lock throughout only for the newest batches, or if it has failed on a snapshot, or if its snapshots were outdated
+//! repeatedly.
 
 use std::sync::Arc;
 

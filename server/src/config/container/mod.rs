@@ -1,6 +1,8 @@
 //! The container image: its defaults, and the conventions of the images of Kafka whose definitions it runs.
 //!
 //! A file or variables in the image cannot hold the defaults: they depend on the volumes, and on the values that are set.
+//!
+//! This module completes the configuration from a container's variables, mounts and files. It writes nothing.
 
 mod bitnami;
 mod bitnami_logins;

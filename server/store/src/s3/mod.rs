@@ -1,4 +1,6 @@
 //! S3 and the stores with its protocol. `object_store` signs the requests and parses the responses.
+//!
+//! The adapter connects only to its endpoint, to the server of the named credentials, and to the configured proxy.
 
 mod connections;
 mod credentials;

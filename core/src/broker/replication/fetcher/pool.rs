@@ -1,4 +1,7 @@
 //! The threads and tasks of the replica fetchers, and the task of each follower.
+//!
+//! One fetcher appends to a follower's log. Its choice depends only on the partition and on the number of fetchers, and all
+//! fetchers end before that number changes.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,4 +1,6 @@
 //! The arguments that select a cluster: its addresses, and a client file by its path or as a profile.
+//!
+//! A profile's login reaches an address on the command line only with `--profile`.
 
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 

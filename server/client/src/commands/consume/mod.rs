@@ -1,4 +1,6 @@
 //! `quorate consume`: reads records and prints them.
+//!
+//! It also decodes, filters and formats the records of `dump-log`, which reads segments without the code of the broker.
 
 pub(super) mod formatter;
 mod group;

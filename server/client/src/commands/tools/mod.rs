@@ -1,4 +1,6 @@
 //! Kafka's scripts, with their flags, output and exit codes. Each one is a `Tool`.
+//!
+//! `tests/clients/tools/served` has the command lines that must give Kafka's output.
 
 mod acls;
 mod admin;
