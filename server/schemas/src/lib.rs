@@ -3,9 +3,9 @@
 //! [`Schemas`] has a registry and local files. For a [`Format`] it gives a [`RecordDecoder`], an [`Encoder`] or a
 //! [`LineReader`]. A server uses [`IsolatedDecoder`] and [`IsolatedEncoder`] instead. Errors are clauses for the user, in lower case.
 //!
-//! Libraries compile the schemas, but this crate reads Avro and Protobuf payloads itself. The readers of `apache-avro` and
-//! `prost-reflect` allocate whatever a few bytes claim. That would end `quorate consume`, which, unlike the console, decodes
-//! in its own process. Property tests compare both implementations.
+//! Libraries compile the schemas, but this crate reads Avro and Protobuf payloads itself: `avro` and `protobuf` have the
+//! reasons. An unlimited allocation would end `quorate consume`, which, unlike the console, decodes in its own process.
+//! Property tests compare these readers with those of the libraries.
 //!
 //! Only a configuration or a command line names a registry or a schema file. No schema loads a URL, and none is registered.
 #![forbid(unsafe_code)]

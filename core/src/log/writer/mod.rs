@@ -3,8 +3,9 @@
 //! Direct writes allocate no pages, but their readers need the disk, and a crash of the process loses the buffers. So
 //! they are for batches that nothing reads soon, and that count only when they are synced.
 //!
-//! Only followers of `synced` topics use them, for large appends. Leaders keep the page cache and `sendfile`: copying to
-//! followers and consumers would cost what direct writes save, and lagging consumers would need the disk.
+//! Only followers use them, for large appends to `synced` topics that are neither compacted nor internal. Leaders keep the
+//! page cache and `sendfile`: copying to followers and consumers would cost what direct writes save, and lagging consumers
+//! would need the disk.
 
 mod buffers;
 mod direct_file;
