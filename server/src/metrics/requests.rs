@@ -17,11 +17,11 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, sample: &Sample) -> fm
         "Time from a received request until its response is ready, in the last minute, in milliseconds";
     let quantiles = latency::quantiles("request", &sample.latencies.requests);
     gauges(encoder, "kafka_network_requestmetrics_totaltimems", help, quantiles)?;
-    let help = "The part of the time of Produce and Fetch before their wait";
+    let help = "Time in which Produce and Fetch are handled before they wait, in milliseconds";
     let quantiles = latency::quantiles("request", &sample.latencies.local);
     gauges(encoder, "kafka_network_requestmetrics_localtimems", help, quantiles)?;
     let help =
-        "The part in which Produce waits for syncs and replicas, and Fetch for new records or the disk";
+        "Wait of Produce for syncs and replicas, and of Fetch for new records or the disk, in milliseconds";
     let quantiles = latency::quantiles("request", &sample.latencies.remote);
     gauges(encoder, "kafka_network_requestmetrics_remotetimems", help, quantiles)?;
     let help = "Time to write a response of Produce or Fetch to its socket, in milliseconds";

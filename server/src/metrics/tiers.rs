@@ -62,7 +62,7 @@ impl Tiers {
         let (uploads, backups) = (&self.uploads, &self.backups);
         let help = "Objects of expired segments and failed uploads that this broker has deleted";
         counter(encoder, &format!("{KAFKA}_remotedeleterequests"), help, uploads.deleted_objects)?;
-        let help = "Deletions of such objects that have failed";
+        let help = "Deletions of objects in the bucket that have failed";
         counter(encoder, &format!("{KAFKA}_remotedeleteerrors"), help, uploads.delete_errors)?;
         let ages = [("metadata", backups.metadata_age), ("offsets", backups.offsets_age)];
         let ages = ages.into_iter().filter_map(|(name, age)| Some(([("backup", name)], age?.as_secs_f64())));

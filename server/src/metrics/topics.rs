@@ -60,7 +60,7 @@ fn encode_requests(encoder: &mut DescriptorEncoder<'_>, topics: &[(Arc<str>, Req
     encode("totalfetch", "Partitions that Fetch requests have read; sessions skip idle ones", |counts| {
         counts.fetches
     })?;
-    encode("failedfetch", "Such reads with an error of the storage", |counts| counts.failed_fetches)
+    encode("failedfetch", "Partition reads with a storage error", |counts| counts.failed_fetches)
 }
 
 fn busiest_topics(replicas: &ReplicaMetrics) -> BTreeMap<&str, &TrafficCounts> {
