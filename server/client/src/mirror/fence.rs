@@ -47,6 +47,8 @@ pub struct Plan {
     /// The topics that get DENY Write.
     denied: Vec<String>,
     has_authorizer: bool,
+    /// The source hides its [`ALLOW_EVERYONE`], so the plan rests on the operator's value.
+    is_unconfirmed: bool,
 }
 
 /// Returns the changes that `topics` still need. `allows_everyone` is the operator's value of [`ALLOW_EVERYONE`].
@@ -67,12 +69,13 @@ pub async fn try_plan(
         }
         let acls = acls::of_topics(source, None).await?;
         let names = Vec::from_iter(topics.iter().map(|topic| topic.name.as_str()));
-        let is_open = match allows_everyone {
+        let found = match allows_everyone {
             Some(false) => Some(false),
-            _ => are_open(source, &names, &acls).await?.or(allows_everyone),
+            _ => are_open(source, &names, &acls).await?,
         };
-        let is_open = is_open.ok_or_else(|| AttemptError::Fatal(UNKNOWN_ACCESS.to_owned()))?;
-        Ok(Plan::new(topics, &acls, is_open))
+        let is_open =
+            found.or(allows_everyone).ok_or_else(|| AttemptError::Fatal(UNKNOWN_ACCESS.to_owned()))?;
+        Ok(Plan { is_unconfirmed: found.is_none(), ..Plan::new(topics, &acls, is_open) })
     });
     planned.await
 }
@@ -271,9 +274,14 @@ impl Plan {
             );
             (!names.is_empty()).then_some(line)
         };
-        let opening =
-            line("ALLOW All", &self.opened, "so that readers keep the access that they have without ACLs");
-        opening
+        let mut purpose = "so that readers keep the access that they have without ACLs".to_owned();
+        if self.is_unconfirmed {
+            purpose += &format!(
+                ". The source does not confirm --allow-everyone true: if its {ALLOW_EVERYONE} is false, this opens these \
+                 topics to every user"
+            );
+        }
+        line("ALLOW All", &self.opened, &purpose)
             .into_iter()
             .chain(line("DENY Write", &self.denied, "which stops all producers but super users"))
             .collect()
@@ -409,6 +417,17 @@ mod tests {
                 (Some(after), created),
                 "{acls:?}"
             );
+        }
+    }
+
+    #[test]
+    fn allow_all_by_an_unconfirmed_value_is_described_with_its_risk() {
+        let topics = [topic("t1", MirrorState::Mirroring)];
+        for (is_open, is_unconfirmed, warns) in
+            [(true, true, true), (true, false, false), (false, true, false)]
+        {
+            let lines = Plan { is_unconfirmed, ..Plan::new(&topics, &[], is_open) }.describe().concat();
+            assert_eq!(lines.contains("opens these topics to every user"), warns, "{lines}");
         }
     }
 
