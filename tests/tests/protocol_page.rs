@@ -11,8 +11,8 @@ const INTRODUCTION: &str = "\
 
 <!-- Generated from the declarations of the APIs by tests/tests/protocol_page.rs. -->
 
-Quorate serves the APIs below in every version that is stable in Apache Kafka 4.4. It does not serve or advertise the APIs of
-[missing features](differences.md#missing-features). [Differences from Kafka](differences.md) lists the responses that differ.
+Quorate serves the APIs below in every version that is stable in Apache Kafka 4.4. It does not serve the APIs that only KRaft's
+own nodes use, such as Vote and FetchSnapshot. [Differences from Kafka](differences.md) lists the responses that differ.
 
 - An unsupported API or version closes the connection. Only ApiVersions returns `UNSUPPORTED_VERSION` instead.
 - As in Kafka, Produce is advertised from version 0. Otherwise librdkafka before 2.11 would not compress.
@@ -23,7 +23,7 @@ Quorate serves the APIs below in every version that is stable in Apache Kafka 4.
 ";
 
 const INTERNAL: &str = "\
-## For nodes, `quorate consensus` and the console
+## For nodes, the `quorate` command and the console
 
 These APIs are not advertised. Quorate nodes and Kafka nodes cannot form one cluster.
 ";
