@@ -84,3 +84,16 @@ fn the_way_back_has_the_later_configs_and_tombstones_and_notices_other_producers
     source.produce("events", "forgotten");
     target.await_output("mirror status source", "after the offsets of the promotion");
 }
+
+#[test]
+fn a_resync_of_all_topics_after_a_failover_copies_later_topics_too() {
+    let (_clusters, [source, target]) = start_pair("");
+    source.quorate("topic create events --partitions 1");
+    source.produce("events", "a");
+    target.quorate("mirror create source");
+    target.quorate("mirror status source --wait");
+    target.quorate("mirror failover source --yes");
+    target.quorate("mirror resync source --topics * --yes");
+    source.quorate("topic create invoices --partitions 1");
+    target.await_output("topic list", "invoices");
+}

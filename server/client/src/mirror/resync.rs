@@ -141,7 +141,8 @@ async fn follow(
     ));
     session.operator.show("Producers here are refused from then on. Records that the source lacks are shown before they are dropped.");
     session.operator.confirm()?;
-    if patterns.is_empty() {
+    // All topics include the later ones, which a standby would otherwise lack after a failback.
+    if patterns.is_empty() || patterns.iter().any(|pattern| pattern == create::ALL) {
         create::reopen(session, &status).await?;
     }
     let returning =
