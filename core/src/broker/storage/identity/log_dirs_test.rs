@@ -83,6 +83,7 @@ async fn a_directory_of_apache_kafka_is_not_used() {
         assert!(matches!(error, MetaError::Foreign { .. }), "{error}");
         let error = machine.accept_loss(&["a"]).unwrap_err();
         assert!(matches!(error, MetaError::Foreign { .. }), "{error}");
+        assert!(error.to_string().contains("'quorate migrate'"), "{error}");
         // Without the file, the directory must not count as a new one: partitions that are not in the metadata are deleted.
         let _ = std::fs::remove_file(dir.join(NAME));
     }

@@ -62,8 +62,8 @@ pub enum MetaError {
     /// The partitions of another cluster would be deleted, because the metadata does not contain them.
     #[error(
         "{dir} has files of another cluster, for example of Apache Kafka: configure an empty log directory, do not run \
-         'kafka-storage.sh format' on it, and copy any topics with MirrorMaker. If it is a log directory of this node that lost its {NAME}, restore that file, or move the \
-         partition directories away"
+         'kafka-storage.sh format' on it, and copy any topics with 'quorate migrate'. If it is a log directory of this node that \
+         lost its {NAME}, restore that file, or move the partition directories away"
     )]
     Foreign { dir: String },
     #[error(
