@@ -4,23 +4,36 @@ use std::{fs, path::Path, process::Command};
 
 use quorate_conformance::{Capability, process::ProcessConfig};
 
-fn guide() -> String {
+fn page(name: &str) -> String {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace");
-    fs::read_to_string(root.join("docs/writing-a-backend.md")).expect("the guide")
+    fs::read_to_string(root.join("docs").join(name)).expect("the page")
 }
 
-/// Authors of a backend have only the guide, and not the source code.
+fn guide() -> String {
+    page("writing-a-backend.md")
+}
+
+/// The first column of the table under a heading.
+fn first_column(page: &str, heading: &str) -> String {
+    let (_, rest) = page.split_once(&format!("# {heading}\n")).expect("the heading");
+    let section = rest.lines().take_while(|line| !line.starts_with('#'));
+    section.filter_map(|line| line.strip_prefix('|')?.split('|').next()).collect()
+}
+
+/// Authors of a backend have only the guide and its reference, and not the source code.
 #[test]
-fn the_guide_contains_every_key_of_the_test_configuration_and_every_capability() {
-    let guide = guide();
+fn the_reference_contains_every_key_of_the_test_configuration_and_every_capability() {
+    assert!(guide().contains("(backend-reference.md)"), "the guide does not link to the reference");
+    let reference = page("backend-reference.md");
+    let keys = first_column(&reference, "The description");
     let description = serde_json::to_value(ProcessConfig::default()).expect("JSON");
     for key in description.as_object().expect("an object").keys() {
-        assert!(guide.contains(&format!("\n| `{key}` | ")), "the guide does not explain {key}");
+        assert!(keys.contains(&format!("`{key}`")), "the reference does not explain {key}");
     }
-    let known = guide.split("`lacks` knows ").nth(1).and_then(|rest| rest.split(".\n").next());
-    let known = known.expect("the list of capabilities");
+    let known = ["Capabilities", "What a backend may lack"].map(|heading| first_column(&reference, heading));
+    let known = known.concat();
     for capability in Capability::ALL {
-        assert!(known.contains(&format!("`{capability}`")), "the guide does not list {capability}");
+        assert!(known.contains(&format!("`{capability}`")), "the reference does not explain {capability}");
     }
 }
 
