@@ -18,8 +18,12 @@ use tokio::sync::oneshot;
 
 use super::{Backend, Capability, Constructor, NotPassed, TestCluster, ensure};
 
-/// The time limit of a constructor and of `start()`.
+/// The time limit of `start()`, and of a constructor in the case that measures it.
 pub(super) const START_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time limit of a constructor in all other cases, as in the broker. It includes the start of the node's process
+/// and the loading of the library, which can take more than a second on a busy machine.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -409,8 +413,16 @@ async fn item(committed: Committed) -> Result<Item, NotPassed> {
 
 type Constructed = Result<Box<dyn Consensus>, StartError>;
 
-/// Runs a constructor on a thread without a runtime, within [`START_TIMEOUT`]. Returns the duration too.
+/// Runs a constructor within [`LOAD_TIMEOUT`].
 pub(super) fn construct(constructor: Constructor) -> Result<(Constructed, Duration), NotPassed> {
+    construct_within(LOAD_TIMEOUT, constructor)
+}
+
+/// Runs a constructor on a thread without a runtime, within `timeout`. Returns the duration too.
+pub(super) fn construct_within(
+    timeout: Duration,
+    constructor: Constructor,
+) -> Result<(Constructed, Duration), NotPassed> {
     let (done, result) = mpsc::channel();
     let clock = Clock::system();
     let started_at = clock.now();
@@ -424,7 +436,7 @@ pub(super) fn construct(constructor: Constructor) -> Result<(Constructed, Durati
     if let Err(error) = thread {
         return Err(NotPassed::Failed(format!("cannot start a thread: {error}")));
     }
-    match result.recv_timeout(START_TIMEOUT) {
+    match result.recv_timeout(timeout) {
         Ok((constructed, took)) => Ok((constructed, took)),
         Err(mpsc::RecvTimeoutError::Timeout) => {
             let waited = clock.now().since(started_at).as_millis();
@@ -435,5 +447,20 @@ pub(super) fn construct(constructor: Constructor) -> Result<(Constructed, Durati
         Err(mpsc::RecvTimeoutError::Disconnected) => {
             Err(NotPassed::Failed("the constructor panicked; it must not need a runtime".to_owned()))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_whose_process_starts_slowly_is_constructed() {
+        let slow: Constructor = Box::new(|| {
+            let (_sender, never) = mpsc::channel::<()>();
+            let _ = never.recv_timeout(START_TIMEOUT + Duration::from_millis(200));
+            Err(StartError::Config("returned".to_owned()))
+        });
+        assert!(matches!(construct(slow), Ok((Err(StartError::Config(_)), took)) if took > START_TIMEOUT));
     }
 }
