@@ -92,9 +92,6 @@ fn prepare(args: &DevArgs) -> Result<(DataDir, Plan), Failure> {
     let path = environment.iter().find(|(name, _)| name == "PATH").map(|(_, value)| value.clone());
     let sources = Sources { file: None, environment, overrides: &args.overrides };
     let settings = Settings::gather(&sources).map_err(Failure::config)?;
-    for note in &settings.notes {
-        errorln!("quorate: {note}");
-    }
     let configured = settings
         .explicit(quorate_core::metadata::configs::keys::CONSENSUS.name)
         .map(|setting| setting.value.clone());
@@ -106,6 +103,9 @@ fn prepare(args: &DevArgs) -> Result<(DataDir, Plan), Failure> {
     }
     let data_dir = DataDir::open(&args.data_dir, &requested).map_err(Failure::config)?;
     let spec = &data_dir.spec;
+    for note in notes(sources, &spec.consensus).as_ref().unwrap_or(&settings.notes) {
+        errorln!("quorate: {note}");
+    }
     let mut plan = Plan::new(&data_dir.path, spec.nodes, spec.port, &spec.consensus, &settings)
         .map_err(Failure::Config)?;
     let mut needs_etcd = args.etcd_binary.is_some();
@@ -131,6 +131,13 @@ fn prepare(args: &DevArgs) -> Result<(DataDir, Plan), Failure> {
         return Err(Failure::config(problem));
     }
     Ok((data_dir, plan))
+}
+
+/// The warnings about the settings on the backend `consensus`, which is from `--consensus` or the data directory.
+fn notes(sources: Sources<'_>, consensus: &str) -> Option<Vec<String>> {
+    let overrides = [sources.overrides, &[format!("consensus={consensus}")]].concat();
+    let sources = Sources { file: None, environment: sources.environment, overrides: &overrides };
+    Settings::gather(&sources).ok().map(|settings| settings.notes)
 }
 
 /// Validates the configuration of each node, which would otherwise fail with an error in its log.
@@ -365,4 +372,21 @@ fn last_lines(path: &Path, count: usize) -> String {
     let text = fs::read_to_string(path).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
     lines.get(lines.len().saturating_sub(count)..).unwrap_or_default().join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_options_of_the_selected_backend_cause_no_warning() {
+        let overrides = ["consensus.plugin.store=/shared".to_owned()];
+        let on =
+            |consensus| notes(Sources { overrides: &overrides, ..Sources::default() }, consensus).unwrap();
+        assert_eq!(on("plugin:/x.so"), [""; 0]);
+        assert_eq!(
+            on("openraft"),
+            ["command line: consensus.plugin.store has no effect with consensus=openraft, until a switch"]
+        );
+    }
 }
