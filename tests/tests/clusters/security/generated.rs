@@ -114,25 +114,37 @@ impl Shell {
 #[test]
 fn every_command_prints_the_output_on_the_page() {
     let mut shell = Shell::new();
-    let page = (0..4).fold(PAGE.replace(":9092", ""), |page, index| {
-        page.replace(&format!("h{}", index + 1), &format!("localhost:{}", shell.port + 10 * index))
-    });
-    let mut ids = 1..;
+    let [h1, h2, h3, h4] = [0, 10, 20, 30].map(|offset| format!("localhost:{}", shell.port + offset));
+    let server = |id| format!("quorate server cluster/node-{id}/server.properties");
+    shell.ok(&format!("quorate secure --nodes {h1},{h2},{h3} cluster"));
+    for id in 1..=3 {
+        shell.start(id, &server(id));
+    }
+    shell.wait_ready();
+    let page = PAGE.replace("h4", &h4);
     let blocks = page.split("```console").skip(1).filter_map(|rest| rest.split("\n```").next());
     for step in blocks.flat_map(|block| block.split("\n$ ").skip(1)) {
         match step.split_once('\n') {
-            None if step.starts_with("export") => shell.prelude += &format!("; {step}"),
-            None => shell.start(ids.next().unwrap(), step),
-            Some((line, expected)) => {
-                shell.wait_ready();
-                match expected.strip_prefix("quorate:") {
-                    Some(error) => drop(shell.fails(line, error)),
-                    None => shell.prints(line, expected),
-                }
-            }
+            None => shell.prelude += &format!("; {step}"),
+            Some((line, expected)) => match expected.strip_prefix("quorate:") {
+                Some(error) => drop(shell.fails(line, error)),
+                None => shell.prints(line, expected),
+            },
         }
     }
+    shell.start(4, &server(4));
+    shell.wait_ready();
     shell.prints("quorate doctor", "…SCRAM-SHA-512 as User:admin…4 brokers…valid for 364 days…cleanup…");
+}
+
+#[test]
+fn the_guides_for_raft_and_etcd_write_the_files_for_the_service() {
+    for page in [include_str!("../../../../docs/raft.md"), include_str!("../../../../docs/etcd.md")] {
+        let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("sh\n"));
+        let shell = Shell::new();
+        shell.ok(blocks.find(|block| block.starts_with("quorate secure")).unwrap());
+        shell.ok("grep -x log.dirs=/var/lib/quorate cluster/node-3/server.properties");
+    }
 }
 
 #[test]
