@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 
 use quorate_consensus::runtime::{Clock, Connection};
 use quorate_core::{
-    broker::Broker,
+    broker::{Broker, config::ListenerPurpose},
     metadata::configs::keys,
     security::{Principal, Properties, audit::Event},
 };
@@ -83,12 +83,27 @@ impl Handshakes {
                 }
                 return Some((connection, principal));
             }
-            Ok(Err(error)) => error.to_string(),
+            Ok(Err(error)) => self.explain(&error),
             Err(_) => format!("the TLS handshake was not complete after {} s", HANDSHAKE_TIMEOUT.as_secs()),
         };
         security
             .audit(ip, Event::FailedLogin { listener, mechanism: MECHANISM, user: None, reason: &reason });
         None
+    }
+
+    /// A plaintext peer of a listener for nodes may be a node that has missed a step of the change to TLS.
+    fn explain(&self, error: &io::Error) -> String {
+        let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<HandshakeError>());
+        let listener = self.broker.config.listener(&self.listener);
+        let is_for_nodes = listener.is_some_and(|listener| listener.purpose != ListenerPurpose::Client);
+        if is_for_nodes && matches!(cause, Some(HandshakeError::NotTls)) {
+            format!(
+                "{error}. If it is a node, set quorate.tls.mode=prefer on this node until all nodes connect with TLS; \
+                 see docs/securing-a-cluster.md"
+            )
+        } else {
+            error.to_string()
+        }
     }
 
     /// Dropping the future closes the socket.

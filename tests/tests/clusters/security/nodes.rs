@@ -61,7 +61,7 @@ fn a_broker_without_its_principal_neither_reads_the_metadata_nor_registers() {
             &mut cluster,
             2,
             "",
-            ["a plaintext client", "ClusterAction", "quorate.node.principal"],
+            ["set quorate.tls.mode=prefer on this node", "ClusterAction", "quorate.node.principal"],
         );
         cluster.create_topic("orders", 1, 1);
     }
