@@ -1,8 +1,8 @@
-//! The matches of a search as a file of JSON Lines. It is complete, or its download fails.
+//! The committed matches of a search as a file of JSON Lines. Its download fails unless it has all that the form has selected.
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
-use maud::html;
+use maud::{Markup, html};
 use quorate_client::records::{Outcome, Snapshot};
 use quorate_protocol::batch::Batch;
 use quorate_schemas::{Datum, RecordView, Verdict};
@@ -210,15 +210,14 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
         form.card.stack.action action="/records/download" {
             p {
                 "The file has a line of JSON for each record, with its whole key, value and headers, in the order of "
-                "partitions and offsets. It omits the records of transactions that have not been committed. While transactions are "
-                "running, it may have only some partitions of the last ones."
+                "partitions and offsets. It omits the records of transactions that have not been committed at its start, also "
+                "if they are listed."
             }
             @for name in query::FIELDS.iter().chain(&["starts", "ends"]) {
                 @if let Some(value) = params.get(name) { (ui::hidden(name, value)) }
             }
             (Field::select("records", "Records", "all", &choices))
-            (Field::checkbox("skip", "Leave out the records that the search cannot check", params.has("skip"))
-                .hint("Otherwise a record that is too large, or for which the filter fails, ends the export."))
+            (skip_field(params.has("skip")))
             (ui::notice(Tone::Info, format!(
                 "An export reads and writes at most {} each, within {}. Beyond that the download fails. The command has no limit.",
                 ui::size(BYTES_MAX),
@@ -233,6 +232,18 @@ pub(super) async fn page(context: &mut Context) -> Result<Page, Error> {
         }
     };
     Ok(Page::new(Section::Topics, "Export records").crumb(&query.topic, &list).fixed(form))
+}
+
+/// The link of a list presets the checkbox, and the file has no place for a notice.
+fn skip_field(is_preset: bool) -> Markup {
+    html! {
+        @if is_preset {
+            (ui::notice(Tone::Warning, "The search has left out records that it could not check, and that may match. While the \
+                following checkbox is set, the file lacks all such records, and does not name them."))
+        }
+        (Field::checkbox("skip", "Leave out the records that the search cannot check", is_preset)
+            .hint("Otherwise a record that is too large, or for which the filter fails, ends the export."))
+    }
 }
 
 fn command(params: &Params, query: &Query, quorate: Command) -> Command {
@@ -342,6 +353,14 @@ mod tests {
             let problem = export(&[Committed; 3], text, before).await.unwrap_err();
             assert!(problem.starts_with("the export exceeds 1 GiB"), "{problem}");
         }
+    }
+
+    #[test]
+    fn a_preset_that_leaves_out_records_has_a_warning() {
+        assert_eq!(
+            [true, false].map(|is_preset| skip_field(is_preset).0.contains("the file lacks")),
+            [true, false]
+        );
     }
 
     #[test]
