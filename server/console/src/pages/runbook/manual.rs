@@ -10,7 +10,11 @@ macro_rules! pages {
 }
 
 /// The runbooks, and the procedures that they continue with.
-const PAGES: &[(&str, &str)] = pages!("balancer" "etcd" "operations" "raft" "reassignment" "recovery" "runbooks" "storage" "switching" "tiered-storage" "tls");
+const PAGES: &[(&str, &str)] = pages!(
+    "balancer" "consensus-reference" "etcd" "operations" "operations-reference" "raft" "reassignment" "reassignment-reference"
+    "recovery" "recovery-reference" "runbooks" "security-reference" "storage" "storage-reference" "switching" "tiered-storage"
+    "tiered-storage-reference" "tls"
+);
 
 #[derive(Clone, Copy)]
 pub(in crate::pages) struct Reference<'a> {
