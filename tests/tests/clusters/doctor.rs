@@ -51,6 +51,8 @@ fn a_cluster_passes_until_a_partition_has_too_few_in_sync_replicas() {
     let mut cluster = started(3, "");
     let address = cluster.node(1).address();
     assert!(doctor_until(&address, "3 brokers within").ok);
+    let with_flag = quorate(&["doctor", "-b", &cluster.bootstrap()], "");
+    assert!(with_flag.ok && with_flag.stdout.contains(&format!("connection  {address}")), "{with_flag:#?}");
     wait_until_clean(&address);
 
     assert!(

@@ -162,6 +162,9 @@ pub struct DoctorArgs {
     /// The address of a broker [default: the first of bootstrap.servers in --command-config, or 127.0.0.1:9092]
     #[arg(value_name = "HOST:PORT", value_parser = Endpoint::parse)]
     broker: Option<Endpoint>,
+    /// The same as a list, as in the other commands; the test starts at its first broker
+    #[arg(short, long, visible_alias = "bootstrap", value_name = "HOST:PORT", conflicts_with = "broker")]
+    bootstrap_server: Option<String>,
     /// The time for which a request is retried
     #[arg(long, value_name = "SECONDS", default_value_t = 15)]
     timeout: u64,
@@ -174,7 +177,8 @@ pub struct DoctorArgs {
 
 impl DoctorArgs {
     pub(crate) fn cluster(&self) -> ClusterArgs {
-        let bootstrap_server = self.broker.as_ref().map(Endpoint::to_string);
+        let bootstrap_server =
+            self.broker.as_ref().map(Endpoint::to_string).or_else(|| self.bootstrap_server.clone());
         ClusterArgs { bootstrap_server, timeout: self.timeout, json: self.json, config: self.config.clone() }
     }
 }
