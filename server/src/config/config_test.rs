@@ -178,6 +178,12 @@ fn missing_and_contradictory_values_are_errors_that_name_the_key() {
 }
 
 #[test]
+fn a_missing_id_is_not_sought_among_the_voters() {
+    let error = rejected("controller.quorum.voters=1@h:9093");
+    assert!(error.contains("node.id is not set") && !error.contains("node 0"), "{error}");
+}
+
+#[test]
 fn a_long_heartbeat_interval_fits_the_session_timeout_of_every_controller() {
     let config = config("node.id=1\nbroker.heartbeat.interval.ms=2000").unwrap();
     assert_eq!(config.broker_config().timings.heartbeat, Duration::from_millis(500));

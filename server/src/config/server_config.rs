@@ -151,7 +151,7 @@ impl Reader<'_> {
         let security = SecurityConfig::read(self.settings, names, &mut self.errors);
         ServerConfig {
             path: None,
-            node,
+            node: node.unwrap_or(NodeId(0)),
             security,
             store: tiered::store(self.settings, &file, &mut self.errors),
             roles,
@@ -197,12 +197,12 @@ impl Reader<'_> {
         self.errors.push(self.settings.error(key.name, problem));
     }
 
-    fn node(&mut self) -> NodeId {
+    fn node(&mut self) -> Option<NodeId> {
         let set = self.text(keys::NODE_ID).or_else(|| self.text(keys::BROKER_ID));
         if set.is_none() {
             self.errors.push(ConfigError::general("node.id is not set: give each node a unique id, from 0"));
         }
-        NodeId(set.and_then(|text| text.parse().ok()).unwrap_or_default())
+        set?.parse().ok().map(NodeId)
     }
 
     fn roles(&mut self) -> ProcessRoles {
@@ -314,7 +314,7 @@ impl Reader<'_> {
 
     fn voters(
         &mut self,
-        node: NodeId,
+        node: Option<NodeId>,
         roles: ProcessRoles,
         listeners: &[ListenerConfig],
         servers: &[Endpoint],
@@ -322,6 +322,8 @@ impl Reader<'_> {
         let voters = self.parsed(VOTERS, endpoints::parse_voters);
         let own = listeners.iter().find(|listener| listener.purpose == ListenerPurpose::Controller);
         if !voters.is_empty() {
+            // The missing id is reported already.
+            let Some(node) = node else { return voters };
             let listed = voters.contains_key(&node);
             if roles.controller && !listed {
                 self.fail(VOTERS, format!("does not contain node {node}, which is a controller"));
@@ -330,6 +332,7 @@ impl Reader<'_> {
             }
             return voters;
         }
+        let node = node.unwrap_or(NodeId(0));
         match (servers, own) {
             ([], Some(own)) => BTreeMap::from([(node, own.advertised.clone())]),
             // A single controller that names itself, as in the `server.properties` that Kafka ships.
