@@ -39,7 +39,7 @@ class Load:
         self.producer = Producer(client | {"enable.idempotence": True, "acks": "all"}, logger=LOGGER)
         self.sent = 0
         # By the number in the record's value.
-        self.positions: dict[int, tuple[int, int]] = {}
+        self.positions: dict[int, tuple[int, int | None]] = {}
         self.latencies: dict[int, float] = {}
         self.errors: list[KafkaError] = []
         self.stopping = threading.Event()
@@ -94,4 +94,7 @@ class Load:
             found[int(record.value())].append((record.partition(), record.offset()))
         for number in range(count):
             position = self.positions[number]
+            # librdkafka reports no offset for a retried batch that the acknowledgement of the next one has confirmed.
+            if position[1] is None and found[number]:
+                position = position[0], found[number][0][1]
             assert found[number] == [position], f"record {number} was acknowledged at {position}, and is at {found[number]}"
