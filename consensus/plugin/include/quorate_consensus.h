@@ -273,7 +273,7 @@ typedef struct qc_plugin {
     /* The node's state, at once: data is a JSON object. Required are
      *   "epoch":0,"committed":0,"first":1              the newest epoch, the last committed and the first kept index
      * Optional are, with the value that stands for a missing key,
-     *   "log_id":null                                  32 hex digits, once the cluster is bootstrapped
+     *   "log_id":null                                  32 hex digits; required once the cluster is bootstrapped
      *   "snapshot":0                                   the last index in the newest snapshot
      *   "quorum_contact_age_ms":null                   since a quorum last answered
      *   "voters":{"1":"host:port",…}                   the configured peers
