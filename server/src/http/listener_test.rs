@@ -87,6 +87,23 @@ async fn unread_pages_are_limited_and_block_no_other_path() {
 }
 
 #[tokio::test]
+async fn a_response_that_a_stop_cuts_ends_with_a_reset() {
+    for is_cut in [false, true] {
+        let (address, scope) = start(true).await;
+        let mut stream = TcpStream::connect(&address).await.unwrap();
+        stream.write_all(b"GET /metrics/clients HTTP/1.0\r\n\r\n").await.unwrap();
+        stream.read_u8().await.unwrap();
+        if is_cut {
+            scope.stop().await;
+        }
+        let end = stream.read_to_end(&mut Vec::new()).await.map(|bytes| bytes > 32 << 20);
+        let expected = if is_cut { Err(io::ErrorKind::ConnectionReset) } else { Ok(true) };
+        assert_eq!(end.map_err(|error| error.kind()), expected);
+        scope.stop().await;
+    }
+}
+
+#[tokio::test]
 async fn livez_and_metrics_are_served() {
     let (address, scope) = start(false).await;
     assert_eq!(get(&address, "/livez").await.unwrap().code, 200);

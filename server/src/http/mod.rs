@@ -163,11 +163,15 @@ impl Serve for HttpListener {
         let (scope, handshakes) = (self.scope.clone(), self.handshakes.clone());
         Box::pin(async move {
             let served = async {
-                let connection = match handshakes {
+                let mut connection = match handshakes {
                     Some(handshakes) => handshakes.accept(connection, &peer).await?.0,
                     None => connection,
                 };
-                http.serve_connection(TokioIo::new(connection), TowerToHyperService::new(router)).await.err()
+                reset_on_close(&connection, true);
+                let service = TowerToHyperService::new(router);
+                let error = http.serve_connection(TokioIo::new(&mut connection), service).await.err();
+                reset_on_close(&connection, error.as_ref().is_some_and(hyper::Error::is_user));
+                error
             };
             let error = tokio::select! { biased;
                 // Drops requests in flight, which must not delay a shutdown.
@@ -180,6 +184,18 @@ impl Serve for HttpListener {
             }
         })
     }
+}
+
+/// A streamed response of HTTP/1.0, which nginx uses by default, ends with its connection. So only a reset distinguishes a cut
+/// download from a complete one. With this option the kernel also sends it if the process is killed.
+fn reset_on_close(connection: &Connection, is_on: bool) {
+    let socket = match connection {
+        Connection::Tcp(socket) => socket,
+        Connection::Tls(read, _) => read.socket(),
+        Connection::Memory(_) => return,
+    };
+    // This fails only on a socket that is closed already.
+    let _ = socket2::SockRef::from(socket).set_linger(is_on.then_some(Duration::ZERO));
 }
 
 fn router(server: Server) -> Router {

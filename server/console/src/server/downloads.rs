@@ -99,7 +99,7 @@ fn rest(chunks: mpsc::Receiver<Chunk>, clock: Clock) -> impl stream::Stream<Item
         Some(match chunks.recv().await.unwrap_or_else(|| Chunk::Failed(Error::internal())) {
             Chunk::Partial(bytes) => (Ok(bytes), State::Receiving(chunks, clock)),
             Chunk::Last(bytes) => (Ok(bytes), State::Ended),
-            // A proxy that uses HTTP/1.0 hides the closed connection. No reader of JSON accepts this line.
+            // A client may keep the received part. No reader of JSON accepts this line.
             Chunk::Failed(error) => {
                 (Ok(format!("INCOMPLETE: {}\n", error.line()).into()), State::Aborting(clock))
             }
