@@ -17,7 +17,7 @@ const README: &str = include_str!("../../../../README.md");
 fn the_steps_print_the_output_on_the_page() {
     let (etcd, mut cluster) = (EtcdServer::start(), Cluster::start(3, &Backend::Raftrs));
     cluster.wait_ready();
-    let page = PAGE.split_once("\n## Plugins").unwrap().0.replace("10.0.0.11:2379", &etcd.address());
+    let page = PAGE.replace("10.0.0.11:2379", &etcd.address());
     for block in page.split("```").skip(1).step_by(2) {
         let lines = block.strip_prefix("properties").unwrap_or_default().lines();
         for (key, value) in lines.filter_map(|line| line.split_once('=')) {
