@@ -62,12 +62,16 @@ static int lock_store(qc_node *node) {
     }
 }
 
+static int renew(qc_node *node, uint64_t now) {
+    announce(node, node->own_record.epoch, QC_LEADER_ME, 0, node->opened_at);
+    return store_extend_lease(&node->store, &node->own_record, now + node->config.lease_ns);
+}
+
 static int campaign(qc_node *node, uint64_t now) {
     if (store_campaign(&node->store, node->config.node, &node->own_record, &node->opened_at)) return -1;
     node->is_leader = 1;
     node->campaign_at = 0;
-    announce(node, node->own_record.epoch, QC_LEADER_ME, 0, node->opened_at);
-    return store_extend_lease(&node->store, &node->own_record, now + node->config.lease_ns);
+    return renew(node, now);
 }
 
 /* Updates the leader, and campaigns if there is none. Needs the lock. */
@@ -77,10 +81,7 @@ static int update_leader(qc_node *node) {
     uint64_t now = monotonic();
     if (store_read_leader(&node->store, &found, &is_lease_valid)) return -1;
     node->is_leader = node->is_leader && memcmp(found.token, node->own_record.token, 16) == 0;
-    if (node->is_leader) {
-        announce(node, found.epoch, QC_LEADER_ME, 0, node->opened_at);
-        return store_extend_lease(&node->store, &node->own_record, now + node->config.lease_ns);
-    }
+    if (node->is_leader) return renew(node, now);
     if (is_lease_valid && found.node != node->config.node) {
         node->campaign_at = 0;
         announce(node, found.epoch, QC_LEADER_OTHER, found.node, 0);
@@ -92,8 +93,13 @@ static int update_leader(qc_node *node) {
 }
 
 static void poll_leader(qc_node *node) {
-    int locked = lock_store(node);
-    if (locked == 0) {
+    /* An idle leader does not take the lock. If it were paused with it, no other node could replace it. */
+    int is_idle_leader = node->is_leader && store_is_unchanged(&node->store, &node->own_record);
+    int locked = is_idle_leader ? 0 : lock_store(node);
+    if (is_idle_leader) {
+        if (renew(node, monotonic())) return stop(node, node->store.problem);
+        report_state(node);
+    } else if (locked == 0) {
         /* Another process was paused during a transaction: the leader is unknown. */
         announce(node, node->event.epoch, QC_LEADER_UNKNOWN, 0, 0);
     } else if (locked < 0) {

@@ -213,8 +213,18 @@ int store_read_leader(store *store, leader_record *found, int *is_lease_valid) {
     found->epoch = get64(record + 8);
     found->node = (int32_t)get64(record + 16);
     memcpy(found->token, record + 24, 16);
-    *is_lease_valid = lease_is_valid(store, found);
+    /* The first read may overlap the leader's write. */
+    *is_lease_valid = lease_is_valid(store, found) || lease_is_valid(store, found);
     return 0;
+}
+
+int store_is_unchanged(store *store, const leader_record *leader) {
+    leader_record found;
+    struct stat log;
+    char path[PATH_MAX];
+    int is_lease_valid;
+    return !store_read_leader(store, &found, &is_lease_valid) && memcmp(found.token, leader->token, 16) == 0 &&
+           !store_path(store, "log", path) && !stat(path, &log) && (uint64_t)log.st_ino == store->log.inode;
 }
 
 int store_campaign(store *store, int32_t node, leader_record *won, uint64_t *opened_at) {

@@ -65,9 +65,11 @@ void store_close(store *store);
 int store_lock(store *store);
 void store_unlock(store *store);
 
-/* These need the lock. */
 int store_read_leader(store *store, leader_record *found, int *is_lease_valid);
-int store_campaign(store *store, int32_t node, leader_record *won, uint64_t *opened_at);
+int store_campaign(store *store, int32_t node, leader_record *won, uint64_t *opened_at); /* needs the lock */
+/* True if no other node was elected since, and none has compacted the log. */
+int store_is_unchanged(store *store, const leader_record *leader);
+/* At worst, a write without the lock causes one more election. */
 int store_extend_lease(store *store, const leader_record *leader, uint64_t until);
 
 uint64_t monotonic(void); /* in nanoseconds; all processes of the machine share the clock */

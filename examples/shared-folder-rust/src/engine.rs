@@ -110,14 +110,29 @@ impl Engine {
     }
 
     async fn poll_leader(&mut self, store: &Store) -> Result<(), LockError> {
+        // An idle leader does not take the lock. If it were paused with it, no other node could replace it.
+        let is_idle_leader = self.leader.map_or(Ok(false), |leader| store.is_unchanged(&leader))?;
+        if !is_idle_leader {
+            self.update_leader(store).await?;
+        }
+        if let Some(leader) = self.leader {
+            store.extend_lease(&leader, monotonic() + self.lease)?;
+            self.announcer.announce(leader.record.epoch, Leader::Me { opened_at: leader.opened_at });
+        }
+        self.publish();
+        Ok(())
+    }
+
+    /// Reads the new entries and the leader, and campaigns if there is none.
+    async fn update_leader(&mut self, store: &Store) -> Result<(), LockError> {
         let transaction = self.lock(store).await?;
         let now = monotonic();
         let (record, is_lease_valid) = transaction.leader(now)?;
         self.leader = self.leader.filter(|leader| leader.record == record);
-        if let Some(leader) = self.leader {
-            transaction.extend_lease(&leader, now + self.lease)?;
-            self.announcer.announce(record.epoch, Leader::Me { opened_at: leader.opened_at });
-        } else if is_lease_valid && record.node != self.node {
+        if self.leader.is_some() {
+            return Ok(());
+        }
+        if is_lease_valid && record.node != self.node {
             self.campaign_at = None;
             self.announcer.announce(record.epoch, Leader::Other(record.node));
         } else {
@@ -127,13 +142,10 @@ impl Engine {
             // The first transaction after the end of the lease wins the election.
             if !is_lease_valid && self.campaign_at.is_none_or(|at| now >= at) {
                 let leader = transaction.campaign(record, self.node, *self.rng.uuid().as_bytes())?;
-                transaction.extend_lease(&leader, now + self.lease)?;
+                store.extend_lease(&leader, now + self.lease)?;
                 (self.leader, self.campaign_at) = (Some(leader), None);
-                self.announcer.announce(leader.record.epoch, Leader::Me { opened_at: leader.opened_at });
             }
         }
-        drop(transaction);
-        self.publish();
         Ok(())
     }
 
@@ -258,7 +270,7 @@ impl Engine {
         let Some(leader) = self.leader.filter(is_resigned) else { return Ok(()) };
         match self.lock(store).await {
             Ok(transaction) if transaction.is_current(&leader)? => {
-                transaction.extend_lease(&leader, Duration::ZERO)?;
+                store.extend_lease(&leader, Duration::ZERO)?;
             }
             Ok(_) | Err(LockError::TimedOut) => {}
             Err(LockError::Io(error)) => return Err(error),

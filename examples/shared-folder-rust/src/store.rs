@@ -88,6 +88,17 @@ impl Store {
         Ok(Some(transaction))
     }
 
+    /// True if no other node was elected since, and none has compacted the log.
+    pub(crate) fn is_unchanged(&self, leader: &LeaderState) -> io::Result<bool> {
+        Ok(LeaderRecord::read(&self.folder)? == leader.record
+            && !self.log.lock().is_replaced(&self.folder)?)
+    }
+
+    /// Extends the lease until a time. Zero ends it. At worst, a write without the lock causes one more election.
+    pub(crate) fn extend_lease(&self, leader: &LeaderState, until: Duration) -> io::Result<()> {
+        self.lease.write(leader.record.token, until)
+    }
+
     pub(crate) fn folder(&self) -> &Path {
         &self.folder
     }
@@ -129,7 +140,9 @@ impl Transaction<'_> {
     /// The current leader, and whether its lease is valid.
     pub(crate) fn leader(&self, now: Duration) -> io::Result<(LeaderRecord, bool)> {
         let record = LeaderRecord::read(&self.0.folder)?;
-        Ok((record, self.0.lease.is_valid(record.token, now)?))
+        // The first read may overlap the leader's write.
+        let is_valid = || self.0.lease.is_valid(record.token, now);
+        Ok((record, is_valid()? || is_valid()?))
     }
 
     /// Replaces the leader `before`: begins a new epoch with an empty entry.
@@ -158,11 +171,6 @@ impl Transaction<'_> {
         let before = log.last().index;
         log.append(leader.record.epoch, entries)?;
         Ok(before)
-    }
-
-    /// Extends the lease until a time. Zero ends it.
-    pub(crate) fn extend_lease(&self, leader: &LeaderState, until: Duration) -> io::Result<()> {
-        self.0.lease.write(leader.record.token, until)
     }
 
     /// Publishes a snapshot, and removes its entries from the log except for the last `tail`.
