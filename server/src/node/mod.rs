@@ -74,8 +74,12 @@ pub(crate) fn check(config: &ServerConfig) -> Result<Vec<String>, Failure> {
     object_store(config).map_err(Failure::Config)?;
     let tokio_runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::new)?;
-    let _entered = tokio_runtime.enter();
-    Ok([warnings, generation::check(config, &Runtime::real())?].concat())
+    let entered = tokio_runtime.enter();
+    let checked = generation::check(config, &Runtime::real());
+    drop(entered);
+    // The thread that loads a plugin may never return.
+    tokio_runtime.shutdown_background();
+    Ok([warnings, checked?].concat())
 }
 
 /// Opens the store of `quorate.tiered.url`, without a request to it.
@@ -261,7 +265,7 @@ async fn run_broker(
     node_io.status.is_stopping.cancel();
     match outcome {
         Ok(()) => stop(started, node_io).await,
-        Err(fatal) => Err(Failure::Failed(fatal)),
+        Err(reason) => Err(fatal_failure(reason)),
     }
 }
 
@@ -278,7 +282,17 @@ fn start_failure(error: &StartError) -> Failure {
         | StartError::Consensus(
             quorate_consensus::StartError::Config(_) | quorate_consensus::StartError::Foreign(_),
         ) => Failure::config(error),
-        _ => Failure::new(error),
+        _ => fatal_failure(error.to_string()),
+    }
+}
+
+/// No supervisor may restart a node that needs `accept-restore`. It would start as soon as the command has run on it, and so
+/// before the other nodes have contributed their newer metadata.
+fn fatal_failure(reason: String) -> Failure {
+    if reason.contains("quorate consensus accept-restore") {
+        Failure::Config(reason)
+    } else {
+        Failure::Failed(reason)
     }
 }
 
@@ -298,7 +312,7 @@ async fn stop(started: Started, mut node_io: NodeIo) -> Result<(), Failure> {
     }
     let failed = fatal.borrow().clone();
     match failed {
-        Some(reason) => Err(Failure::Failed(reason)),
+        Some(reason) => Err(fatal_failure(reason)),
         None => {
             info!("stopped");
             Ok(())

@@ -132,7 +132,7 @@ pub(super) fn accept_restore(cluster: &mut Cluster, id: u32) -> Output {
 pub(super) fn wait_for_fatal_error(cluster: &mut Cluster, id: u32, word: &str) {
     let code = cluster.node(id).wait_exit(Duration::from_secs(30));
     let log = cluster.node(id).log_tail();
-    assert_eq!(code, Some(1), "{log}");
+    assert_eq!(code, Some(78), "systemd would start the node again: {log}");
     let last = log.lines().last().unwrap_or_default();
     assert!(last.starts_with("quorate: ") && last.contains(word), "{log}");
     assert!(last.contains("quorate consensus accept-restore"), "{log}");
