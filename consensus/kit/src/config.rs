@@ -11,19 +11,25 @@ use tokio::sync::mpsc;
 
 /// The recipe of `docs/raft.md` for a voter whose votes or entries are lost. Its records remain.
 macro_rules! replacement_steps {
-    () => {
-        "run 'quorate log-dirs accept-loss FILE' (FILE is this node's configuration), start the node, and replace the voter: \
-         'quorate consensus remove-voter NODE', then 'quorate consensus add-voter NODE HOST:PORT'. This needs a majority \
-         of other voters: without one, keep the files and run 'quorate consensus recover FILE' instead"
+    ($exception:literal) => {
+        concat!(
+            "run 'quorate log-dirs accept-loss FILE' (FILE is this node's configuration)",
+            $exception,
+            ", start the node, and replace the voter: 'quorate consensus remove-voter NODE', then 'quorate consensus add-voter \
+             NODE HOST:PORT'. This needs a majority of other voters: without one, keep the files and run 'quorate consensus \
+             recover FILE' instead"
+        )
     };
 }
 /// For the end of an error message: replaces a voter whose disk has damaged or lost what was written.
-pub const REPLACE_DISK_AND_VOTER: &str =
-    concat!("replace the disk with an empty one, ", replacement_steps!());
+pub const REPLACE_DISK_AND_VOTER: &str = concat!(
+    "replace the disk with an empty one, ",
+    replacement_steps!(" unless all its directories are empty then")
+);
 /// For the end of an error message: replaces a voter whose votes or entries are lost or wrong, on the same disk.
 pub const REPLACE_VOTER: &str = concat!(
     "delete the directory 'consensus' in metadata.log.dir (default: the first of log.dirs), ",
-    replacement_steps!()
+    replacement_steps!("")
 );
 /// The commands that replace a voter whose log directories were emptied, and which runs.
 #[must_use]
