@@ -418,7 +418,8 @@ groups:
       - alert: QuorateMirrorSkippedRecords
         expr: |
           sum by (job, namespace, env, kafka_cluster, strimzi_io_cluster, mirror)
-            (increase(quorate_mirror_skipped_offsets_total{job=~"quorate.*"}[1h])) > 0
+            (increase(quorate_mirror_skipped_offsets_total{job=~"quorate.*"}[1h]) > 0
+              or (quorate_mirror_skipped_offsets_total{job=~"quorate.*"} unless quorate_mirror_skipped_offsets_total{job=~"quorate.*"} offset 1h)) > 0
         labels:
           severity: warning
         annotations:
