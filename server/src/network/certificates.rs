@@ -1,11 +1,11 @@
 //! Reloads the key and trust stores of a node. Open connections keep their keys, and after an error the previous stores stay
 //! in use.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fs, path::PathBuf};
 
 use parking_lot::Mutex;
 use quorate_core::{handler::KeyStores, security::Properties};
-use quorate_tls::{Acceptor, Connector, Expiry};
+use quorate_tls::{Acceptor, Certificate, Connector, Expiry};
 use tracing::{info, warn};
 
 /// The stores of one listener.
@@ -20,6 +20,8 @@ pub(crate) enum Stores {
 #[derive(Debug)]
 pub(crate) struct Certificates {
     listeners: Vec<Listener>,
+    /// The client certificate for etcd, which the backend reads for each connection.
+    etcd_file: Option<PathBuf>,
     /// The configs of the node. Locked during a reload.
     properties: Mutex<Properties>,
     /// The reason why the configs, which may have stores and passwords, were not read again.
@@ -43,9 +45,18 @@ pub(crate) struct CertificateStatus {
 }
 
 impl Certificates {
-    pub(crate) fn new(properties: Properties, stores: impl Iterator<Item = (String, Stores)>) -> Self {
+    pub(crate) fn new(
+        properties: Properties,
+        stores: impl Iterator<Item = (String, Stores)>,
+        etcd_file: Option<PathBuf>,
+    ) -> Self {
         let listeners = stores.map(|(name, stores)| Listener { name, stores, error: Mutex::default() });
-        Self { listeners: listeners.collect(), properties: properties.into(), config_error: Mutex::default() }
+        Self {
+            listeners: listeners.collect(),
+            etcd_file,
+            properties: properties.into(),
+            config_error: Mutex::default(),
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -84,14 +95,21 @@ impl Certificates {
     }
 
     pub(crate) fn status(&self) -> impl Iterator<Item = CertificateStatus> {
-        self.listeners.iter().map(|Listener { name, stores, error }| CertificateStatus {
+        let listeners = self.listeners.iter().map(|Listener { name, stores, error }| CertificateStatus {
             listener: name.clone(),
             expiry: match stores {
                 Stores::Accepting(acceptor) => acceptor.expiry(),
                 Stores::Connecting(connector) => connector.expiry(),
             },
             error: error.lock().clone().or_else(|| self.config_error.lock().clone()),
-        })
+        });
+        listeners.chain(self.etcd_status())
+    }
+
+    fn etcd_status(&self) -> Option<CertificateStatus> {
+        let certificate = Certificate::from_pem(&fs::read_to_string(self.etcd_file.as_ref()?).ok()?).ok()?;
+        let expiry = Expiry { key_store_ms: Some(certificate.validity.not_after_ms), trust_store_ms: None };
+        Some(CertificateStatus { listener: "consensus.etcd".to_owned(), expiry, error: None })
     }
 
     /// The faults of the stores that do not prevent a start. Listeners with the same store have them once.

@@ -75,7 +75,9 @@ impl NodeSecurity {
         };
         let key_fetchers = key_fetchers(config, &broker)?;
         let console = ConsoleConfig::read(config, &broker, &tls)?;
-        let certificates = Arc::new(Certificates::new(properties.clone(), loader.stores.into_iter()));
+        let etcd_file = config.consensus.option("consensus.etcd.tls.cert.file").map(Into::into);
+        let certificates =
+            Arc::new(Certificates::new(properties.clone(), loader.stores.into_iter(), etcd_file));
         Ok(Self {
             broker,
             credentials,

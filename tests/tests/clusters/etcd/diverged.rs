@@ -6,7 +6,7 @@ use std::path::Path;
 use etcd_client::{Certificate, Client, ConnectOptions, Identity, Permission, TlsOptions};
 use quorate_tests::{
     certificates::{Certificates, Signed},
-    cluster::{Backend, Cluster, wait_for},
+    cluster::{Backend, Cluster, http_get, wait_for},
     etcd::EtcdServer,
 };
 
@@ -90,6 +90,9 @@ fn a_node_with_a_diverged_log_stops_and_accept_restore_continues_with_its_metada
     let mut site = SecuredEtcd::new(&engine);
     let mut cluster = Cluster::start_with(3, &site.backend, &site.extra);
     cluster.wait_ready();
+    let (_, metrics) = http_get(cluster.node(1).http_port(), "/metrics").unwrap();
+    let expiry = r#"quorate_certificate_expiry_timestamp_seconds{listener="consensus.etcd",store="key"}"#;
+    assert!(metrics.contains(expiry), "no alert would precede the expiry of the client certificate");
     cluster.create_topic("early", 3, 3);
     produce(&cluster, "early", &values("early", 50));
     for id in [2, 3] {
