@@ -84,6 +84,18 @@ fn check_shows_every_effective_value_with_its_origin() {
 }
 
 #[test]
+fn check_warns_if_the_default_listener_advertises_another_host() {
+    let listeners = "listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093\n";
+    for (host, more, is_warned) in [("h4", "", true), ("localhost", "", false), ("h4", listeners, false)] {
+        let dir = dir_with_properties(&format!("advertised.listeners=PLAINTEXT://{host}:9092\n{more}"));
+        let output = run(quorate().current_dir(dir.path()).args(["server", "--check", "server.properties"]));
+        let warnings = stderr(&output);
+        assert!(output.status.success(), "{warnings}");
+        assert_eq!(warnings.contains("add PLAINTEXT://:9092 to listeners"), is_warned, "{warnings}");
+    }
+}
+
+#[test]
 fn an_invalid_configuration_exits_with_78_and_reports_each_error_with_its_line() {
     let dir = dir_with_properties("node.id=one\nlog.dris=/data\n");
     for check in [&["--check"][..], &[]] {

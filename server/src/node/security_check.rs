@@ -34,6 +34,7 @@ pub(super) fn check(config: &ServerConfig, security: &NodeSecurity) -> Result<Ve
         warnings
             .extend(check.own_principal(&config.inter_broker_listener, &security.credentials.inter_broker));
     }
+    warnings.extend(check.unreachable_default());
     warnings.extend(check.open_listeners());
     warnings.extend(check.open_console());
     warnings.extend(check.unencrypted());
@@ -102,6 +103,19 @@ impl Check<'_> {
 
     fn exposed_listeners(&self) -> impl Iterator<Item = &ListenerConfig> {
         self.config.listeners.iter().filter(|listener| !is_loopback(&listener.bind))
+    }
+
+    /// A file of Kafka may rely on its default of `listeners`, which has all interfaces.
+    fn unreachable_default(&self) -> Option<String> {
+        let is_default = !self.config.file.contains_key(keys::LISTENERS.name);
+        let ListenerConfig { name, bind, advertised, .. } =
+            self.config.listeners.iter().find(|listener| {
+                is_default && is_loopback(&listener.bind) && !is_loopback(&listener.advertised)
+            })?;
+        Some(format!(
+            "{name} advertises {advertised}, but by default accepts only connections from this host: add {name}://:{} to listeners",
+            bind.port
+        ))
     }
 
     /// One warning for all listeners on which a peer from another host has every permission.
