@@ -162,11 +162,18 @@ impl EtcdConfig {
     fn validate_endpoint(&self, endpoint: &str) -> Result<(), ConfigError> {
         let reject = |reason: String| Err(ConfigError { key: "consensus.etcd.endpoints", reason });
         let address = host_and_port(endpoint);
+        // The other messages would repeat the password.
+        if address.contains('@') {
+            return reject(
+                "must not contain a login: use consensus.etcd.username and consensus.etcd.password"
+                    .to_owned(),
+            );
+        }
         let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty()).map(|(_, port)| port);
         if !port.is_some_and(|port| port.parse::<u16>().is_ok_and(|port| port != 0)) {
             return reject(format!("'{endpoint}' is not host:port, http://host:port or https://host:port"));
         }
-        if !address.bytes().all(|byte| byte.is_ascii_graphic() && !b"/?#@".contains(&byte)) {
+        if !address.bytes().all(|byte| byte.is_ascii_graphic() && !b"/?#".contains(&byte)) {
             return reject(format!("'{endpoint}' must contain only the scheme, a host and a port"));
         }
         if endpoint.starts_with("http://") && self.tls.is_some() {
@@ -226,5 +233,7 @@ mod tests {
         ] {
             assert!(wrong.clone().is_err_and(|message| message.starts_with(key)), "{key}: {wrong:?}");
         }
+        let with_login = with(|c| c.endpoints = vec!["https://root:secret@a:1".to_owned()]).await;
+        assert!(with_login.is_err_and(|message| !message.contains("secret")));
     }
 }
