@@ -10,6 +10,9 @@ use crate::error::Error;
 /// The response begins with the first chunk, so a file that fails earlier has an error page.
 const CHUNK_BYTES: usize = 1 << 20;
 const CHUNK_INTERVAL: Duration = Duration::from_secs(5);
+/// The end of a line that a chunk leaves to the next one: the last character, and the line break. A proxy that uses HTTP/1.0 passes
+/// a closed connection on as the end of the file. If the node has stopped, that file then ends with invalid JSON.
+const WITHHELD_BYTES: usize = 2;
 
 pub(crate) enum Chunk {
     /// More follow.
@@ -24,12 +27,14 @@ pub(crate) struct Download {
     buffer: Vec<u8>,
     clock: Clock,
     next_chunk: Moment,
+    has_begun: bool,
 }
 
 impl Download {
     pub(crate) fn open(clock: Clock) -> (Self, mpsc::Receiver<Chunk>) {
         let (chunks, receiver) = mpsc::channel(1);
-        (Self { chunks, buffer: Vec::new(), next_chunk: clock.now().plus(CHUNK_INTERVAL), clock }, receiver)
+        let next_chunk = clock.now().plus(CHUNK_INTERVAL);
+        (Self { chunks, buffer: Vec::new(), next_chunk, clock, has_begun: false }, receiver)
     }
 
     pub(crate) async fn write_line(&mut self, line: &str) {
@@ -41,7 +46,14 @@ impl Download {
     /// Must also be called while there is nothing to write, because the browser waits for the response.
     pub(crate) async fn flush_if_due(&mut self) {
         if self.buffer.len() >= CHUNK_BYTES || self.clock.now() >= self.next_chunk {
-            drop(self.chunks.send(Chunk::Partial(mem::take(&mut self.buffer))).await);
+            // The buffer stays whole if the wait is cancelled.
+            let permit = self.chunks.reserve().await;
+            let withheld = self.buffer.split_off(self.buffer.len().saturating_sub(WITHHELD_BYTES));
+            let chunk = mem::replace(&mut self.buffer, withheld);
+            if let Ok(permit) = permit {
+                permit.send(Chunk::Partial(chunk));
+            }
+            self.has_begun = true;
             self.next_chunk = self.clock.now().plus(CHUNK_INTERVAL);
         }
     }
@@ -53,6 +65,55 @@ impl Download {
     }
 
     pub(crate) async fn finish(self, result: Result<(), Error>) {
-        drop(self.chunks.send(result.map_or_else(Chunk::Failed, |()| Chunk::Last(self.buffer))).await);
+        let last = match result {
+            Ok(()) => Chunk::Last(self.buffer),
+            Err(error) => {
+                // The reason needs a line of its own.
+                if self.has_begun {
+                    drop(self.chunks.send(Chunk::Partial(self.buffer)).await);
+                }
+                Chunk::Failed(error)
+            }
+        };
+        drop(self.chunks.send(last).await);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the bytes of each chunk after writing `line`; `None` stands for a failure.
+    async fn chunks(line: &str, result: Result<(), Error>) -> Vec<Option<Vec<u8>>> {
+        let (mut download, mut receiver) = Download::open(Clock::system());
+        let write = async {
+            download.write_line(line).await;
+            download.finish(result).await;
+        };
+        let read = async {
+            let mut chunks = Vec::new();
+            while let Some(chunk) = receiver.recv().await {
+                chunks.push(match chunk {
+                    Chunk::Partial(bytes) | Chunk::Last(bytes) => Some(bytes),
+                    Chunk::Failed(_) => None,
+                });
+            }
+            chunks
+        };
+        tokio::join!(write, read).1
+    }
+
+    #[tokio::test]
+    async fn a_file_that_is_cut_after_a_chunk_ends_inside_a_line() {
+        let beginning = format!("{{\"value\":\"{}\"", "x".repeat(CHUNK_BYTES));
+        let (line, first, end) =
+            (format!("{beginning}}}"), Some(beginning.into_bytes()), Some(b"}\n".to_vec()));
+        assert!(chunks(&line, Ok(())).await == [first.clone(), end.clone()]);
+        assert!(chunks(&line, Err(Error::internal())).await == [first, end, None]);
+    }
+
+    #[tokio::test]
+    async fn a_file_that_fails_before_its_first_chunk_has_only_the_error() {
+        assert_eq!(chunks("{}", Err(Error::internal())).await, [None]);
     }
 }
