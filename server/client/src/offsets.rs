@@ -181,12 +181,17 @@ pub fn parse_datetime(text: &str) -> Result<i64, String> {
     let text = text.trim().trim_end_matches(" UTC");
     // With a T, spaces are padding, as from `date +%k`.
     let text = if text.contains('T') { text.to_owned() } else { text.replacen(' ', "T", 1) };
-    let parse = |omitted: &str| {
-        let text = format!("{text}{omitted}");
+    let date_end = text.find('T').unwrap_or(text.len());
+    let offset_start = text.rfind(['Z', 'z', '+', '-']).filter(|start| *start > date_end);
+    let (local, offset) = text.split_at(offset_start.unwrap_or(text.len()));
+    // The second form also completes an offset such as +02.
+    let completed =
+        [text.clone(), format!("{text}:00"), format!("{local}:00{offset}"), format!("{text}T00:00:00")];
+    let parse = |text: String| {
         let time = DateTime::parse_from_rfc3339(&text).map(|time| time.naive_utc());
         time.or_else(|_| text.parse::<NaiveDateTime>()).ok().map(|time| time.and_utc().timestamp_millis())
     };
-    ["", ":00", "T00:00:00"].into_iter().find_map(parse).ok_or_else(|| {
+    completed.into_iter().find_map(parse).ok_or_else(|| {
         "use the format 2026-01-31T12:00:00, with an optional offset such as Z or +02:00".to_owned()
     })
 }
@@ -258,6 +263,19 @@ mod tests {
         assert_eq!(parse_datetime("1970-01-02T02:00:01+02:00"), Ok(86_401_000));
         assert_eq!(parse_datetime("1970-01- 2T 0:00:01"), Ok(86_401_000));
         assert!(parse_datetime("yesterday").is_err());
+    }
+
+    #[test]
+    fn a_time_without_seconds_may_have_an_offset() {
+        for text in [
+            "1970-01-02T00:01",
+            "1970-01-02T00:01Z",
+            "1970-01-02 02:01+02:00",
+            "1970-01-01T22:01-02:00",
+            "1970-01-02 02:01:00+02",
+        ] {
+            assert_eq!(parse_datetime(text), Ok(86_460_000), "{text}");
+        }
     }
 
     #[test]
