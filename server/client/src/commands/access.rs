@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal as _};
 
 use quorate_consensus::runtime::Runtime;
 use quorate_metadata::{
+    configs::keys::group::{ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE, ERRORS_DEADLETTERQUEUE_TOPIC_NAME},
     internal_topics::TRANSACTION_STATE,
     security::{
         ResourceType::{self, Cluster, Group, Topic, TransactionalId},
@@ -126,7 +127,9 @@ impl Access {
         let access = Self::to(&target.cluster()).destructive(is_change);
         match target.resource() {
             Resource::Topic(name) => access.on(operations, Topic, [name]),
-            Resource::Group(name) => access.on(operations, Group, [name]),
+            Resource::Group(name) => {
+                access.on(operations, Group, [name]).on("Write", Topic, dead_letter_topic(command))
+            }
             _ => access.on_all(operations, Cluster),
         }
     }
@@ -338,4 +341,17 @@ impl Access {
         self.permissions.push((operations, kind, names));
         self
     }
+}
+
+/// Returns the topic to which a change of a group's configs directs dead letters; a placeholder if the group has named it earlier.
+fn dead_letter_topic(command: &ConfigCommand) -> Option<&str> {
+    let ConfigCommand::Set(args) = command else { return None };
+    let assignments = args.configs.iter().filter_map(|assignment| assignment.split_once('='));
+    let value =
+        |key: &str| assignments.clone().find(|(name, _)| name.trim() == key).map(|(_, value)| value.trim());
+    let copies = value(ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE.name)
+        .is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    value(ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name)
+        .or(copies.then_some("TOPIC"))
+        .filter(|topic| !topic.is_empty())
 }

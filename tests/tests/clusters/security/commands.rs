@@ -23,6 +23,7 @@ fn the_commands_in_a_denial_are_enough_to_succeed() {
         "group reset-offsets g --topic t --to-earliest --execute",
         "group describe g",
         "group delete g",
+        "config set --group workers errors.deadletterqueue.topic.name=dlq.jobs",
         "consensus status",
         "rebalance",
         "doctor",
