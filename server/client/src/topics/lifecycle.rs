@@ -35,7 +35,8 @@ pub fn new_topic(
 
 /// Creates a topic.
 ///
-/// Returns the number of partitions and the replication factor; `None` if an attempt without a result has created the topic.
+/// Returns the number of partitions and the replication factor; `None` if an attempt without a result has created the topic,
+/// or if the login lacks DescribeConfigs on it.
 pub async fn try_create(
     cluster: &mut ClusterClient,
     topic: CreatableTopic,
@@ -61,7 +62,9 @@ async fn send_creation(
         let result =
             result.ok_or_else(|| AttemptError::Fatal(format!("{subject}: missing in the response")))?;
         match ErrorCode(result.error_code) {
-            ErrorCode::NONE => Ok(Some((result.num_partitions, result.replication_factor))),
+            ErrorCode::NONE => {
+                Ok((result.num_partitions > 0).then_some((result.num_partitions, result.replication_factor)))
+            }
             error if !request.validate_only && change.was_applied(cluster, error) => Ok(None),
             error => Err(cluster.change_failed(error, subject, result.error_message.as_deref())),
         }

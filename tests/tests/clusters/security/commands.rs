@@ -45,7 +45,8 @@ fn the_commands_in_a_denial_are_enough_to_succeed() {
         let line = format!("quorate {command} --command-config user {NO_RETRY}");
         let denial = shell.fails(&line, "quorate acl add 'User:a b'");
         shell.ok(denial.split_once("allow it: ").unwrap().1.lines().next().unwrap());
-        shell.ok(&format!("{line}; quorate acl remove 'a b' --all"));
+        let output = shell.ok(&format!("{line}; quorate acl remove 'a b' --all"));
+        assert!(!output.contains("-1 partitions"), "{output}");
     }
 }
 
