@@ -189,9 +189,10 @@ fn problems(mirror: &MirrorStatus, command: &dyn Fn(&str, &str) -> String) -> Ve
             format!("the {noun} of {topics} is unfinished: {} continues it{abort}", command(verb, ""))
         }));
     }
-    if let Some(first) = mirror.leftovers.keys().next() {
+    if !mirror.leftovers.is_empty() {
+        let names = Vec::from_iter(mirror.leftovers.keys().map(String::as_str)).join(",");
         let (topics, undo) =
-            (topics_named(mirror.leftovers.keys()), command("promote", &format!("--abort --topics {first}")));
+            (topics_named(mirror.leftovers.keys()), command("promote", &format!("--abort --topics {names}")));
         lines.push(format!("the mirror no longer has {topics}, whose fence or temporary configs remain in the source: {undo} removes them"));
     }
     let brokers = mirror.errors.iter().chain(&mirror.absent_brokers);
@@ -202,4 +203,19 @@ fn problems(mirror: &MirrorStatus, command: &dyn Fn(&str, &str) -> String) -> Ve
     lines.extend(wording::skipped(&mirror.topics));
     lines.extend(wording::grouped(mirror.notices.iter().map(|notice| (&notice.topic, &notice.text))));
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_metadata::mirror::Leftover;
+
+    use super::*;
+
+    #[test]
+    fn the_suggested_command_removes_all_leftovers() {
+        let leftovers = ["a", "b"].map(|name| (name.to_owned(), Leftover::default())).into();
+        let mirror = MirrorStatus { leftovers, ..MirrorStatus::default() };
+        let lines = problems(&mirror, &|verb, arguments| format!("{verb} {arguments}")).concat();
+        assert!(lines.contains("promote --abort --topics a,b removes them"), "{lines}");
+    }
 }
