@@ -8,7 +8,7 @@ use quorate_metadata::security::{
 
 use super::{
     description::{Access, Description},
-    rules::Found,
+    rules::{Found, Move},
 };
 use crate::mirror::{difference_kind::DifferenceKind, wording::some_of};
 
@@ -40,7 +40,7 @@ impl<'a> Sides<'a> {
         Self { origin: side(origin, false), destination: side(destination, true) }
     }
 
-    pub(super) fn compare_topic(&self, found: &mut Found<'_>, name: &str, is_preview: bool) {
+    pub(super) fn compare_topic(&self, found: &mut Found<'_>, name: &str, planned: &Move) {
         let Some(destination) = &self.destination else { return };
         let after = destination.policy.permissions(ResourceType::Topic, name);
         match &self.origin {
@@ -49,10 +49,17 @@ impl<'a> Sides<'a> {
                 change.add(&origin.policy.permissions(ResourceType::Topic, name), &after);
                 self.report(found, "", &change);
             }
-            None if is_preview && after.beyond(&Permissions::default()).iter().any(exposes) => {
-                let text = "users may read it here, and the ACLs of the source are unknown: add --source-config with a login that \
-                            has Describe on its cluster, or --access";
-                found.add(DifferenceKind::Access, true, text.to_owned());
+            None if planned.is_preview && after.beyond(&Permissions::default()).iter().any(exposes) => {
+                let remedy = match (destination.access.has_authorizer, planned.has_copied_access) {
+                    (true, _) => "--access",
+                    (false, true) => "set authorizer.class.name here",
+                    (false, false) => "set authorizer.class.name here and add --access",
+                };
+                let text = format!(
+                    "users may read it here, and the ACLs of the source are unknown: add --source-config with a login that \
+                     has Describe on its cluster, or {remedy}"
+                );
+                found.add(DifferenceKind::Access, true, text);
             }
             None => {}
         }

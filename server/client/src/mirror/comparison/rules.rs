@@ -112,7 +112,7 @@ pub(super) fn compare(origin: &Description, destination: &Description, planned: 
         if planned.is_complete {
             found.all.extend(Difference::of_groups(name, &wanted.options));
         }
-        permissions.compare_topic(found, name, planned.is_preview);
+        permissions.compare_topic(found, name, planned);
     }
     compare_offsets(&mut all, (origin, destination), planned, places);
     let found = &mut Found { all: &mut all, topic: "", places };

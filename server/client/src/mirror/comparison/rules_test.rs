@@ -216,3 +216,12 @@ fn a_grant_on_a_group_that_was_revoked_here_stops_a_return() {
         assert_eq!(found(&comparison), expected);
     }
 }
+
+#[test]
+fn a_mirror_that_copies_acls_is_advised_to_get_an_authorizer() {
+    let mut comparison = equal_clusters();
+    (comparison.planned.is_preview, comparison.planned.has_copied_access) = (true, true);
+    comparison.theirs.access = None;
+    let text = comparison.differences().remove(0).text;
+    assert!(text.contains("authorizer.class.name") && !text.contains("--access"), "{text}");
+}
