@@ -15,6 +15,8 @@ use crate::mirror::{difference_kind::DifferenceKind, wording::some_of};
 pub(super) struct Sides<'a> {
     origin: Option<Side<'a>>,
     destination: Option<Side<'a>>,
+    /// See [`Move::writer`]. The command needs its permissions in the destination.
+    writer: Option<&'a str>,
 }
 
 struct Side<'a> {
@@ -31,13 +33,17 @@ struct Change<'a> {
 
 impl<'a> Sides<'a> {
     /// A hidden default counts as the one that reports a gain.
-    pub(super) fn new(origin: &'a Description, destination: &'a Description) -> Self {
+    pub(super) fn new(
+        origin: &'a Description,
+        destination: &'a Description,
+        writer: Option<&'a str>,
+    ) -> Self {
         let side = |cluster: &'a Description, is_open_if_hidden| {
             let access = cluster.access.as_ref()?;
             let is_open = access.allows_everyone.unwrap_or(is_open_if_hidden);
             Some(Side { access, policy: AccessPolicy::new(&access.acls, is_open) })
         };
-        Self { origin: side(origin, false), destination: side(destination, true) }
+        Self { origin: side(origin, false), destination: side(destination, true), writer }
     }
 
     pub(super) fn compare_topic(&self, found: &mut Found<'_>, name: &str, planned: &Move) {
@@ -95,6 +101,15 @@ impl<'a> Sides<'a> {
     fn report(&self, found: &mut Found<'_>, resources: &str, Change { gained, lost }: &Change<'_>) {
         let [origin, destination] = found.places;
         let list = |rules: &BTreeSet<Permission<'_>>| some_of(rules.iter().map(ToString::to_string));
+        let (own, gained): (BTreeSet<Permission<'_>>, BTreeSet<Permission<'_>>) =
+            gained.iter().copied().partition(|permission| Some(permission.principal) == self.writer);
+        if !own.is_empty() {
+            let text = format!(
+                "these permissions of your login{resources} are granted {destination}, and not {origin}: {}",
+                list(&own)
+            );
+            found.add(DifferenceKind::Access, false, text);
+        }
         if !gained.is_empty() {
             let hides_default = [&self.origin, &self.destination]
                 .into_iter()
@@ -111,7 +126,7 @@ impl<'a> Sides<'a> {
             };
             let text = format!(
                 "these permissions{resources} are granted {destination}, and not {origin}: {}; {remedy}",
-                list(gained)
+                list(&gained)
             );
             found.add(DifferenceKind::Access, gained.iter().any(exposes), text);
         }

@@ -117,7 +117,11 @@ impl Comparison {
             remove_fences(access, status, session.allows_everyone);
             session.found_allows_everyone = access.allows_everyone.filter(|_| access.has_authorizer);
         }
+        // A grant to the anonymous principal is one to every client without a login.
+        let login =
+            session.source_access.config.principal().filter(|login| is_return && !login.is_anonymous());
         let planned = Move {
+            writer: login.map(|login| login.to_string()),
             topics,
             is_return,
             is_complete,

@@ -50,6 +50,8 @@ pub(super) struct Move {
     pub(super) has_copied_access: bool,
     /// The copies do not exist yet.
     pub(super) is_preview: bool,
+    /// The principal with which a return writes to the source, if its client file shows that.
+    pub(super) writer: Option<String>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -94,7 +96,8 @@ impl Found<'_> {
 
 pub(super) fn compare(origin: &Description, destination: &Description, planned: &Move) -> Vec<Difference> {
     let places = if planned.is_return { ["here", "in the source"] } else { ["in the source", "here"] };
-    let (mut all, permissions) = (Vec::new(), access::Sides::new(origin, destination));
+    let (mut all, permissions) =
+        (Vec::new(), access::Sides::new(origin, destination, planned.writer.as_deref()));
     for (name, wanted) in &planned.topics {
         let found = &mut Found { all: &mut all, topic: name, places };
         let both = origin.topics.get(name).zip(destination.topics.get(name));

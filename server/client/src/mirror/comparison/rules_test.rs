@@ -225,3 +225,15 @@ fn a_mirror_that_copies_acls_is_advised_to_get_an_authorizer() {
     let text = comparison.differences().remove(0).text;
     assert!(text.contains("authorizer.class.name") && !text.contains("--access"), "{text}");
 }
+
+#[test]
+fn the_grants_of_its_own_login_do_not_stop_a_return() {
+    for (grants, expected) in [("+op gop", "access access"), ("+op +eve", "access access!")] {
+        let mut comparison = equal_clusters();
+        (comparison.planned.is_return, comparison.planned.has_copied_access) = (true, true);
+        comparison.planned.writer = Some("User:op".to_owned());
+        (comparison.ours.access, comparison.theirs.access) =
+            (secured(Some(false), ""), secured(Some(false), grants));
+        assert_eq!(found(&comparison), expected);
+    }
+}
