@@ -59,7 +59,15 @@ fn the_way_back_has_the_later_configs_and_tombstones_and_notices_other_producers
     ));
     source.quorate("topic create events --partitions 1");
     source.quorate("produce customers --key erased --value address");
-    target.quorate("migrate source --yes");
+    source.quorate("quota set --client-id etl consumer_byte_rate=1000000");
+    source.quorate("config set --group billing consumer.session.timeout.ms=60000");
+    let moved = target.quorate("migrate source --yes");
+    for setting in ["consumer_byte_rate=1000000", "consumer.session.timeout.ms=60000"] {
+        assert!(
+            moved.lines().any(|line| line.starts_with("not moved:") && line.contains(setting)),
+            "{moved}"
+        );
+    }
     target.quorate("config set retention.ms=-1 --topic events");
     target.quorate("produce customers --key erased --tombstone");
     // A tombstone expires in the pass after the one that has removed its value.

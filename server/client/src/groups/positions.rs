@@ -19,6 +19,8 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) is_share_group: bool,
+    /// The group has the protocol of KIP-848.
+    pub(crate) is_consumer_group: bool,
     pub(crate) has_members: bool,
     /// The topics that are assigned to members.
     pub(crate) assigned: BTreeSet<String>,
@@ -72,7 +74,9 @@ pub(crate) async fn positions(
     for (name, group) in listed.groups.into_iter().filter(|(name, _)| selects(name)) {
         let has_members = !["Empty", "Dead"].contains(&group.group_state.as_str());
         let is_share_group = group.group_type.eq_ignore_ascii_case("share");
-        positions.insert(name, Position { is_share_group, has_members, ..Position::default() });
+        let is_consumer_group = group.group_type.eq_ignore_ascii_case("consumer");
+        positions
+            .insert(name, Position { is_share_group, is_consumer_group, has_members, ..Position::default() });
     }
     let Some(node) = cluster.brokers().await?.pop().filter(|_| !positions.is_empty()) else {
         return Ok(positions);

@@ -1,22 +1,35 @@
 //! The state of one cluster, as far as it concerns the topics of a command.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
-use quorate_metadata::{configs::keys, security::Acl};
+use quorate_metadata::{
+    configs::{Source, keys, resource_type::GROUP},
+    security::Acl,
+};
+use quorate_protocol::{apis::ApiKey, errors::ErrorCode};
 
 use crate::{
     Error, acls,
     brokers::describe_configs,
-    cluster::{AttemptError, ClusterClient},
+    cluster::{AttemptError, ClusterClient, configs_request},
     groups::{self, Position},
     mirror::{
         fence,
         reader::{self, Bound},
+        source,
         status::TopicStatus,
-        topic_configs::{self, Configs},
+        topic_configs::{self, Configs, Overrides},
     },
     offsets::list_offsets,
+    quotas,
+    resource_configs::{self, Resource},
 };
+
+/// Far below the limit of resources in a DescribeConfigs request.
+const GROUPS_PER_REQUEST: usize = 500;
 
 /// The broker configs that running applications depend on.
 pub(super) const SETTINGS: [&str; 6] = [
@@ -32,6 +45,10 @@ pub(super) const SETTINGS: [&str; 6] = [
 pub(super) struct Description {
     pub(super) topics: BTreeMap<String, Topic>,
     pub(super) groups: BTreeMap<String, Position>,
+    /// The configs that groups set and a mirror does not copy; `None` if the login may not read them.
+    pub(super) group_configs: BTreeMap<String, Option<Overrides>>,
+    /// Each as `KEY=VALUE for ENTITY`; `None` if the login may not read them.
+    pub(super) quotas: Option<BTreeSet<String>>,
     /// `None` if the login may not read it.
     pub(super) access: Option<Access>,
     /// Those of [`SETTINGS`] that the login may read.
@@ -129,16 +146,69 @@ impl Description {
                 }
             }
         }
-        let groups = match groups {
-            Some(selects) => Box::pin(groups::positions(cluster, selects)).await?,
-            None => BTreeMap::new(),
+        let (groups, group_configs) = match groups {
+            Some(selects) => {
+                let groups = Box::pin(groups::positions(cluster, selects)).await?;
+                let configs = Box::pin(read_group_configs(cluster, &groups, selects)).await?;
+                (groups, configs)
+            }
+            None => (BTreeMap::new(), BTreeMap::new()),
         };
+        let quotas = optional(Box::pin(quotas::list(cluster)).await)?.map(|quotas| {
+            quotas.iter().map(|(entity, key, value)| format!("{key}={value} for {entity}")).collect()
+        });
         let access = match Box::pin(read_access(cluster, names)).await {
             Err(AttemptError::Denied(_)) => None,
             access => Some(access?),
         };
-        Ok(Self { topics, groups, access, settings: read_settings(cluster).await? })
+        Ok(Self { topics, groups, group_configs, quotas, access, settings: read_settings(cluster).await? })
     }
+}
+
+/// Returns `None` for a request that the cluster denies or does not support.
+fn optional<T>(result: Result<T, AttemptError>) -> Result<Option<T>, AttemptError> {
+    match result {
+        Err(AttemptError::Denied(_) | AttemptError::Fatal(_)) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Describes only the groups that the cluster lists as having configs. Without that list, as before Kafka 4.1, it describes those
+/// with the protocol of KIP-848, because configs have no effect on classic groups.
+async fn read_group_configs(
+    cluster: &mut ClusterClient,
+    groups: &BTreeMap<String, Position>,
+    selects: &dyn Fn(&str) -> bool,
+) -> Result<BTreeMap<String, Option<Overrides>>, AttemptError> {
+    let has_list =
+        source::any_broker(cluster).await?.offered_version(ApiKey::LIST_CONFIG_RESOURCES) >= Some(1);
+    let listed = if has_list { optional(resource_configs::configured(cluster).await)? } else { None };
+    let mut names: Vec<String> = match listed {
+        Some(listed) => {
+            listed.iter().filter(|one| matches!(one, Resource::Group(_))).map(Resource::name).collect()
+        }
+        None => {
+            groups.iter().filter(|(_, group)| group.is_consumer_group).map(|(name, _)| name.clone()).collect()
+        }
+    };
+    names.retain(|name| selects(name) && groups.get(name).is_none_or(|group| !group.is_share_group));
+    let mut described = BTreeMap::new();
+    for names in names.chunks(GROUPS_PER_REQUEST) {
+        for result in cluster.send(&configs_request(GROUP, names, None)).await?.results {
+            let name = result.resource_name.to_string();
+            // A mirror copies the other keys, unless the group does not exist yet.
+            let stays = |key: &str| key.starts_with("consumer.") || !groups.contains_key(&name);
+            let set = result
+                .configs
+                .iter()
+                .filter(|config| config.config_source == Source::Group as i8 && stays(config.name.as_str()));
+            let set: Overrides = set
+                .filter_map(|config| Some((config.name.to_string(), config.value.as_deref()?.to_owned())))
+                .collect();
+            described.insert(name, ErrorCode(result.error_code).is_none().then_some(set));
+        }
+    }
+    Ok(described)
 }
 
 async fn read_access(cluster: &mut ClusterClient, names: &[String]) -> Result<Access, AttemptError> {

@@ -97,6 +97,7 @@ impl Comparison {
         });
         let mut ours = Box::pin(read).await?;
         ours.groups.retain(|_, group| group.offsets.keys().any(|(topic, _)| ours.topics.contains_key(topic)));
+        ours.group_configs.retain(|name, _| !is_return || ours.groups.contains_key(name));
         let selects: &dyn Fn(&str) -> bool =
             &|group| if is_return { ours.groups.contains_key(group) } else { is_selected(group) };
         let mut theirs = Description::default();

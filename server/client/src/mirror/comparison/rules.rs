@@ -18,7 +18,11 @@ use super::{
     access,
     description::{Description, SETTINGS, Topic},
 };
-use crate::mirror::{difference_kind::DifferenceKind, topic_configs::is_equal, wording::some_of};
+use crate::mirror::{
+    difference_kind::DifferenceKind,
+    topic_configs::{Overrides, is_equal},
+    wording::some_of,
+};
 
 /// The keys with which a lower value deletes records or tombstones earlier. A negative value is no limit.
 const RETENTIONS: [(&str, &str); 4] = [
@@ -126,6 +130,10 @@ pub(super) fn compare(origin: &Description, destination: &Description, planned: 
     let moving = Vec::from_iter(moving.map(|(name, _)| name.as_str()));
     permissions.compare_others(found, &moving, planned.is_return && planned.has_copied_access);
     compare_settings(found, origin, destination);
+    compare_group_configs(found, origin, destination);
+    if !(planned.is_preview && planned.has_copied_access) {
+        compare_quotas(found, (origin, destination), planned);
+    }
     all
 }
 
@@ -275,4 +283,56 @@ fn compare_settings(found: &mut Found<'_>, origin: &Description, destination: &D
             );
         }
     }
+}
+
+fn compare_group_configs(found: &mut Found<'_>, origin: &Description, destination: &Description) {
+    let (none, mut missing, mut unread) = (Some(Overrides::new()), Vec::new(), Vec::new());
+    for (name, before) in &origin.group_configs {
+        match (before, destination.group_configs.get(name).unwrap_or(&none)) {
+            (Some(before), Some(after)) => {
+                let differing = before.iter().filter(|(key, value)| after.get(*key) != Some(*value));
+                missing.extend(differing.map(|(key, value)| format!("{key}={value} for group {name:?}")));
+            }
+            _ => unread.push(name),
+        }
+    }
+    let [origin, destination] = found.places;
+    if !missing.is_empty() {
+        let text = format!(
+            "these configs are set {origin}, and not {destination}: {}; 'quorate config set --group' sets them",
+            some_of(missing)
+        );
+        found.add(DifferenceKind::Configs, false, text);
+    }
+    if !unread.is_empty() {
+        let text = format!(
+            "the configs of these groups are not compared, which needs DescribeConfigs on them in both clusters: {}",
+            some_of(unread)
+        );
+        found.add(DifferenceKind::Configs, false, text);
+    }
+}
+
+fn compare_quotas(
+    found: &mut Found<'_>,
+    (origin, destination): (&Description, &Description),
+    planned: &Move,
+) {
+    let text = match (&origin.quotas, &destination.quotas) {
+        (Some(before), Some(after)) if before.is_subset(after) => return,
+        (Some(before), Some(after)) => {
+            let [origin, destination] = found.places;
+            let flag = if planned.is_return || planned.has_copied_access {
+                ""
+            } else {
+                ", and so does --access before the promotion"
+            };
+            format!(
+                "these quotas are set {origin}, and not {destination}: {}; 'quorate quota set' sets them{flag}",
+                some_of(before.difference(after))
+            )
+        }
+        _ => "quotas are not compared, which needs DescribeConfigs on both clusters".to_owned(),
+    };
+    found.add(DifferenceKind::Settings, false, text);
 }

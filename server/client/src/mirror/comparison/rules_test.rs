@@ -21,6 +21,8 @@ fn cluster() -> Description {
     let mut cluster = Description {
         topics: [("a".to_owned(), topic)].into(),
         groups: [("g".to_owned(), group)].into(),
+        group_configs: BTreeMap::new(),
+        quotas: Some(BTreeSet::new()),
         access: Some(Access::OPEN),
         settings: [("offsets.retention.minutes".to_owned(), "10080".to_owned())].into(),
     };
@@ -235,5 +237,30 @@ fn the_grants_of_its_own_login_do_not_stop_a_return() {
         (comparison.ours.access, comparison.theirs.access) =
             (secured(Some(false), ""), secured(Some(false), grants));
         assert_eq!(found(&comparison), expected);
+    }
+}
+
+#[test]
+fn quotas_and_configs_of_groups_that_stay_behind_are_warnings() {
+    fn quota() -> BTreeSet<String> {
+        ["request_percentage=1 for the default user".to_owned()].into()
+    }
+    fn timeout(value: &str) -> BTreeMap<String, Option<Overrides>> {
+        [("g".to_owned(), Some([("consumer.session.timeout.ms".to_owned(), value.to_owned())].into()))].into()
+    }
+    type Change = fn(&mut Comparison);
+    let cases: [(Change, &str); 7] = [
+        (|one| one.theirs.quotas = Some(quota()), "settings"),
+        (|one| one.theirs.quotas = None, "settings"),
+        (|one| one.ours.quotas = Some(quota()), ""),
+        (|one| one.theirs.group_configs = timeout("1"), "configs"),
+        (|one| (one.theirs.group_configs, one.ours.group_configs) = (timeout("1"), timeout("2")), "configs"),
+        (|one| (one.theirs.group_configs, one.ours.group_configs) = (timeout("1"), timeout("1")), ""),
+        (|one| one.theirs.group_configs = [("g".to_owned(), None)].into(), "configs"),
+    ];
+    for (number, (change, expected)) in cases.into_iter().enumerate() {
+        let mut comparison = equal_clusters();
+        change(&mut comparison);
+        assert_eq!(found(&comparison), expected, "case {number}");
     }
 }
