@@ -1,12 +1,12 @@
 //! Runs the commands of `docs/migrating-from-kafka.md` against Apache Kafka, and compares their output with the page. Moves
-//! share groups between two clusters of Quorate.
+//! share groups between two clusters of Quorate, and fails over and back.
 
 use std::process::Command;
 
 use quorate_tests::{
     cluster::{binary, free_ports, run},
     kafka::Kafka,
-    migration::{Applications, Side, TIMEOUT, configs, define_source, prepare_target, start},
+    migration::{Applications, Side, TIMEOUT, configs, define_source, prepare_target, start, start_pair},
     share::ShareGroup,
 };
 
@@ -106,4 +106,17 @@ fn share_groups_move_in_and_back_and_skip_no_record() {
     source.quorate("group reset-offsets workers --topic jobs --to-offset 1 --execute");
     target.quorate("migrate source --yes");
     assert_eq!(take(&target, "workers", 1), "b ");
+}
+
+#[test]
+fn a_resync_of_all_topics_after_one_by_name_copies_later_topics() {
+    let (_clusters, [primary, standby]) = start_pair("");
+    primary.quorate("topic create orders --partitions 1");
+    standby.quorate("mirror create source");
+    standby.quorate("mirror status source --wait");
+    standby.quorate("mirror failover source --yes");
+    standby.quorate("mirror resync source --topics orders --yes");
+    primary.quorate("topic create invoices --partitions 1");
+    standby.quorate("mirror resync source --topics * --yes");
+    standby.await_output("topic list", "invoices");
 }

@@ -264,15 +264,15 @@ pub(super) async fn close(
     if spec == status.spec { Ok(()) } else { session.try_alter(MirrorAction::Put(spec)).await }
 }
 
-/// Lets a closed mirror add new topics again.
-pub(super) async fn reopen(session: &mut Session<'_>, status: &MirrorStatus) -> Result<(), Error> {
-    if !is_closed(&status.spec) {
-        return Ok(());
-    }
+/// Lets a closed mirror add new topics again. Returns false if it was open.
+pub(super) async fn reopen(session: &mut Session<'_>, status: &MirrorStatus) -> Result<bool, Error> {
     let mut spec = status.spec.clone();
     spec.excluded_topics.retain(|excluded| excluded != ALL);
+    if spec == status.spec {
+        return Ok(false);
+    }
     exclude_promoted(&mut spec, status);
-    session.try_alter(MirrorAction::Put(spec)).await
+    session.try_alter(MirrorAction::Put(spec)).await.map(|()| true)
 }
 
 /// Returns the command that excludes `topic`, and keeps the other exclusions.

@@ -50,13 +50,13 @@ pub async fn try_run(session: &mut Session<'_>, patterns: &[String], limit: Dura
     if let Err(problem) = create::refresh(session).await {
         session.operator.warn(&problem.message);
     }
-    let mut followed = 0;
+    let mut is_changed = false;
     // The notices name only some of many conflicts.
-    while let count @ 1.. = Box::pin(follow(session, patterns, followed == 0)).await? {
-        followed += count;
+    while Box::pin(follow(session, patterns, !is_changed)).await? {
+        is_changed = true;
         create::refresh(session).await?;
     }
-    let (mut applied, mut rounds) = (Applied::default(), 0);
+    let mut applied = Applied::default();
     let topics = loop {
         let status = Box::pin(compared(session, patterns, &applied, limit)).await?;
         let topics = selection::in_states(&status, patterns, MirrorState::is_copy);
@@ -65,7 +65,7 @@ pub async fn try_run(session: &mut Session<'_>, patterns: &[String], limit: Dura
             break topics;
         }
         Box::pin(plan.apply(session, &topics)).await?;
-        rounds += 1;
+        is_changed = true;
     };
     session.check_halts(&topics)?;
     let resynced = SetReturns::new(topics.iter().filter_map(|topic| {
@@ -76,21 +76,21 @@ pub async fn try_run(session: &mut Session<'_>, patterns: &[String], limit: Dura
     if !resynced.topics.is_empty() {
         session.try_alter(MirrorAction::SetReturns(resynced)).await?;
     }
-    if followed + rounds == 0 {
-        session.operator.show("nothing to resync: no partition is halted");
-    } else {
+    if is_changed {
         session.operator.show(&format!("resynced: the mirror copies {}", named(&topics)));
+    } else {
+        session.operator.show("nothing to resync: no partition is halted");
     }
     Ok(())
 }
 
-/// Makes copies of the topics that conflict, and with `includes_promoted` of the promoted ones that are meant. Returns their
-/// number.
+/// Makes copies of the topics that conflict, and with `includes_promoted` of the promoted ones that are meant. Returns whether
+/// it has changed the mirror.
 async fn follow(
     session: &mut Session<'_>,
     patterns: &[String],
     includes_promoted: bool,
-) -> Result<usize, Error> {
+) -> Result<bool, Error> {
     let status = session.try_status().await?;
     let conflicts =
         selection::conflicts(&status, patterns).filter(|notice| status.topic(&notice.topic).is_none());
@@ -132,8 +132,10 @@ async fn follow(
     let targets = local.iter().map(|topic| (&topic.name, Id::from(topic.id.0)));
     let (names, ids): (Vec<_>, Vec<_>) =
         targets.chain(promoted.iter().map(|topic| (&topic.name, topic.id))).unzip();
+    // All topics include the later ones, which a standby would otherwise lack after a failback.
+    let names_all = patterns.iter().any(|pattern| pattern == create::ALL);
     if ids.is_empty() {
-        return Ok(0);
+        return Ok(names_all && create::reopen(session, &status).await?);
     }
     session.operator.show(&format!(
         "This makes {} of this cluster a read-only copy of the source.",
@@ -141,8 +143,7 @@ async fn follow(
     ));
     session.operator.show("Producers here are refused from then on. Records that the source lacks are shown before they are dropped.");
     session.operator.confirm()?;
-    // All topics include the later ones, which a standby would otherwise lack after a failback.
-    if patterns.is_empty() || patterns.iter().any(|pattern| pattern == create::ALL) {
+    if patterns.is_empty() || names_all {
         create::reopen(session, &status).await?;
     }
     let returning =
@@ -159,7 +160,7 @@ async fn follow(
             session.command("promote", "--abort")
         ));
     }
-    Ok(names.len())
+    Ok(true)
 }
 
 fn topic_ids(session: &Session<'_>, ids: Vec<Id>) -> TopicIds {
