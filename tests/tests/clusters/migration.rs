@@ -1,7 +1,7 @@
 //! Runs the commands of `docs/migrating-from-kafka.md` against Apache Kafka, and compares their output with the page. Moves
 //! share groups between two clusters of Quorate, and fails over and back.
 
-use std::process::Command;
+use std::{fs, process::Command};
 
 use quorate_tests::{
     cluster::{binary, free_ports, run},
@@ -119,4 +119,38 @@ fn a_resync_of_all_topics_after_one_by_name_copies_later_topics() {
     primary.quorate("topic create invoices --partitions 1");
     standby.quorate("mirror resync source --topics * --yes");
     standby.await_output("topic list", "invoices");
+}
+
+#[test]
+fn a_failback_leaves_no_fence_on_the_standby_also_if_a_resync_is_interrupted() {
+    let (clusters, [primary, standby]) = start_pair(AUTHORIZER);
+    define_source(&clusters[0], &standby);
+    for topic in ["frozen", "halfway", "orders"] {
+        primary.quorate(&format!("topic create {topic} --partitions 1"));
+    }
+    standby.quorate("mirror create source");
+    standby.quorate("mirror status source --wait");
+    standby.quorate("mirror failover source --yes");
+    primary.quorate("mirror create source");
+    primary.quorate("mirror resync source --yes");
+    primary.quorate("mirror promote source --topics halfway,orders --yes");
+    primary.quorate("mirror failover source --topics frozen --yes");
+    standby.quorate("acl add * --operation All --topic frozen");
+    // The removal of this fence has ended between its two ACLs.
+    standby.quorate("acl remove * --deny --operation Write --topic halfway");
+
+    // Without access to the source, the topics follow it and keep their fence.
+    let wrong_source = clusters[1].directory().join("wrong_source.properties");
+    fs::write(&wrong_source, format!("bootstrap.servers={}\n", standby.bootstrap)).unwrap();
+    let line = format!("mirror resync source --topics * --yes --source-config {}", wrong_source.display());
+    let out = standby.try_quorate(&line, "");
+    assert!(out.ok && out.stdout.contains("a fence may remain"), "{out:?}");
+    standby.await_output("mirror status source", "would stop its producers");
+
+    standby.quorate("mirror resync source --yes");
+    let acls = standby.quorate("acl list");
+    assert!(acls.contains("frozen") && !acls.contains("halfway") && !acls.contains("orders"), "{acls}");
+    assert!(!standby.quorate("mirror status source").contains("would stop its producers"));
+    standby.quorate("mirror failover source --yes");
+    standby.produce("orders", "a");
 }

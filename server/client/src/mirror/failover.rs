@@ -35,7 +35,8 @@ pub async fn try_run(session: &mut Session<'_>, patterns: &[String], limit: Dura
         .operator
         .show(&format!("This makes {names} writable without the source, and aborts open transactions."));
     session.operator.warn("records and offsets that were not copied are missing here, and a transaction may be torn across partitions");
-    let denied = fence::locally_denied(session, &topics).await?;
+    let mut fences = fence::find_local(session, &topics).await?;
+    fences.retain(|(_, fence)| fence.denies_write);
     session.operator.confirm()?;
     session.try_set_state(MirrorState::FailingOver, &topics).await?;
     let wait = session.wait(Some(limit));
@@ -55,12 +56,19 @@ pub async fn try_run(session: &mut Session<'_>, patterns: &[String], limit: Dura
         .operator
         .show(&format!("failed over {}; keep the applications from writing to the source", extent(&settled)));
     promote::finish(session, patterns).await?;
+    let (denied, opened) = fence::by_acl(&fences);
     if !denied.is_empty() {
         session.operator.warn(&format!(
             "this cluster has the ACL DENY Write for User:* on {}, which stops their producers. If it is the fence of an earlier \
              promotion, run: quorate acl remove '*' --deny --operation Write --topic={}",
             topics_named(&denied),
             denied.join(" --topic=")
+        ));
+    }
+    if !opened.is_empty() {
+        session.operator.warn(&format!(
+            "if that fence has also created ALLOW All for User:*, then run: quorate acl remove '*' --operation All --topic={}",
+            opened.join(" --topic=")
         ));
     }
     Ok(())

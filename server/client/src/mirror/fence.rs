@@ -18,10 +18,10 @@ use quorate_metadata::{
 use quorate_protocol::errors::ErrorCode;
 
 use super::{
-    requests,
+    create, requests,
     session::Session,
     source,
-    status::{self, TopicStatus},
+    status::{self, MirrorStatus, TopicStatus},
     wording::topics_named,
 };
 pub use crate::released::fence::*;
@@ -169,14 +169,14 @@ pub(super) struct OldFences {
 }
 
 impl OldFences {
-    /// A DENY that the source has no record of was created by an administrator.
+    /// An ACL that the source has no record of was created by an administrator.
     pub(super) async fn find(
         session: &mut Session<'_>,
         source: &mut ClusterClient,
         topics: &[TopicStatus],
     ) -> Result<Self, Error> {
-        let denied = locally_denied(session, topics).await?;
-        if denied.is_empty() {
+        let local = find_local(session, topics).await?;
+        if local.is_empty() {
             return Ok(Self::default());
         }
         let own = session.brokers_metadata().await?.cluster_id.unwrap_or_default();
@@ -191,7 +191,7 @@ impl OldFences {
             return Ok(Self::default());
         };
         let fenced = Vec::from_iter(
-            denied.iter().filter_map(|name| mirror.topic(name)).filter(|topic| topic.has_fence_acls()),
+            local.iter().filter_map(|(name, _)| mirror.topic(name)).filter(|topic| topic.has_fence_acls()),
         );
         let ids = fenced.iter().map(|topic| topic.id).collect();
         Ok(Self { acls: recorded_acls(fenced), mirror: mirror.spec.name.clone(), ids })
@@ -201,7 +201,7 @@ impl OldFences {
         let names = BTreeSet::from_iter(self.acls.iter().map(|acl| &acl.name));
         (!names.is_empty()).then(|| {
             format!(
-                "This changes this cluster: delete the fence that the source has created on {}",
+                "This deletes the fence that the source has created here on {}, and the source's record of it",
                 topics_named(names)
             )
         })
@@ -225,11 +225,50 @@ impl OldFences {
     }
 }
 
-/// Returns the names of those `topics` that have the DENY of a fence in this cluster.
-pub(super) async fn locally_denied(
+/// Deletes the [`OldFences`] of `copies`, which are read-only without them, and returns whether there were any. The DENY would
+/// stop the producers after a failover, which cannot read the source's records. The ALLOW would outlast later restrictions.
+pub(super) async fn remove_old(
     session: &mut Session<'_>,
-    topics: &[TopicStatus],
-) -> Result<Vec<String>, Error> {
+    status: &MirrorStatus,
+    copies: &[TopicStatus],
+) -> Result<bool, Error> {
+    let local = find_local(session, copies).await?;
+    if local.is_empty() {
+        return Ok(false);
+    }
+    let found = Box::pin(async {
+        let mut source = session.open_briefly(&status.bootstrap_servers, &status.source_cluster).await?;
+        Ok::<_, Error>((OldFences::find(session, &mut source, copies).await?, source))
+    });
+    let found = found.await;
+    let (fences, mut source) = match found {
+        Ok(found) => found,
+        // The ACLs may be an administrator's, and the remedy of a halt needs no login to the source.
+        Err(problem) => {
+            session.operator.warn(&format!(
+                "a fence may remain here on {}: if the source was promoted from this cluster, repeat the command with \
+                 --source-config ({problem})",
+                topics_named(local.iter().map(|(name, _)| *name))
+            ));
+            return Ok(false);
+        }
+    };
+    let Some(change) = fences.describe() else { return Ok(false) };
+    session.operator.show(&change);
+    session.operator.confirm()?;
+    Box::pin(fences.remove(session, &mut source)).await?;
+    // Copies the ACLs of the source that equal those of the fence, and ends its notice.
+    if let Err(problem) = create::refresh(session).await {
+        session.operator.warn(&problem.message);
+    }
+    Ok(true)
+}
+
+/// Returns those `topics` that have an ACL of a fence in this cluster. An administrator may have created it.
+pub(super) async fn find_local<'a>(
+    session: &mut Session<'_>,
+    topics: &'a [TopicStatus],
+) -> Result<Vec<(&'a String, Fence)>, Error> {
     let listed = session.cluster.with_retries(async |cluster| {
         if acls::has_authorizer(cluster).await? {
             acls::of_topics(cluster, None).await
@@ -238,8 +277,10 @@ pub(super) async fn locally_denied(
         }
     });
     let listed = BTreeSet::from_iter(Box::pin(listed).await?);
-    let denied = topics.iter().filter(|topic| listed.contains(&deny_write(&topic.name)));
-    Ok(denied.map(|topic| topic.name.clone()).collect())
+    let fence =
+        |name: &str| Fence::new(listed.contains(&deny_write(name)), listed.contains(&allow_all(name)));
+    let fences = topics.iter().map(|topic| (&topic.name, fence(&topic.name)));
+    Ok(fences.filter(|(_, fence)| *fence != Fence::default()).collect())
 }
 
 /// Deletes the ACLs of fences, each DENY before its ALLOW.

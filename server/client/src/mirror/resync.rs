@@ -57,16 +57,18 @@ pub async fn try_run(session: &mut Session<'_>, patterns: &[String], limit: Dura
         create::refresh(session).await?;
     }
     let mut applied = Applied::default();
-    let topics = loop {
+    let (status, topics) = loop {
         let status = Box::pin(compared(session, patterns, &applied, limit)).await?;
         let topics = selection::in_states(&status, patterns, MirrorState::is_copy);
         let plan = applied.plan(&topics);
         if plan.resumed.is_empty() && plan.recreated.is_empty() {
-            break topics;
+            break (status, topics);
         }
         Box::pin(plan.apply(session, &topics)).await?;
         is_changed = true;
     };
+    // Includes the copies of an interrupted run, and those of an earlier release.
+    is_changed |= Box::pin(fence::remove_old(session, &status, &topics)).await?;
     session.check_halts(&topics)?;
     let resynced = SetReturns::new(topics.iter().filter_map(|topic| {
         let mut record = topic.return_record.clone().filter(|record| record.is_complete)?;

@@ -19,7 +19,10 @@ use crate::{
     metadata::{
         configs::keys,
         mirror::{MirrorSpec, Notice, NoticeKind, command::MirrorChange},
-        security::{EntityName, NAME_BYTES_MAX, QuotaEntity, Quotas},
+        security::{
+            EntityName, NAME_BYTES_MAX, Operation, PatternType, PermissionType, QuotaEntity, Quotas,
+            ResourceType, WILDCARD_PRINCIPAL,
+        },
         version,
     },
     security::quota::wire,
@@ -91,6 +94,27 @@ impl Refresh<'_> {
         );
         self.notices.extend(exposed.iter().map(|name| Notice::new(NoticeKind::Conflict, name, &text)));
         exposed.into_iter().collect()
+    }
+
+    /// Reports the copies that have the DENY of a fence here. Without a notice, it would have no effect until a failover.
+    pub(super) fn find_fenced(&mut self) {
+        let (image, name) = (&self.image, &self.mirror.spec.name);
+        let is_copy = |topic: &str| {
+            let mirrored = image.topic(topic).and_then(|topic| image.mirrors.topics.get(&topic.id));
+            mirrored.is_some_and(|mirrored| mirrored.mirror == *name && mirrored.state().is_copy())
+        };
+        let fences = image.security.acls.iter().filter(|acl| {
+            (acl.permission, acl.operation) == (PermissionType::Deny, Operation::Write)
+                && (acl.resource_type, acl.pattern_type) == (ResourceType::Topic, PatternType::Literal)
+                && acl.principal == WILDCARD_PRINCIPAL
+                && is_copy(&acl.name)
+                && image.is_local_acl(acl)
+        });
+        let text = format!(
+            "the ACL DENY Write for User:* would stop its producers after a failover: if it is the fence of the source's \
+             promotion, 'quorate mirror resync {name}' removes it"
+        );
+        self.notices.extend(fences.map(|acl| Notice::new(NoticeKind::Access, &acl.name, &text)));
     }
 
     /// Returns the topics of the source that a copy follows, or is about to.

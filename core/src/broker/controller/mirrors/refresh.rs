@@ -96,6 +96,7 @@ impl Refresh<'_> {
         memory.errors.clear();
         // A new topic is created only with its ACLs, which were listed after it.
         let has_acls = self.copy_access(&metadata).await;
+        self.find_fenced();
         let mut topics = self.compared(&metadata, has_acls);
         let exposed = self
             .find_exposed(
