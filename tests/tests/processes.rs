@@ -204,6 +204,34 @@ fn the_example_plugin_in_c_passes_the_conformance_suite() {
 }
 
 #[test]
+fn a_plugin_that_checks_its_leadership_only_between_writes_fails() {
+    let _lock = lock();
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let example = root.join("examples/shared-folder-c");
+    let engine = std::fs::read_to_string(example.join("engine.c")).expect("the example");
+    let fence = "!failed && node->is_leader && memcmp(found.token, node->own_record.token, 16) == 0";
+    assert!(engine.contains(fence));
+    let (unfenced, library) = (folder.path().join("engine.c"), folder.path().join("libunfenced.so"));
+    std::fs::write(&unfenced, engine.replace(fence, "!failed && node->is_leader")).expect("a source file");
+    let mut cc = program("cc");
+    cc.current_dir(example).args(["-D_GNU_SOURCE", "-shared", "-fPIC", "-pthread", "-I."]);
+    cc.arg("-I").arg(root.join("consensus/plugin/include")).arg(unfenced).arg("-o").arg(&library);
+    cc.args(["backend.c", "config.c", "store.c", "log.c", "snapshot.c", "format.c"]);
+    assert!(cc.status().expect("a C compiler").success());
+
+    let options = json!({ "store": folder.path().join("store"), "lease.ms": "100" });
+    let config = write_config(folder.path(), &json!({ "options": options, "quiet_ms": 300 }));
+    let mut suite = Command::new(binary());
+    // The full list ends at the first violation too, and has enough pauses not to miss it.
+    suite.args(["conformance", "--full", "--nodes", "3", "--config", &config, "--plugin"]).arg(library);
+    suite.args(["--case", "leader_paused_during_proposals_is_fenced", "--keep"]).arg(folder.path());
+    let out = suite.output().expect("quorate runs");
+    let text = String::from_utf8_lossy(&out.stdout);
+    assert!(text.contains("was opened"), "{text}");
+}
+
+#[test]
 fn a_relative_path_of_a_plugin_is_resolved() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let library = build_c_example(folder.path());

@@ -104,6 +104,8 @@ macro_rules! conformance_cases {
                 "A leader that was partitioned and replaced commits nothing more in its old epoch.";
             log paused_leader_is_fenced_when_it_continues [3] [5]
                 "A leader whose process was paused while another was elected commits nothing when it continues.";
+            log leader_paused_during_proposals_is_fenced [3] [5]
+                "Whenever a leader is paused, none of its proposals is committed after the opening entry of a newer epoch.";
             log too_large_is_rejected_and_limit_is_exact [1] [3]
                 "Entries of 1 to `max_entry_bytes` bytes are accepted; empty and larger ones are TooLarge.";
             log queue_full_is_busy_not_memory [3] [] heavy

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, task::Poll, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, future::join_all, stream::FuturesUnordered};
-use quorate_consensus::{Epoch, LogIndex, NodeId, ProposeError};
+use quorate_consensus::{Epoch, LogIndex, NodeId, ProposeError, runtime::Rng};
 
 use super::{
     Backend, Capability, CaseResult, NotPassed,
@@ -209,9 +209,12 @@ pub(super) type ProposeResults = BTreeMap<String, Result<LogIndex, ProposeError>
 pub(super) async fn check_results(cluster: &Cluster, results: &ProposeResults, last: LogIndex) -> CaseResult {
     for node in cluster.running_nodes() {
         let items = cluster.read(node, LogIndex(0), last).await?;
+        let mut by_data: BTreeMap<&[u8], Vec<LogIndex>> = BTreeMap::new();
+        for item in &items {
+            by_data.entry(item.data()).or_default().push(item.index());
+        }
         for (name, result) in results {
-            let named = items.iter().filter(|item| item.data() == name.as_bytes());
-            let indexes: Vec<LogIndex> = named.map(Item::index).collect();
+            let indexes = by_data.remove(name.as_bytes()).unwrap_or_default();
             let agrees = match result {
                 Ok(index) => indexes == [*index],
                 Err(ProposeError::Unknown) => indexes.len() <= 1,
@@ -385,6 +388,94 @@ pub(super) async fn paused_leader_is_fenced_when_it_continues(
     let stale_entry = items.iter().find(|item| item.data() == "during" || item.data() == "after");
     ensure!(stale_entry.is_none(), "the proposal of a deposed leader is in the log: {stale_entry:?}");
     Ok(())
+}
+
+/// The number of pauses, and the time after which no further one begins, in the full and the short list. About one
+/// pause in six exposes a backend that checks its leadership before a write instead of with it.
+const PAUSES: (usize, Duration) = (100, Duration::from_secs(60));
+const PAUSES_SHORT: (usize, Duration) = (15, Duration::from_secs(10));
+
+/// The most proposals in flight. With more, a leader spends its time inside writes, where a pause exposes nothing.
+const IN_FLIGHT_MAX: u64 = 4;
+/// The longest time from the first proposal to the pause, in milliseconds.
+const PAUSE_DELAY_MS_MAX: u64 = 20;
+
+/// Pauses the leader at a random moment of a series of proposals, until another node leads. Returns its epoch and the
+/// results.
+async fn pause_busy_leader(
+    cluster: &mut Cluster,
+    rng: &Rng,
+    round: usize,
+) -> Result<(Epoch, ProposeResults), NotPassed> {
+    let old = cluster.leader().await?;
+    let running = &cluster.node(old.node)?.clone();
+    let mut proposals = (0_u64..).map(|n| async move {
+        let name = format!("entry {round}.{n}");
+        let result = running.propose(old.epoch, name.clone().into()).await;
+        (name, result)
+    });
+    let mut pending: FuturesUnordered<_> =
+        (0..=rng.below(IN_FLIGHT_MAX)).filter_map(|_| proposals.next()).collect();
+    let mut results = ProposeResults::new();
+    let series = async {
+        while let Some((name, result)) = pending.next().await {
+            if result.is_ok() {
+                pending.extend(proposals.next());
+            }
+            results.insert(name, result);
+        }
+    };
+    let _ = cluster.clock.timeout(Duration::from_millis(1 + rng.below(PAUSE_DELAY_MS_MAX)), series).await;
+    cluster.nodes.pause(old.node, true).await;
+    // There may be no successor: the paused node may hold a lock that an election needs.
+    let successor = || cluster.announced_leader().filter(|leader| leader.epoch > old.epoch);
+    let successor = cluster.wait(cluster.nodes.quiet_period(), successor).await;
+    cluster.nodes.pause(old.node, false).await;
+    let rest = cluster.in_time("a proposal of a leader that was paused", pending.collect::<Vec<_>>()).await?;
+    results.extend(rest);
+    if let (Some(new), Some(index)) = (successor, results.values().flatten().max()) {
+        ensure!(
+            *index < new.opened_at,
+            "node {} was paused, and acknowledged entry {index} in epoch {}; epoch {} was opened at entry {}",
+            old.node,
+            old.epoch,
+            new.epoch,
+            new.opened_at
+        );
+    }
+    Ok((old.epoch, results))
+}
+
+pub(super) async fn leader_paused_during_proposals_is_fenced(
+    backend: &dyn Backend,
+    nodes: usize,
+) -> CaseResult {
+    require(backend, Capability::Pause)?;
+    let mut cluster = Cluster::started(backend, nodes).await?;
+    cluster.commit("first").await?;
+    let (pauses, length) = if backend.thorough() { PAUSES } else { PAUSES_SHORT };
+    let (rng, end) = (Rng::seeded(backend.seed()), cluster.clock.now().plus(length));
+    let (mut results, mut epochs) = (ProposeResults::new(), BTreeMap::new());
+    for round in 0..pauses {
+        let (epoch, of_round) = pause_busy_leader(&mut cluster, &rng, round).await?;
+        epochs.extend(of_round.keys().map(|name| (Bytes::from(name.clone()), epoch)));
+        results.extend(of_round);
+        if cluster.clock.now() >= end {
+            break;
+        }
+    }
+    let last = cluster.commit("last").await?;
+    let mut newest = Epoch(0);
+    for item in cluster.assert_same_log(last).await? {
+        newest = newest.max(item.epoch());
+        if let Some(&epoch) = epochs.get(item.data()) {
+            ensure!(
+                epoch >= newest,
+                "a proposal of epoch {epoch} is in the log after epoch {newest} was opened: {item:?}"
+            );
+        }
+    }
+    check_results(&cluster, &results, last).await
 }
 
 /// Discards the responses to a leader, or stops doing so.
