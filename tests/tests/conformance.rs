@@ -64,6 +64,8 @@ mod mutants {
         barrier_behind: BarrierBehind => read_barrier_covers_every_ack;
         barrier_alone: BarrierAlone => read_barrier_fails_without_quorum;
         any_history: AnyHistory => resume_of_another_history_is_rejected;
+        any_log_id: AnyLogId => resume_of_another_history_is_rejected;
+        snapshot_of_any_chain: SnapshotOfAnyChain => compact_keeps_entries_after_the_snapshot;
         snapshot_ahead: SnapshotAhead => compact_keeps_entries_after_the_snapshot;
         compacts_once: CompactsOnce => compact_behind_newer_is_idempotent, compact_keeps_entries_after_the_snapshot;
         leads_alone: LeadsAlone => no_leader_before_a_quorum_has_started, initialisation_waits_for_leader_event, new_nodes_start_in_every_order_with_any_one_missing, one_leader_per_epoch;

@@ -127,7 +127,7 @@ macro_rules! conformance_cases {
             durability resume_after_applied_repeats_nothing [3] [1]
                 "A node that resumes after an applied index reads the entries after it, and none twice.";
             durability resume_of_another_history_is_rejected [1] []
-                "start() rejects a state that was built from another log with Foreign, or the backend becomes fatal.";
+                "start() rejects a state of another log id or another chain with Foreign, or the backend becomes fatal.";
             durability slow_sync_commits_or_loses_leadership [3] [1]
                 "On a disk whose fsync takes a second, a proposal is committed, Unknown or NotLeader.";
             durability failed_sync_is_fatal_not_retried [3] [1]
@@ -157,7 +157,7 @@ macro_rules! conformance_cases {
             compaction compact_behind_newer_is_idempotent [1] []
                 "compact() with a snapshot that is kept already, or an older one, succeeds and changes nothing.";
             compaction compact_keeps_entries_after_the_snapshot [1] []
-                "compact() removes no entry after its snapshot; it rejects one ahead of the log or with missing chunks.";
+                "compact() removes no entry after its snapshot; it rejects one ahead of the log, of another chain, or incomplete.";
             compaction snapshot_survives_kill_of_all [1 3] []
                 "A snapshot that compact() acknowledged survives a power failure of all nodes.";
             compaction kill_during_snapshot_install_is_all_or_nothing [3] []

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use quorate_consensus::{
-    Committed, CompactError, LogIndex, NodeId, SNAPSHOT_CHUNK_BYTES, Snapshot, SnapshotMeta,
+    Chain, Committed, CompactError, LogIndex, NodeId, SNAPSHOT_CHUNK_BYTES, Snapshot, SnapshotMeta,
 };
 
 use super::{
@@ -140,8 +140,11 @@ pub(super) async fn compact_keeps_entries_after_the_snapshot(
     let node = cluster.node(NodeId(1))?.clone();
     let (meta, state) = snapshot(&cluster, NodeId(1), first).await?;
     let ahead = SnapshotMeta { index: LogIndex(node.status().committed.0 + 100), ..meta };
-    let kept = cluster.in_time("compact()", node.compact(chunked((ahead, state.clone())))).await?;
-    ensure!(kept == Err(CompactError::Foreign), "compact() ahead of the log: {kept:?}");
+    let diverged = SnapshotMeta { chain: Chain([0xEE; 16]), ..meta };
+    for (what, foreign) in [("ahead of the log", ahead), ("with another chain", diverged)] {
+        let kept = cluster.in_time("compact()", node.compact(chunked((foreign, state.clone())))).await?;
+        ensure!(kept == Err(CompactError::Foreign), "compact() {what}: {kept:?}");
+    }
     let short = SnapshotMeta { bytes: meta.bytes + 1, ..meta };
     let kept = cluster.in_time("compact()", node.compact(chunked((short, state.clone())))).await?;
     ensure!(matches!(kept, Err(CompactError::Snapshot(_))), "compact() with missing chunks: {kept:?}");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_consensus::{Chain, Leader, LogIndex, NodeId, ProposeError, Resume, StartError};
+use quorate_consensus::{Chain, Leader, LogId, LogIndex, NodeId, ProposeError, Resume, StartError};
 
 use super::{
     Backend, Capability, CaseResult, DiskFault, NotPassed,
@@ -55,21 +55,24 @@ pub(super) async fn resume_of_another_history_is_rejected(backend: &dyn Backend,
     let applied = cluster.commit("entry").await?;
     let resume = cluster.resume_at(NodeId(1), applied).await?;
     cluster.shut_down(NodeId(1)).await;
-    let foreign = Resume { chain: Chain([0xEE; 16]), ..resume };
-    match cluster.try_start(NodeId(1), foreign).await? {
-        Err(StartError::Foreign(_)) => {}
-        Err(other) => return Err(NotPassed::Failed(format!("another history is rejected with: {other}"))),
-        Ok(running) => {
-            // A backend that can compare the histories only later becomes fatal then.
-            cluster.adopt(NodeId(1), running);
-            let settle_timeout = cluster.nodes.settle_timeout();
-            let fatal = || cluster.node(NodeId(1)).ok()?.status().fatal;
-            let fatal = cluster.wait(settle_timeout, fatal).await;
-            ensure!(fatal.is_some(), "the node runs with a state of another history");
-            cluster.kill(NodeId(1)).await;
+    let diverged = Resume { chain: Chain([0xEE; 16]), ..resume };
+    let of_another_log = Resume { log_id: Some(LogId([0xEE; 16])), ..resume };
+    for (what, foreign) in [("another chain", diverged), ("another log id", of_another_log)] {
+        match cluster.try_start(NodeId(1), foreign).await? {
+            Err(StartError::Foreign(_)) => {}
+            Err(other) => return Err(NotPassed::Failed(format!("{what} is rejected with: {other}"))),
+            Ok(running) => {
+                // A backend that can compare the histories only later becomes fatal then.
+                cluster.adopt(NodeId(1), running);
+                let settle_timeout = cluster.nodes.settle_timeout();
+                let fatal = || cluster.node(NodeId(1)).ok()?.status().fatal;
+                let fatal = cluster.wait(settle_timeout, fatal).await;
+                ensure!(fatal.is_some(), "the node runs with a state of {what}");
+                cluster.kill(NodeId(1)).await;
+            }
         }
+        cluster.nodes.crash(NodeId(1)).await;
     }
-    cluster.nodes.crash(NodeId(1)).await;
     cluster.start_from(NodeId(1), resume).await?;
     cluster.leader().await.map(drop)
 }

@@ -97,6 +97,8 @@ pub enum Mutation {
     BarrierAlone,
     /// Starts with a state of any history.
     AnyHistory,
+    /// Starts with a state of any log id.
+    AnyLogId,
     /// Rejects a snapshot that it keeps already.
     CompactsOnce,
     /// Announces itself as the leader from the start, without a quorum.
@@ -111,6 +113,8 @@ pub enum Mutation {
     SilenceHoldsUp,
     /// Keeps a snapshot ahead of the log.
     SnapshotAhead,
+    /// Accepts a snapshot of any chain.
+    SnapshotOfAnyChain,
     /// Acknowledges membership changes without making them.
     IgnoresChanges,
     /// Steps down when a removed node restarts.
@@ -320,6 +324,7 @@ impl Consensus for MutantConsensus {
     async fn start(self: Box<Self>, resume: Resume) -> Result<Arc<dyn ConsensusHandle>, StartError> {
         let given = match self.mutation {
             Mutation::AnyHistory => Resume::default(),
+            Mutation::AnyLogId => Resume { log_id: None, ..resume },
             _ => resume,
         };
         let inner = Box::new(Memory::new(&self.cluster, self.node)).start(given).await?;

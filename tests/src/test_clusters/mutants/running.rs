@@ -284,6 +284,12 @@ impl ConsensusHandle for MutantHandle {
                 Err(CompactError::Foreign)
             }
             Mutation::SnapshotAhead if snapshot.meta.index > self.inner.status().committed => Ok(()),
+            Mutation::SnapshotOfAnyChain if snapshot.meta.index <= self.inner.status().committed => {
+                match self.inner.compact(snapshot).await {
+                    Err(CompactError::Foreign) => Ok(()),
+                    other => other,
+                }
+            }
             _ => self.inner.compact(snapshot).await,
         }
     }
