@@ -126,28 +126,25 @@ mod mutants {
         }
     }
 
-    fn failed_within_a_second(name: &str, mutation: Mutation, expected_reason: &str) {
+    fn failed_within(limit_s: u64, name: &str, mutation: Mutation, expected_reason: &str) {
         let clock = Clock::system();
         let begun = clock.now();
         let result: CaseResult = run(name, &Mutant::in_real_time(mutation));
         let took = clock.now().since(begun);
         let Err(NotPassed::Failed(reason)) = result else { panic!("{mutation:?} is not failed: {result:?}") };
         assert!(reason.contains(expected_reason), "{reason}");
-        // The limit is one second; the rest is for threads to be started and joined.
-        assert!(took < Duration::from_millis(2500), "failed after {took:?}: {reason}");
+        // The margin is for threads to be started and joined.
+        assert!(took < Duration::from_millis(limit_s * 1000 + 1500), "failed after {took:?}: {reason}");
     }
 
     #[test]
     fn new_waits_for_election() {
-        failed_within_a_second(
+        failed_within(
+            10,
             "construct_does_not_block",
             Mutation::ConstructAwaitsLeader,
             "the constructor has not returned",
         );
-        failed_within_a_second(
-            "start_returns_without_peers",
-            Mutation::StartAwaitsLeader,
-            "start() of node 1",
-        );
+        failed_within(1, "start_returns_without_peers", Mutation::StartAwaitsLeader, "start() of node 1");
     }
 }

@@ -1,6 +1,7 @@
 //! The cluster of a case: constructs, starts, kills and reads its nodes.
 
 use std::{
+    cell::Cell,
     collections::BTreeMap,
     future::Future,
     sync::{Arc, mpsc},
@@ -18,10 +19,10 @@ use tokio::sync::oneshot;
 
 use super::{Backend, Capability, Constructor, NotPassed, TestCluster, ensure};
 
-/// The time limit of `start()`, and of a constructor in the case that measures it.
-pub(super) const START_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time limit of `start()`.
+const START_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The time limit of a constructor in all other cases, as in the broker. It includes the start of the node's process
+/// The time limit of a constructor, as in the broker. It includes the start of the node's process
 /// and the loading of the library, which can take more than a second on a busy machine.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -413,16 +414,14 @@ async fn item(committed: Committed) -> Result<Item, NotPassed> {
 
 type Constructed = Result<Box<dyn Consensus>, StartError>;
 
-/// Runs a constructor within [`LOAD_TIMEOUT`].
-pub(super) fn construct(constructor: Constructor) -> Result<(Constructed, Duration), NotPassed> {
-    construct_within(LOAD_TIMEOUT, constructor)
+thread_local! {
+    /// The duration of the backend's constructor in another process, which excludes the start of that process. Is set by
+    /// the [`Constructor`] that runs on this thread, whose type has no place for it.
+    pub(super) static REMOTE_DURATION: Cell<Option<Duration>> = const { Cell::new(None) };
 }
 
-/// Runs a constructor on a thread without a runtime, within `timeout`. Returns the duration too.
-pub(super) fn construct_within(
-    timeout: Duration,
-    constructor: Constructor,
-) -> Result<(Constructed, Duration), NotPassed> {
+/// Runs a constructor on a thread without a runtime, within [`LOAD_TIMEOUT`]. Returns its duration too.
+pub(super) fn construct(constructor: Constructor) -> Result<(Constructed, Duration), NotPassed> {
     let (done, result) = mpsc::channel();
     let clock = Clock::system();
     let started_at = clock.now();
@@ -430,13 +429,14 @@ pub(super) fn construct_within(
         let clock = Clock::system();
         let started_at = clock.now();
         let constructed = constructor();
-        let _ = done.send((constructed, clock.now().since(started_at)));
+        let took = REMOTE_DURATION.get().unwrap_or_else(|| clock.now().since(started_at));
+        let _ = done.send((constructed, took));
     };
     let thread = std::thread::Builder::new().name("construct".to_owned()).spawn(body);
     if let Err(error) = thread {
         return Err(NotPassed::Failed(format!("cannot start a thread: {error}")));
     }
-    match result.recv_timeout(timeout) {
+    match result.recv_timeout(LOAD_TIMEOUT) {
         Ok((constructed, took)) => Ok((constructed, took)),
         Err(mpsc::RecvTimeoutError::Timeout) => {
             let waited = clock.now().since(started_at).as_millis();
@@ -455,12 +455,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_whose_process_starts_slowly_is_constructed() {
+    fn the_slow_start_of_a_process_is_not_the_duration_of_its_constructor() {
         let slow: Constructor = Box::new(|| {
             let (_sender, never) = mpsc::channel::<()>();
             let _ = never.recv_timeout(START_TIMEOUT + Duration::from_millis(200));
+            REMOTE_DURATION.set(Some(Duration::ZERO));
             Err(StartError::Config("returned".to_owned()))
         });
-        assert!(matches!(construct(slow), Ok((Err(StartError::Config(_)), took)) if took > START_TIMEOUT));
+        assert!(matches!(construct(slow), Ok((Err(StartError::Config(_)), Duration::ZERO))));
     }
 }

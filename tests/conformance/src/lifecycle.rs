@@ -11,7 +11,7 @@ use quorate_consensus::{
 
 use super::{
     Backend, Capability, CaseResult, NotPassed,
-    cluster::{Cluster, START_TIMEOUT, construct, construct_within, require},
+    cluster::{Cluster, construct, require},
     ensure,
 };
 
@@ -27,7 +27,7 @@ pub(super) async fn construct_does_not_block(backend: &dyn Backend, nodes: usize
     let mut least = Duration::MAX;
     // The fastest of three, because other processes may delay any of them.
     for _ in 0..3 {
-        let (constructed, took) = construct_within(START_TIMEOUT, cluster.nodes.constructor(NodeId(1)))?;
+        let (constructed, took) = construct(cluster.nodes.constructor(NodeId(1)))?;
         constructed.map_err(|error| NotPassed::Failed(error.to_string()))?;
         least = least.min(took);
     }

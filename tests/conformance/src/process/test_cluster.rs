@@ -30,6 +30,7 @@ use super::{
 };
 use crate::{
     Constructor, DiskFault, TestCluster,
+    cluster::REMOTE_DURATION,
     proxy::{Proxy, Traffic},
 };
 
@@ -142,7 +143,8 @@ fn construct_remotely(
 ) -> Result<Box<dyn Consensus>, StartError> {
     let pending = client.request(client.next_id(), Call::Construct(config), Bytes::new());
     match pending.and_then(|pending| pending.blocking_response()) {
-        Ok((Response::Constructed { failed: None, leaked_resources: left, .. }, _)) => {
+        Ok((Response::Constructed { failed: None, leaked_resources: left, took_us }, _)) => {
+            REMOTE_DURATION.set(Some(Duration::from_micros(took_us)));
             leaked_resources.lock().extend(left.map(|left| (node, left)));
             Ok(Box::new(RemoteConsensus::new(client.clone())))
         }
