@@ -308,6 +308,18 @@ async fn run_roles(
     Ok(())
 }
 
+/// Collects activations until one is of `epoch` or a later one.
+async fn await_activation(
+    initialised: &mut mpsc::Receiver<Initialisation>,
+    activations: &mut Vec<Initialisation>,
+    epoch: Epoch,
+) {
+    while activations.iter().all(|&(_, activated, _)| activated < epoch) {
+        let Some(next) = initialised.recv().await else { return };
+        activations.push(next);
+    }
+}
+
 pub(super) async fn a_thousand_leader_changes_initialise_once_each(
     backend: &dyn Backend,
     nodes: usize,
@@ -322,20 +334,20 @@ pub(super) async fn a_thousand_leader_changes_initialise_once_each(
     let mut leaders: BTreeMap<Epoch, ElectedLeader> = BTreeMap::new();
     let mut leader = cluster.leader().await?;
     leaders.insert(leader.epoch, leader);
+    let mut activations = Vec::new();
     for change in 0..changes {
         leader = cluster.change_leader().await?;
         leaders.insert(leader.epoch, leader);
-        // Some leaders are activated in this time, the others are replaced before.
+        // The other leaders may be replaced before their activation.
         if change % 3 == 0 {
-            cluster.clock.sleep(EVENT_DELIVERY_TIME).await;
+            let activated = await_activation(&mut initialised, &mut activations, leader.epoch);
+            let _ = cluster.clock.timeout(cluster.nodes.quiet_period(), activated).await;
         }
     }
+    let activated = await_activation(&mut initialised, &mut activations, leader.epoch);
+    cluster.in_time("the last initialisation", activated).await?;
     let mut seen: BTreeMap<Epoch, Initialisation> = BTreeMap::new();
-    while !seen.contains_key(&leader.epoch) {
-        let next = cluster.in_time("the last initialisation", initialised.recv()).await?;
-        let Some((node, epoch, index)) = next else {
-            return Err(NotPassed::Failed("the stream of roles ended".to_owned()));
-        };
+    for (node, epoch, index) in activations {
         let again = seen.insert(epoch, (node, epoch, index));
         ensure!(again.is_none(), "epoch {epoch} was activated on node {node} after {again:?}");
         if let Some(leader) = leaders.get(&epoch) {
