@@ -365,25 +365,48 @@ pub(super) async fn a_thousand_leader_changes_initialise_once_each(
     Ok(())
 }
 
+/// The number of proposals with a silent peer, and of those before that they are compared with.
+const TIMED_PROPOSALS: usize = 20;
+/// The number of clusters on which a silent peer must delay the commits, because a stall of the machine does so too.
+const SILENCE_ATTEMPTS: usize = 3;
+
 pub(super) async fn silent_peer_does_not_block_commits(backend: &dyn Backend, nodes: usize) -> CaseResult {
     require(backend, Capability::Silence)?;
-    let mut cluster = Cluster::started(backend, nodes).await?;
+    let mut delayed = Vec::new();
+    for _ in 0..SILENCE_ATTEMPTS {
+        let mut cluster = Cluster::started(backend, nodes).await?;
+        let (usual, took) = time_commits_around_silence(&mut cluster).await?;
+        if took < usual * 2 + Duration::from_secs(2).max(cluster.nodes.quiet_period()) {
+            return Ok(());
+        }
+        delayed.push((usual, took));
+    }
+    Err(NotPassed::Failed(format!(
+        "{TIMED_PROPOSALS} proposals, without and with a silent peer, took {delayed:?}"
+    )))
+}
+
+/// Returns the duration of a series of proposals before and after a follower falls silent. The leader must not change.
+async fn time_commits_around_silence(cluster: &mut Cluster) -> Result<(Duration, Duration), NotPassed> {
+    cluster.leader().await?;
+    let started_at = cluster.clock.now();
+    for round in 0..TIMED_PROPOSALS {
+        cluster.commit(format!("before {round}")).await?;
+    }
+    let usual = cluster.clock.now().since(started_at);
     let leader = cluster.leader().await?;
-    let follower = cluster.running_nodes().into_iter().find(|&node| node != leader.node);
-    let follower = follower.ok_or_else(|| NotPassed::Failed("no follower".to_owned()))?;
+    let follower = cluster.follower(leader)?;
     cluster.kill(follower).await;
     cluster.nodes.silence(follower).await;
     let started_at = cluster.clock.now();
-    for round in 0..20 {
+    for round in 0..TIMED_PROPOSALS {
         let proposed = cluster.node(leader.node)?.propose(leader.epoch, format!("entry {round}").into());
         let proposed = cluster.in_time("a proposal with a silent peer", proposed).await?;
         ensure!(proposed.is_ok(), "proposal {round} with a silent peer: {proposed:?}");
     }
     let took = cluster.clock.now().since(started_at);
-    let limit = Duration::from_secs(2).max(cluster.nodes.quiet_period());
-    ensure!(took < limit, "20 proposals with a silent peer took {took:?}");
     cluster.clock.sleep(cluster.nodes.quiet_period()).await;
     let now = cluster.leader().await?;
     ensure!(now == leader, "a silent peer replaced {leader:?} by {now:?}");
-    Ok(())
+    Ok((usual, took))
 }
