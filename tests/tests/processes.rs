@@ -337,6 +337,7 @@ fn invalid_arguments_have_another_exit_code_than_failed_cases() {
         (vec!["--consensus", "nothing"], "unknown backend"),
         (vec!["--consensus", "raftrs", "--case", "nothing"], "unknown case or group"),
         (vec!["--consensus", "raftrs", "--config", config], "there is no capability 'flight'"),
+        (vec!["--consensus", "etcd"], r#"--config with a file such as {"options": {"endpoints": "#),
         (vec!["--plugin", "/nowhere.so"], "/nowhere.so"),
         (vec![], "--plugin"),
     ] {

@@ -65,7 +65,9 @@ pub enum ConfigError {
     #[error("lacks: there is no capability '{0}'; there are {1}")]
     NoCapability(String, String),
     /// The option that `external` names lists no endpoints.
-    #[error("external: options.{0} must list host:port,…")]
+    #[error(
+        r#"options.{0} must list the external quorum: pass --config with a file such as {{"options": {{"{0}": "host:port,…"}}}}"#
+    )]
     NoEndpoints(String),
 }
 
