@@ -1,5 +1,10 @@
 //! Generations that begin after the loss of a log.
 
+use quorate_consensus::{
+    LogId,
+    memory::{MemoryCluster, MemoryConfig},
+};
+
 use super::*;
 use crate::{
     broker::{
@@ -8,7 +13,7 @@ use crate::{
     },
     ids::NodeId,
     metadata::{generation::Generation, report::Stage},
-    runtime::{read_file, replace_file},
+    runtime::{Rng, read_file, replace_file},
 };
 
 /// Prepares a generation that continues the image of the stopped node 1.
@@ -56,6 +61,29 @@ async fn survivors_follow_a_recovery_and_returning_voters_are_rejected() {
     assert_eq!(cluster.logs.files(1), [1, 2], "the lost log is kept");
     assert!(!is_prepared(&cluster, 1));
     assert!(generation_file::load(&cluster.disks[&1], dir()).unwrap().unwrap().log_id.is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn emptied_controllers_and_a_broker_of_a_later_generation_report_each_other() {
+    let mut cluster = cluster().await;
+    propose(&cluster, &prepare(&cluster, ALL).await).await;
+    finalize(&cluster, 2).await;
+    ALL.iter().for_each(|node| cluster.kill(*node));
+    cluster.disks.retain(|node, _| !ALL.contains(node));
+    let voters = cluster.broker(4).config.voters.clone();
+    let config =
+        MemoryConfig { voters, log_id: LogId([9; 16]), ..MemoryConfig::timed(0, Duration::from_millis(500)) };
+    cluster.logs.set(1, Some(MemoryCluster::new(config, cluster.clock.clone(), Rng::seeded(9))));
+    for node in ALL {
+        cluster.start(*node).await;
+    }
+    for node in ALL {
+        let problem = eventually(&cluster, "a problem", || cluster.broker(*node).founding_problem()).await;
+        assert!(problem.contains("theirs: 4"), "{problem}");
+    }
+    let awaited = || cluster.broker(4).consensus().map(|log| log.status().waiting_for());
+    eventually(&cluster, "a report", || awaited().filter(|text| text.contains("of another cluster"))).await;
+    assert_eq!(fatal(&cluster, 4), None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,6 +10,7 @@ use futures_util::{
 use quorate_consensus::{Committed, Leader, LeaderAnnouncer, LogId, Snapshot, SnapshotError, SnapshotMeta};
 use quorate_protocol::{
     client::{Client, ClientError},
+    errors::ErrorCode,
     observe::{ObserveContent, ObserveRequest, ObserveResponse},
 };
 
@@ -34,6 +35,8 @@ const NEXT_VOTER_DELAY: Duration = Duration::from_millis(100);
 const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(200);
 /// Bytes of entries per response.
 const RESPONSE_BYTES: u32 = 1 << 20;
+
+const IF_EMPTIED: &str = "if it has lost its data, run 'quorate consensus recover', see docs/recovery.md";
 
 /// A stream of the committed entries after an index.
 pub(super) struct CommittedTail {
@@ -133,7 +136,7 @@ impl CommittedTail {
         };
         let connected = tokio::select! { biased;
             client = connect(shared, &first.1) => {
-                (first.0, client.map_err(|error| shared.failed(first.0, &error.to_string()))?)
+                (first.0, client.map_err(|error| shared.failed(first.0, &describe(&error)))?)
             }
             Some(connected) = later => {
                 shared.failed(first.0, &format!("no response within {} ms", CONNECTION_ATTEMPT_DELAY.as_millis()));
@@ -157,8 +160,7 @@ impl CommittedTail {
         if state.contact.is_some() || state.has_taken_part {
             drop(state);
             let problem = format!(
-                "it has the metadata log {log_id} of another cluster, this node has {own}: if it has lost its data, run \
-                 'quorate consensus recover', see docs/recovery.md"
+                "it has the metadata log {log_id} of another cluster, this node has {own}: {IF_EMPTIED}"
             );
             return Err(self.shared.failed(node, &problem));
         }
@@ -212,6 +214,16 @@ async fn connect(shared: &Shared, endpoint: &str) -> Result<Client, ClientError>
     .await?;
     client.hello(&shared.hello, RESPONSE_TIMEOUT).await?;
     Ok(client)
+}
+
+/// Describes a failed connection attempt.
+fn describe(error: &ClientError) -> String {
+    match error {
+        ClientError::Refused { error: ErrorCode::INCONSISTENT_CLUSTER_ID, .. } => format!(
+            "it is a controller of another cluster ({error}): correct controller.quorum.voters, or {IF_EMPTIED}"
+        ),
+        _ => error.to_string(),
+    }
 }
 
 /// Lets a voter with another log know that a cluster exists already. It refuses this Hello.

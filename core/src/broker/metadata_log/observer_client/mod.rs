@@ -80,7 +80,9 @@ impl Observer {
     /// Observes the log of a generation that has a record, beginning with its initial voters.
     #[must_use]
     pub fn of_generation(self, generation: &Generation) -> Self {
-        Self { generation: Some(generation.clone()), ..self }
+        // A voter of another cluster lacks this generation, so its responses have no log id that would reveal it.
+        let hello = HelloRequest { cluster: generation.cluster, ..self.hello };
+        Self { hello, generation: Some(generation.clone()), ..self }
     }
 
     /// Adds controllers whose ids are not known. As in Kafka, they have ids below -1, which no node has.
