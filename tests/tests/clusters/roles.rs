@@ -79,6 +79,8 @@ fn a_broker_becomes_a_voter_and_keeps_its_data() {
     });
     cluster.node(2).start();
     cluster.node(2).wait_ready();
+    let status = consensus(&mut cluster, 2, &["status"]);
+    assert!(status.stdout.contains("to do: 1 controller(s) are not voters"), "{status:?}");
     add(&mut cluster, 2, 2);
     assert_eq!(cluster.leaders("kept"), [2], "its replica remains");
 }

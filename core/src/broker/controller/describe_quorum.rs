@@ -90,8 +90,13 @@ pub(super) fn describe(
     let topic = TopicData::default()
         .with_topic_name(topic_name(METADATA_TOPIC))
         .with_partitions(vec![quorum.partition()]);
-    let warning = store_warning(&status).or_else(|| even_voters(&status));
-    let held = held_version(node).filter(|_| quorum.leader.is_some_and(|(leader, _)| leader == node.id()));
+    let is_active = quorum.leader.is_some_and(|(leader, _)| leader == node.id());
+    // An external store lists only the controllers that run, and has no votes to add.
+    let is_raft = server.is_some_and(|server| server.log.consensus.emptied_voters().is_some());
+    let warning = store_warning(&status)
+        .or_else(|| even_voters(&status))
+        .or_else(|| missing_votes(&status, &image, &node.config.voters).filter(|_| is_active && is_raft));
+    let held = held_version(node).filter(|_| is_active);
     let texts = [(TAG_CHANGE, status.change.clone()), (TAG_WARNING, warning), (TAG_HELD_VERSION, held)];
     let fields = texts.into_iter().filter_map(|(tag, text)| Some((tag, Bytes::from(text?))));
     let fields = fields.chain(server.map(|server| (TAG_REPORT, report(server).to_bytes())));
@@ -137,6 +142,27 @@ fn even_voters(status: &Status) -> Option<String> {
             "{voters} voters tolerate no more failures than {}: add one with 'quorate consensus add-voter' before a controller \
              is stopped",
             voters - 1
+        )
+    })
+}
+
+/// Describes the controllers that are not voters. One without the broker role does not register, so it is known only from
+/// `configured`. That list counts only if it is longer than that of the voters, because it may name a replaced one.
+fn missing_votes(status: &Status, image: &Image, configured: &BTreeMap<NodeId, String>) -> Option<String> {
+    let running = image.live_brokers().filter(|broker| broker.roles.controller).map(|broker| &broker.node);
+    let listed = configured.keys().filter(|_| configured.len() > status.voters.len());
+    let missing: BTreeSet<_> =
+        running.chain(listed).filter(|node| !status.voters.contains_key(node)).collect();
+    let command = |node: &&NodeId| {
+        let endpoint = configured.get(node).map_or("HOST:PORT", String::as_str);
+        format!("'quorate consensus add-voter {node} {endpoint}'")
+    };
+    (!missing.is_empty() && status.change.is_none()).then(|| {
+        format!(
+            "{} controller(s) are not voters, so the quorum may tolerate fewer failures than intended: run {}, or remove \
+             their controller role and their entries in controller.quorum.voters",
+            missing.len(),
+            Vec::from_iter(missing.iter().map(command)).join(" and ")
         )
     })
 }
@@ -282,6 +308,27 @@ mod tests {
         let quorum = Quorum { leader: None, node, now_ms: 0, image, status, sessions };
         let lag = offset(image.index) - quorum.replica(NodeId(2), node).log_end_offset;
         assert_eq!(usize::try_from(lag), Ok(metadata.log.len()));
+    }
+
+    #[test]
+    fn a_running_or_additionally_listed_controller_without_a_vote_is_reported() {
+        let mut image = Image::clone(&crate::metadata::testing::TestMetadata::with_brokers(4, &[]).image);
+        for (node, is_controller, is_fenced) in
+            [(1, true, false), (2, true, false), (3, true, true), (4, false, false)]
+        {
+            let broker = Arc::make_mut(image.brokers.get_mut(&NodeId(node)).unwrap());
+            (broker.roles.controller, broker.fenced) = (is_controller, is_fenced);
+        }
+        let endpoints = |nodes: &[i32]| -> BTreeMap<NodeId, String> {
+            nodes.iter().map(|node| (NodeId(*node), format!("n{node}"))).collect()
+        };
+        let warning = |voters: &[i32], configured: &[i32]| {
+            let status = Status { voters: endpoints(voters), ..Status::default() };
+            missing_votes(&status, &image, &endpoints(configured))
+        };
+        assert!(warning(&[1], &[1]).unwrap().contains("run 'quorate consensus add-voter 2 HOST:PORT', or"));
+        assert!(warning(&[1], &[1, 2, 5]).unwrap().contains("2 n2' and 'quorate consensus add-voter 5 n5'"));
+        assert_eq!(warning(&[1, 2, 6], &[1, 2, 5]), None, "node 6 has replaced node 5");
     }
 
     #[test]

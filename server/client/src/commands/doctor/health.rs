@@ -65,8 +65,7 @@ pub(super) async fn controller(
             "{summary}, and has no contact with voter {voter}: start it; if it is running, check its log"
         )));
     }
-    let warning = warnings(&response).next().or_else(|| differing_key(&quorum, brokers));
-    Ok(Passed::ok(summary).with_warnings(warning))
+    Ok(Passed::ok(summary).with_warnings(warnings(&response).chain(differing_key(&quorum, brokers))))
 }
 
 /// Describes a key whose effect changes with the active controller. Only voters that are brokers can be asked.
