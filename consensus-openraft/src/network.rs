@@ -35,6 +35,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     async fn new_client(&mut self, target: u64, member: &Member) -> PeerClient {
         // All ids in a membership are those of nodes. Any other would be unreachable.
         let node = node_of(target).unwrap_or(NodeId(-1));
+        // A replaced disk that is added again begins as a new member, which has acknowledged nothing.
+        self.peers.acknowledged.lock().retain(|(id, disk), _| *id != node || *disk == member.directory_id);
         PeerClient {
             peers: self.peers.clone(),
             buffer: self.buffer.clone(),

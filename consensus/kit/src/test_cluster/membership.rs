@@ -124,14 +124,20 @@ pub async fn a_wiped_voter_returns_after_it_was_removed_and_added(backend: Backe
     cluster.crash(wiped, Crash::PowerLoss);
     cluster.clock.sleep(SECOND).await;
     assert_eq!(cluster.running(leader).emptied_voters(), Some([].into()), "it is only down");
-    cluster.add_machine(wiped);
-    cluster.start(wiped).await;
-    let is_reported =
-        |cluster: &TestCluster| cluster.running(leader).emptied_voters() == Some([NodeId(wiped)].into());
-    cluster.until(5 * SECOND, "the leader reports the empty disk", is_reported).await;
-    change(&cluster, MembershipChange::Remove(NodeId(wiped))).await;
-    change(&cluster, add(wiped)).await;
-    cluster.converge().await;
+    // The second disk is a copy of the original one from before this log.
+    for directory_id in [None, Some(cluster.machines[&wiped].directory_id)] {
+        cluster.crash(wiped, Crash::PowerLoss);
+        cluster.add_machine(wiped);
+        let machine = cluster.machines.get_mut(&wiped).unwrap();
+        machine.directory_id = directory_id.unwrap_or(machine.directory_id);
+        cluster.start(wiped).await;
+        let is_reported =
+            |cluster: &TestCluster| cluster.running(leader).emptied_voters() == Some([NodeId(wiped)].into());
+        cluster.until(5 * SECOND, "the leader reports the empty disk", is_reported).await;
+        change(&cluster, MembershipChange::Remove(NodeId(wiped))).await;
+        change(&cluster, add(wiped)).await;
+        cluster.converge().await;
+    }
     cluster.crash(leader, Crash::PowerLoss);
     cluster.commit("with its vote").await;
 }
