@@ -1,6 +1,6 @@
 //! The active controller's state, which its driver and the requests to it share.
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Weak, atomic::AtomicBool};
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, RwLock};
@@ -36,6 +36,8 @@ pub(crate) struct ActiveController {
     pub(super) waiting_brokers: Mutex<WaitingBrokers>,
     /// The node that is being added or replaced at its own request.
     pub(super) joining: Mutex<Weak<NodeId>>,
+    /// A random number of producer ids was skipped in this epoch.
+    pub(super) has_skipped_producer_ids: AtomicBool,
     /// Each request that changes the voters holds a clone.
     voter_changes: Arc<()>,
 }
@@ -55,6 +57,7 @@ impl ActiveController {
             mirror_turns: Turns::default(),
             waiting_brokers: Mutex::default(),
             joining: Mutex::default(),
+            has_skipped_producer_ids: AtomicBool::new(false),
             voter_changes: Arc::default(),
         }
     }

@@ -1,6 +1,7 @@
 //! Nodes on their way through generations. The tests propose the commands of a switch themselves, to place faults between them.
 
 mod loss_test;
+mod producer_ids_test;
 mod switch_test;
 
 use std::{path::Path, sync::Arc, time::Duration};
