@@ -1,6 +1,7 @@
 //! Decides a producer's request from the state of its transactional id (KIP-98, KIP-360, KIP-890).
 
 use quorate_consensus::ids::ProducerId;
+use quorate_metadata::{Image, generation};
 use quorate_protocol::{
     errors::ErrorCode,
     transaction::{TransactionResult, TransactionVersion},
@@ -10,6 +11,9 @@ use super::{
     metadata::{EPOCH_MAX, Producer, TransactionMetadata, TransactionState},
     request::{AddPartitions, EndTransaction, InitProducerId, Response, VerifyPartitions},
 };
+
+/// A recovery from a loss of the metadata skips at least this many producer ids.
+const PRODUCER_ID_GAP: i64 = 1 << 40;
 
 /// The requests of one transactional id that are decided in the order of their arrival.
 #[derive(Debug)]
@@ -37,6 +41,8 @@ pub(super) enum WaitFor {
 
 pub(super) struct Rules<'a> {
     pub(super) wall_ms: i64,
+    /// InitProducerId replaces a lower id. See [`reusable_id_min`].
+    pub(super) reusable_id_min: i64,
     pub(super) new_producer_id: &'a mut dyn FnMut() -> Option<ProducerId>,
 }
 
@@ -48,7 +54,11 @@ impl Rules<'_> {
     ) -> Result<Decision, ErrorCode> {
         // The state after the markers is certain, so only a request that would change it has to wait for them.
         if let Some(completed) = current.and_then(|current| current.complete(self.wall_ms)) {
-            let mut dry_run = Rules { wall_ms: self.wall_ms, new_producer_id: &mut || None };
+            let mut dry_run = Rules {
+                wall_ms: self.wall_ms,
+                reusable_id_min: self.reusable_id_min,
+                new_producer_id: &mut || None,
+            };
             return Ok(match dry_run.decide(Some(&completed), request)? {
                 Decision::Respond(response) => Decision::Respond(response),
                 _ => Decision::Wait(WaitFor::Markers),
@@ -61,7 +71,7 @@ impl Rules<'_> {
             (ProducerRequest::Add(request), Some(current)) => self.add(current, request),
             (ProducerRequest::End(request), Some(current)) => self.end(current, request),
             (ProducerRequest::Verify(request), Some(current)) => {
-                check_producer(current, request.producer)?;
+                self.check_producer(current, request.producer)?;
                 let added = request.partitions.iter().map(|partition| current.contains(partition));
                 Ok(Decision::Respond(Response::VerifyPartitions(added.collect())))
             }
@@ -102,7 +112,7 @@ impl Rules<'_> {
             TransactionState::Empty if is_retry => {
                 Decision::Respond(Response::InitProducerId(current.producer))
             }
-            _ if epoch > EPOCH_MAX => {
+            _ if epoch > EPOCH_MAX || id.0 < self.reusable_id_min => {
                 self.with_new_producer(|producer, wall_ms| initialize(producer, id, request, wall_ms))
             }
             _ => initialize(Producer { id, epoch }, id, request, self.wall_ms),
@@ -110,7 +120,7 @@ impl Rules<'_> {
     }
 
     fn add(&self, current: &TransactionMetadata, request: &AddPartitions) -> Result<Decision, ErrorCode> {
-        check_producer(current, request.producer)?;
+        self.check_producer(current, request.producer)?;
         let response = Response::AddPartitions(());
         if current.state == TransactionState::Ongoing
             && request.partitions.iter().all(|partition| current.contains(partition))
@@ -137,7 +147,7 @@ impl Rules<'_> {
                 TransactionResult::Commit => Err(ErrorCode::INVALID_TXN_STATE),
             };
         }
-        check_producer(current, request.producer)?;
+        self.check_producer(current, request.producer)?;
         if !bumps_epoch && current.state.completed() == Some(request.result) {
             // The request may be about a later transaction of this epoch, if another node has become the coordinator. Then this
             // record is never committed.
@@ -169,6 +179,16 @@ impl Rules<'_> {
         })
     }
 
+    fn check_producer(&self, current: &TransactionMetadata, producer: Producer) -> Result<(), ErrorCode> {
+        if producer.id != current.producer.id && producer.id.0 >= self.reusable_id_min {
+            Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)
+        } else if producer != current.producer || producer.epoch > EPOCH_MAX {
+            Err(ErrorCode::PRODUCER_FENCED)
+        } else {
+            Ok(())
+        }
+    }
+
     fn with_new_producer(&mut self, decide: impl FnOnce(Producer, i64) -> Decision) -> Decision {
         match (self.new_producer_id)() {
             Some(id) => decide(Producer { id, epoch: 0 }, self.wall_ms),
@@ -192,12 +212,12 @@ fn initialize(
     Decision::Write(empty, Response::InitProducerId(producer))
 }
 
-fn check_producer(current: &TransactionMetadata, producer: Producer) -> Result<(), ErrorCode> {
-    if producer.id != current.producer.id {
-        Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)
-    } else if producer.epoch != current.producer.epoch || producer.epoch > EPOCH_MAX {
-        Err(ErrorCode::PRODUCER_FENCED)
+/// Returns a bound above all producer ids from before the last loss of the metadata. Another recovery of the cluster may have used
+/// their next epochs, and a takeover of the bucket brings that producer state into the partitions.
+pub(super) fn reusable_id_min(image: &Image) -> i64 {
+    if generation::losses(image) == 0 {
+        i64::MIN
     } else {
-        Ok(())
+        image.next_producer_id.saturating_sub(PRODUCER_ID_GAP)
     }
 }

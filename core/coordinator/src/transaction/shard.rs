@@ -20,7 +20,7 @@ use super::{
     metrics::{Counters, ShardMetrics},
     record,
     request::{InitProducerId, Request, Response},
-    rules::{ProducerRequest, Rules},
+    rules::{ProducerRequest, Rules, reusable_id_min},
     table::{Entry, TransactionTable},
 };
 use crate::{Context, InvalidRecord, Output, PendingMarkers, Record, RequestId, Shard};
@@ -49,7 +49,7 @@ impl fmt::Debug for TransactionShard {
 
 impl TransactionShard {
     /// `producer_ids` returns an unused id, or `None` while the node requests a block of them from the controller. It is called
-    /// only for a new transactional id and for an exhausted epoch.
+    /// only for a new transactional id, for an exhausted epoch, and for a producer id from before a loss of the metadata.
     #[must_use]
     pub fn new(
         config: TransactionConfig,
@@ -139,7 +139,11 @@ impl TransactionShard {
 
     fn advance(&mut self, id: &TransactionalId, context: &Context<'_>) -> Output<Response> {
         let Some(leader) = &mut self.leader else { return Output::default() };
-        let mut rules = Rules { wall_ms: context.wall_ms, new_producer_id: &mut self.producer_ids };
+        let mut rules = Rules {
+            wall_ms: context.wall_ms,
+            reusable_id_min: reusable_id_min(context.image),
+            new_producer_id: &mut self.producer_ids,
+        };
         leader.advance(id, &self.table, &mut rules, context.now)
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_metadata::generation::Generation;
 use quorate_protocol::errors::ErrorCode;
 
 use super::{
@@ -53,6 +54,19 @@ fn a_producer_of_a_source_does_not_continue_under_a_new_id() {
         error_of(&mut driver, line)
     });
     assert_eq!(errors, [Some(ErrorCode::PRODUCER_FENCED), None, None, None]);
+}
+
+#[test]
+fn a_producer_id_from_before_a_loss_is_replaced_once() {
+    let mut driver = Driver::default();
+    assert_eq!(error_of(&mut driver, "init"), None);
+    driver.image.generation = Some(Generation { losses: 1, ..Generation::default() }.into());
+    driver.image.next_producer_id = 2 + (1 << 40);
+    let errors = ["add 1/0 a-0", "commit 1/0"].map(|line| error_of(&mut driver, line));
+    assert_eq!(errors, [None, None], "a running producer continues");
+    driver.acknowledge_markers();
+    let errors = ["init", "init", "add 2/1 a-0", "commit 1/1"].map(|line| error_of(&mut driver, line));
+    assert_eq!(errors, [None, None, None, Some(ErrorCode::PRODUCER_FENCED)]);
 }
 
 #[test]
