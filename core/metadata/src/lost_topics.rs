@@ -187,7 +187,10 @@ impl LostTopic {
         {
             return Err(AdoptionError::NameInUse(other.to_string()));
         }
-        let last = self.logs.keys().copied().fold(defaults.partitions_min.saturating_sub(1), i32::max);
+        let deleted = image.tiered.last_restorable(self.id).filter(|_| self.known_partitions == 0);
+        let in_bucket = deleted.and_then(|(_, deleted)| i32::try_from(deleted.partitions).ok()).unwrap_or(0);
+        let partitions_min = defaults.partitions_min.max(in_bucket);
+        let last = self.logs.keys().copied().fold(partitions_min.saturating_sub(1), i32::max);
         if last.saturating_sub(self.known_partitions) >= PARTITIONS_MAX {
             return Err(AdoptionError::TooManyPartitions(last));
         }

@@ -9,6 +9,7 @@ use quorate_consensus::{
 
 use super::{
     Command, Rejection,
+    command::DeleteTopic,
     longest_log::{EpochEnd, LogSummary},
     lost_topics::*,
     recovery::{NewLog, plan_restore},
@@ -89,6 +90,24 @@ fn a_topic_returns_with_its_id_and_elects_its_longest_log() {
     assert_eq!([report(&mut metadata, 2, 5), report(&mut metadata, 3, 9)], [-1, 3]);
     assert_eq!(lost(&metadata, &logs), []);
     assert_eq!(metadata.run(command), Err(Rejection::TopicExists("t".into())));
+}
+
+#[test]
+fn a_deleted_tiered_topic_returns_with_its_prefix_and_all_its_partitions() {
+    for is_finalized in [true, false] {
+        let mut metadata = restored(&[1, 2, 3]);
+        let id = metadata.create("t", &[&[1], &[2]], &[("remote.storage.enable", "true")]);
+        metadata.accept(Command::DeleteTopic(DeleteTopic { topic: Some(id.0.into()) }));
+        if is_finalized {
+            metadata.finalize_mirror_version();
+        }
+        adopt(&mut metadata, &[(1, log("t", 0))]);
+        let (topic, tiered) = (metadata.topic("t"), &metadata.image.tiered);
+        assert_eq!((tiered.epoch(id), tiered.retired.is_empty()), (is_finalized.then_some(1), is_finalized));
+        assert_eq!(topic.configs.contains_key("remote.storage.enable"), is_finalized);
+        assert_eq!(topic.partitions.len(), 2);
+        assert!(!is_finalized || metadata.partition("t").leader_epoch >= LeaderEpoch(2 << 20));
+    }
 }
 
 #[test]

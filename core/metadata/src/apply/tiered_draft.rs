@@ -6,6 +6,7 @@ use quorate_consensus::ids::{LeaderEpoch, TopicId};
 
 use super::{mirror_draft, outcome::Rejection};
 use crate::{
+    configs::keys::topic::REMOTE_STORAGE_ENABLE,
     image::{Image, Topic},
     tiered::{self, DeletedTopic, RetiredPrefix, TieredTopic},
     version::{self, MetadataVersion},
@@ -40,6 +41,18 @@ fn enable(draft: &mut Image, id: TopicId) -> Result<(), Rejection> {
     state.topics.insert(id, TieredTopic { epoch, is_enabled: true });
     mirror_draft::forget_common_ends(draft, id);
     Ok(())
+}
+
+/// Returns the prefix of a deleted topic to that topic, which is being adopted: lost entries may have restored it. The result is
+/// the highest leader epoch before the deletion.
+pub(super) fn resume(draft: &mut Image, topic: &mut Topic) -> Option<LeaderEpoch> {
+    let found = draft.tiered.last_restorable(topic.id).filter(|_| version::has_mirror_version(draft));
+    let (epoch, leader_epoch) = found.map(|(epoch, deleted)| (epoch, deleted.epoch))?;
+    Arc::make_mut(&mut topic.configs).insert(REMOTE_STORAGE_ENABLE.name.to_owned(), true.to_string());
+    let state = Arc::make_mut(&mut draft.tiered);
+    state.retired.remove(&(topic.id, epoch));
+    state.topics.insert(topic.id, TieredTopic { epoch, is_enabled: true });
+    Some(leader_epoch)
 }
 
 /// Keeps what a restore needs of a topic that is deleted.

@@ -40,7 +40,14 @@ pub(super) fn adopt(draft: &mut Image, command: &AdoptPartitions) -> Result<Comm
         0 => new_topic(draft, id, &command.name, &command.partitions, &command.configs)?,
         first => to_extend(draft, id, first)?,
     };
-    let epoch = adopted_epoch(draft, command.leader_epoch).ok_or(Rejection::Exhausted)?;
+    let mut used_epoch = command.leader_epoch;
+    if command.first == 0
+        && let Some(at_deletion) = tiered_draft::resume(draft, &mut topic)
+    {
+        // The manifests may have the epochs of a restore, even if the logs are older.
+        used_epoch = used_epoch.max(at_deletion.0.saturating_add(EPOCH_GAP));
+    }
+    let epoch = adopted_epoch(draft, used_epoch).ok_or(Rejection::Exhausted)?;
     let min_isr = settings::min_isr(draft, &topic);
     for (index, assignment) in (command.first..).zip(&command.partitions) {
         let replicas = replicas(draft, index, assignment)?;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   tiered ──deleted, or switched off──► retired ──scheduled──► being removed ──► gone
-//!      ▲──────────restored (if deleted)─────┘
+//!      ▲──restored or adopted (if deleted)──┘
 //! ```
 //! Segments are not in the image: each partition has a manifest in the bucket.
 
@@ -129,7 +129,14 @@ impl TieredMetadata {
     /// Returns whether a deleted topic can be restored.
     #[must_use]
     pub fn is_restorable(&self, topic: TopicId) -> bool {
-        self.retired.range((topic, 0)..=(topic, u32::MAX)).any(|(_, prefix)| prefix.is_restorable())
+        self.last_restorable(topic).is_some()
+    }
+
+    /// Returns the tiered epoch and the properties of a deleted topic that can be restored.
+    pub(crate) fn last_restorable(&self, topic: TopicId) -> Option<(u32, &DeletedTopic)> {
+        let mut prefixes = self.retired.range((topic, 0)..=(topic, u32::MAX)).rev();
+        let ((_, epoch), prefix) = prefixes.find(|(_, prefix)| prefix.is_restorable())?;
+        Some((*epoch, prefix.deleted.as_ref()?))
     }
 }
 

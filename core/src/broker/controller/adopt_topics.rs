@@ -10,11 +10,15 @@ use super::{
     client_request::ClientRequest,
     forwarded::{Forwarded, ForwardedHandler},
     request::ControllerResponse,
+    upgrade::finalize_mirror_version,
 };
 use crate::{
     controller::RequestError,
-    ids::LogIndex,
-    metadata::{Command, version::MetadataVersion},
+    ids::{LogIndex, TopicId},
+    metadata::{
+        Command,
+        version::{MIRROR_VERSION, MetadataVersion, has_mirror_version},
+    },
 };
 
 pub(crate) const API: Declaration<ForwardedHandler> = Declaration {
@@ -43,8 +47,27 @@ async fn apply(client: &ClientRequest<'_>, request: &AdoptTopicsRequest) -> Resu
     let Ok(Command::AdoptPartitions(command)) = Command::from_entry(&request.command) else {
         return Err(RequestError::new(ErrorCode::INVALID_REQUEST, "The request has no adoption."));
     };
+    let is_retired = |id| client.context.image.tiered.is_restorable(TopicId(id));
+    if command.first == 0 && command.topic.map(Into::into).is_some_and(is_retired) {
+        require_resumed_tiering(client).await?;
+    }
     let change = format!("adoption of topic {} from partition {} on", command.name, command.first);
     let (index, _) = client.apply_command(0, Ok(Command::AdoptPartitions(command))).await?;
     client.audit_change(&change);
     Ok(index)
+}
+
+/// Without [`MIRROR_VERSION`], an adoption leaves the prefix of a deleted topic retired, and its replicas drop their remote records.
+async fn require_resumed_tiering(client: &ClientRequest<'_>) -> Result<(), RequestError> {
+    let server = client.context.server;
+    finalize_mirror_version(server, client.context.controller.epoch).await;
+    if has_mirror_version(&server.node.image()) {
+        return Ok(());
+    }
+    let message = format!(
+        "its records in the bucket return only with {}: upgrade all nodes, run 'quorate feature upgrade', and adopt again. \
+         'quorate topic restore' returns the uploaded records alone",
+        MIRROR_VERSION.0
+    );
+    Err(RequestError::new(ErrorCode::INVALID_REQUEST, message))
 }
