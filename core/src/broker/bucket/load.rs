@@ -19,7 +19,7 @@ const PAGE_READS_MAX: usize = 16;
 
 /// The reads in a row that must fail their checksum before an object counts as damaged. A repair drops what is damaged, and the
 /// damage may be that of a response.
-pub(super) const DAMAGED_READS: usize = 8;
+pub(in crate::broker) const DAMAGED_READS: usize = 8;
 
 /// A manifest, or an object that it refers to, cannot be read.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]

@@ -3,11 +3,15 @@
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use bytes::Bytes;
-use quorate_protocol::batch::Batches;
+use quorate_protocol::{
+    batch::Batches,
+    bodies::{DeleteTopicsRequest, delete_topics_request::DeleteTopicState, topic_name},
+    restore_topic::RestoreTopicRequest,
+};
 
 use super::testing::{DELETE_DELAY, Fault, TieredCluster};
 use crate::{
-    broker::cluster_test::live,
+    broker::cluster_test::{client_identity, live},
     ids::{LeaderEpoch, Offset},
     metadata::configs::resource_type::{BROKER, TOPIC},
     tiered::{
@@ -325,6 +329,33 @@ async fn no_manifest_is_written_after_its_topic_has_stopped_being_tiered() {
         (cluster.broker(1).tiering_status(), cluster.broker(1).upload_metrics().topics),
         (vec![], vec![])
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_prefix_of_a_deleted_topic_stays_if_the_metadata_has_lost_its_restore() {
+    let cluster = TieredCluster::new(1, 1, &[]).await;
+    cluster.upload("record").await;
+    let (key, log) = (cluster.manifest_key(), cluster.manifest());
+    let has_segment = || cluster.bucket.memory.objects().contains_key(&log.log_key(&log.segments()[0]));
+    let deadline = || cluster.clock.now().plus(10 * SECOND);
+    let topic = DeleteTopicState::default().with_name(Some(topic_name("orders")));
+    let deletion = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(5000);
+    cluster.broker(1).forward(&deletion, &client_identity(), deadline()).await.unwrap();
+    cluster.clock.sleep(SECOND).await;
+    // The fence of a restored leader.
+    cluster.bucket.memory.insert(&key, log.fenced(LeaderEpoch(1 << 20), 1).unwrap().encode());
+    cluster.bucket.damaged_reads.lock().push("manifest");
+    cluster.set_config((BROKER, ""), "quorate.tiered.topic.delete.delay.ms", "0").await;
+    cluster.clock.sleep(30 * SECOND).await;
+    assert!(has_segment());
+
+    let mut restore = RestoreTopicRequest::default();
+    "orders".clone_into(&mut restore.topic);
+    cluster.broker(1).forward(&restore, &client_identity(), deadline()).await.unwrap();
+    cluster.until("it is restored", |image| image.topic("orders").is_some()).await;
+    cluster.clock.sleep(5 * SECOND).await;
+    cluster.broker(1).forward(&deletion, &client_identity(), deadline()).await.unwrap();
+    cluster.eventually("the next deletion removes it", || !has_segment()).await;
 }
 
 #[tokio::test(start_paused = true)]

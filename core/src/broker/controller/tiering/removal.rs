@@ -1,17 +1,19 @@
 //! Deletes the objects of retired prefixes after their delay and the backups of former topics, and reports prefixes that the image does not have.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::{join, try_join_all};
 
 use super::{context::Context, ownership::is_owner};
 use crate::{
+    broker::bucket::load::{DAMAGED_READS, LoadError, load_head},
     controller::tiered::removal_time_ms,
-    ids::TopicId,
+    ids::{PartitionId, TopicId},
     metadata::{
         configs::keys,
+        restore::is_loss_between,
         settings::is_cleanup_paused,
-        tiered::{Prefix, TieredAction, is_backed_up},
+        tiered::{Prefix, RetiredPrefix, TieredAction, is_backed_up},
     },
     tiered::{
         keys::{TOPIC_BACKUPS, TOPICS, parse_partition_backup, parse_topic_prefix, topic_prefix},
@@ -27,6 +29,9 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Leaves most requests of the node to uploads and reads.
 const DELETIONS_AT_ONCE: usize = 8;
 const REPORTED_PREFIXES_MAX: usize = 10;
+
+/// The prefixes that are not removed, each with the time of its retirement: a later deletion of the topic has another one.
+type Kept = BTreeSet<((TopicId, u32), Option<i64>)>;
 
 pub(super) async fn run(context: &Context<'_>) {
     join(join(date_retired(context), remove_due(context)), report_unknown(context)).await;
@@ -48,13 +53,14 @@ async fn remove_due(context: &Context<'_>) {
     let (node, mut applied) = (context.node, context.node.applied());
     let clock = &node.runtime.clock;
     // A prefix whose removal has failed does not hold up those after it.
-    let mut last = None;
+    let (mut last, mut kept) = (None, Kept::new());
     loop {
         let image = node.image_arc();
         let times: Vec<_> = node.settings(|values| {
             let retired = image.tiered.retired.iter().filter(|_| !is_cleanup_paused(&image));
             let time = |prefix: &Arc<_>| removal_time_ms(prefix, values);
             retired
+                .filter(|(key, prefix)| !kept.contains(&(**key, prefix.since_ms)))
                 .filter_map(|(key, prefix)| Some((*key, if prefix.is_removing { 0 } else { time(prefix)? })))
                 .collect()
         });
@@ -63,7 +69,7 @@ async fn remove_due(context: &Context<'_>) {
         let due = times.iter().filter(|(_, time_ms)| *time_ms <= now_ms).map(|(key, _)| *key);
         if let Some(key) = due.min_by_key(|key| Some(*key) <= last) {
             last = Some(key);
-            if !remove(context, key).await {
+            if !remove(context, key, &mut kept).await {
                 clock.sleep(RETRY_INTERVAL).await;
             }
             continue;
@@ -74,19 +80,29 @@ async fn remove_due(context: &Context<'_>) {
     }
 }
 
-/// Returns false if the prefix remains. The entry that begins the removal also proves that this controller's image is current.
-async fn remove(context: &Context<'_>, key: (TopicId, u32)) -> bool {
+/// Returns false if the attempt has failed. The entry that begins the removal also proves that this controller's image is current.
+async fn remove(context: &Context<'_>, key: (TopicId, u32), kept: &mut Kept) -> bool {
     let node = context.node;
     let Some(retired) = node.image().tiered.retired.get(&key).cloned() else { return true };
     if context.bucket.check().is_err() || !is_owner(context).await {
         return false;
+    }
+    let (name, prefix) = (&retired.name, topic_prefix(key.0, key.1));
+    let Ok(is_in_use) = was_restored(context, key, &retired).await else { return false };
+    if is_in_use {
+        tracing::warn!(
+            "the objects of the deleted topic {name} stay in the bucket, with the prefix {prefix}: the topic was restored, and the \
+             metadata has lost that change. Run 'quorate topic adopt {name}' if brokers have its logs, otherwise 'quorate topic \
+             restore {name}'. To remove the objects, then delete the topic again"
+        );
+        kept.insert((key, retired.since_ms));
+        return true;
     }
     if !retired.is_removing && !context.propose(TieredAction::BeginRemoval(Prefix::new(key))).await {
         return false;
     }
     let index = node.image().index;
     node.durable_metadata.wait_for(index).await;
-    let (name, prefix) = (&retired.name, topic_prefix(key.0, key.1));
     match delete_objects(context, &prefix).await {
         Ok(count) => {
             tracing::info!(
@@ -104,6 +120,34 @@ async fn remove(context: &Context<'_>, key: (TopicId, u32)) -> bool {
             false
         }
     }
+}
+
+/// Returns whether a restore that the image lacks has followed the deletion. Its leaders have fenced the manifests before their
+/// first record, with epochs that are a gap above those of the deleted topic.
+async fn was_restored(
+    context: &Context<'_>,
+    (topic, tiered_epoch): (TopicId, u32),
+    retired: &RetiredPrefix,
+) -> Result<bool, StoreError> {
+    let Some(deleted) = retired.deleted.as_ref().filter(|_| retired.is_restorable()) else {
+        return Ok(false);
+    };
+    for index in 0..i32::try_from(deleted.partitions).unwrap_or(i32::MAX) {
+        let load = || load_head(context.bucket, PartitionId { topic, index }, tiered_epoch);
+        let mut head = load().await;
+        // The damage may be that of a response. A damaged manifest must not keep deleted records for ever.
+        for _ in 1..DAMAGED_READS {
+            if matches!(head, Err(LoadError::Format { .. })) {
+                head = load().await;
+            }
+        }
+        match head {
+            Ok(Some(head)) if is_loss_between(deleted.epoch, head.leader_epoch()) => return Ok(true),
+            Err(LoadError::Store(error)) => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(false)
 }
 
 /// Deletes objects until two listings in a row are empty: one may be stale, and a leader may have written during the first pass.
