@@ -92,6 +92,10 @@ fn beside_a_running_owner_a_restore_is_refused_and_a_drill_only_reads() {
     assert!(prepared.ok, "{prepared:?}");
     let mut drill = migration::start(drill);
     assert_records(&drill, "orders", 0..end);
+    client(&drill, "topic delete orders");
+    client(&drill, "topic restore orders --yes");
+    assert_eq!(offset(&drill, "orders", LATEST), end);
+    assert_records(&drill, "orders", 0..end);
     fill(&drill, "orders", 1000..1200);
     delete_records(&mut drill, "orders", end);
     assert_eq!(drill.node(1).terminate(), Some(0));

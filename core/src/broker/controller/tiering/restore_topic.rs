@@ -22,7 +22,7 @@ use crate::{
         tiered::{Restorable, find_restorable, plan_restore_with, removal_time_ms, restorable},
     },
     ids::{LogIndex, PartitionId},
-    metadata::{Image, configs::keys, version::MetadataVersion},
+    metadata::{Image, configs::keys, tiered::ownership::is_drill, version::MetadataVersion},
     tiered::manifest::Owner,
 };
 
@@ -118,7 +118,7 @@ async fn restore(
     Ok((index, vec![topic]))
 }
 
-/// Compares the manifest of each partition with its segments, and `repairs` it.
+/// Compares the manifest of each partition with its segments, and `repairs` it. A drill only reads, and never owns the bucket.
 async fn inspect(
     node: &NodeContext,
     ((topic, tiered_epoch), prefix): &Restorable,
@@ -127,7 +127,10 @@ async fn inspect(
 ) -> Result<Vec<Inspection>, RequestError> {
     let unset = || unreadable(format!("the active controller lacks {}", keys::QUORATE_TIERED_URL.name));
     let bucket = node.bucket().ok_or_else(unset)?;
-    bucket.check().map_err(unreadable)?;
+    let is_drill = is_drill(&node.image());
+    if !(is_drill && bucket.is_readable()) {
+        bucket.check().map_err(unreadable)?;
+    }
     let cluster = node.image().bootstrap.map(|bootstrap| bootstrap.cluster).unwrap_or_default();
     let inspections = stream::iter(0..count).map(|index| async move {
         let owner = Owner::new(cluster, PartitionId { topic: *topic, index }, *tiered_epoch);
@@ -136,7 +139,7 @@ async fn inspect(
             Inspection::of(bucket, owner, &prefix.name, Purpose::Restore, node.runtime.clock.wall_ms())
                 .await
                 .map_err(failed)?;
-        if repairs {
+        if repairs && !is_drill {
             found.repair(bucket, &node.runtime).await.map_err(failed)?;
             found
                 .faults
