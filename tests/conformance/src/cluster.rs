@@ -462,6 +462,6 @@ mod tests {
             REMOTE_DURATION.set(Some(Duration::ZERO));
             Err(StartError::Config("returned".to_owned()))
         });
-        assert!(matches!(construct(slow), Ok((Err(StartError::Config(_)), Duration::ZERO))));
+        assert!(matches!(construct(slow), Ok((Err(StartError::Config(_)), took)) if took.is_zero()));
     }
 }
