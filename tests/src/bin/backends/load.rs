@@ -12,7 +12,12 @@ use quorate_tests::{
     command::Background,
 };
 
-use super::{Candidate, evidence::Evidence, prober::CLUSTER_TIMEOUT, table::Table};
+use super::{
+    Candidate,
+    evidence::Evidence,
+    prober::CLUSTER_TIMEOUT,
+    table::{Row, Table},
+};
 
 /// Ten minutes at full speed would fill the disk.
 const RETENTION: &str =
@@ -33,9 +38,7 @@ pub(crate) fn table(candidates: &[Candidate], time: Duration, is_together: bool)
                 .map(|(candidate, cluster)| threads.spawn(move || measure(candidate.name, cluster, time)))
                 .collect();
             for (candidate, load) in group.iter().zip(loads) {
-                let Outcome { failovers, runs, passed } = load.join().expect("a measurement");
-                let (name, seconds) = (candidate.name, time.as_secs());
-                rows.push(format!("{name} | {failovers} | {seconds} | {at_once} | {passed} of {runs}"));
+                rows.push(load.join().expect("a measurement").row(candidate.name, time, at_once));
             }
         });
     }
@@ -56,6 +59,16 @@ struct Outcome {
     failovers: u64,
     runs: u32,
     passed: u32,
+}
+
+impl Outcome {
+    fn row(self, backend: &str, time: Duration, at_once: usize) -> Row {
+        let (Self { failovers, runs, passed }, seconds) = (self, time.as_secs());
+        Row {
+            cells: format!("{backend} | {failovers} | {seconds} | {at_once} | {passed} of {runs}"),
+            has_passed: failovers == 0 && passed == runs,
+        }
+    }
 }
 
 /// Runs the producers in turn, beside a consumer, for at least `time`.
@@ -105,4 +118,17 @@ fn epoch(cluster: &mut Cluster) -> u64 {
         })
     });
     epochs.max().expect("a node")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_false_failover_or_a_failed_producer_fails_the_row() {
+        for (failovers, passed, has_passed) in [(0, 30, true), (1, 30, false), (0, 29, false)] {
+            let row = Outcome { failovers, runs: 30, passed }.row("etcd", Duration::ZERO, 1);
+            assert_eq!(row.has_passed, has_passed, "{}", row.cells);
+        }
+    }
 }

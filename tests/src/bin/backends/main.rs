@@ -52,10 +52,15 @@ fn main() -> ExitCode {
     let etcd = EtcdServer::start();
     let candidates: Vec<Candidate> =
         options.backends.iter().map(|name| Candidate::new(name, etcd.address(), directory.path())).collect();
-    let report = |part: &str, table: table::Table| {
+    let mut exit_code = ExitCode::SUCCESS;
+    let mut report = |part: &str, table: table::Table| {
         println!("{table}");
         if options.writes_tables {
             table.write(part);
+        }
+        for row in table.rows.iter().filter(|row| !row.has_passed) {
+            eprintln!("{part} has failed: {}", row.cells);
+            exit_code = ExitCode::FAILURE;
         }
     };
     if options.includes("faults") {
@@ -68,5 +73,5 @@ fn main() -> ExitCode {
     if options.includes("load") {
         report("load", load::table(&candidates, options.load_time, options.is_together));
     }
-    ExitCode::SUCCESS
+    exit_code
 }

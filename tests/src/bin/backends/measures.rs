@@ -19,7 +19,7 @@ use super::{
     evidence::Evidence,
     links::Links,
     prober::{CLUSTER_TIMEOUT, TOPIC, next_change, rate},
-    table::Table,
+    table::{Row, Table},
 };
 
 const REPEATS: usize = 3;
@@ -34,7 +34,7 @@ const HEAD: &str = "backend | first leader | leader killed | leader paused | and
 
 pub(crate) fn table(candidates: &[Candidate], etcd: &str) -> Table {
     let measure = |candidate: &Candidate| {
-        row(candidate.name, &Measured::of(candidate, etcd), &built_library(&candidate.library))
+        row(candidate.name, &Measured::of(candidate, etcd), size(&built_library(&candidate.library)))
     };
     Table { head: HEAD, rows: candidates.iter().map(measure).collect() }
 }
@@ -232,19 +232,20 @@ fn millis(sample: &Sample) -> String {
     format!("{} ({})", number(sample.median()), number(sample.largest()))
 }
 
-/// Formats the line of one backend.
-fn row(name: &str, measured: &Measured, library: &Path) -> String {
+/// Formats the line of one backend. An infinite time means that the cluster has not recovered.
+fn row(name: &str, measured: &Measured, library_mib: f64) -> Row {
     let Measured { first_leader, leader_killed, leader_paused, resumed, leader_cut, incoming_cut, .. } =
         measured;
-    let times = [first_leader, leader_killed, leader_paused, resumed, leader_cut, incoming_cut].map(millis);
+    let times = [first_leader, leader_killed, leader_paused, resumed, leader_cut, incoming_cut];
     let (passed, runs) = measured.faults;
-    format!(
-        "{name} | {} | {:.0} | {:.0} | {:.1} | {passed} of {runs}",
-        times.join(" | "),
+    let cells = format!(
+        "{name} | {} | {:.0} | {:.0} | {library_mib:.1} | {passed} of {runs}",
+        times.map(millis).join(" | "),
         measured.rate,
         measured.memory,
-        size(library)
-    )
+    );
+    let has_recovered = times.iter().all(|sample| sample.largest().is_finite());
+    Row { cells, has_passed: has_recovered && measured.rate > 0.0 && passed == runs }
 }
 
 /// The size of a library without debug symbols, in MiB.
@@ -254,4 +255,30 @@ fn size(library: &Path) -> f64 {
     let done = Command::new("strip").arg("-o").arg(&stripped).arg(library).status();
     assert!(done.is_ok_and(|status| status.success()), "strip failed for {}", library.display());
     fs::metadata(&stripped).expect("the stripped library").len() as f64 / f64::from(1 << 20)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_fault_run_or_a_cluster_without_changes_fails_the_row() {
+        let sample = || Sample(vec![100.0]);
+        let healthy = || Measured {
+            first_leader: sample(),
+            leader_killed: sample(),
+            leader_paused: sample(),
+            resumed: sample(),
+            leader_cut: sample(),
+            incoming_cut: sample(),
+            rate: 2000.0,
+            memory: 35.0,
+            faults: (5, 5),
+        };
+        let has_passed = |measured: Measured| row("etcd", &measured, 4.0).has_passed;
+        assert!(has_passed(healthy()));
+        assert!(!has_passed(Measured { faults: (4, 5), ..healthy() }));
+        assert!(!has_passed(Measured { resumed: Sample(vec![1.0, 2.0, f64::INFINITY]), ..healthy() }));
+        assert!(!has_passed(Measured { rate: 0.0, ..healthy() }));
+    }
 }

@@ -13,7 +13,7 @@ use tokio::runtime::Runtime;
 use super::{
     Candidate,
     prober::{TOPIC, longest_pause},
-    table::Table,
+    table::{Row, Table},
 };
 
 /// The limit of one topic.
@@ -31,10 +31,10 @@ pub(crate) fn table(candidates: &[Candidate], sizes: &[u32]) -> Table {
         for (source, target) in candidates.iter().zip(candidates.iter().cycle().skip(1)) {
             let Outcome { pause, duration, failed } = switch(&mut cluster, target);
             let (pause, duration) = (pause.as_millis(), duration.as_millis());
-            let row =
+            let cells =
                 format!("{partitions} | {} → {} | {pause} | {duration} | {failed}", source.name, target.name);
-            eprintln!("{row}");
-            rows.push(row);
+            eprintln!("{cells}");
+            rows.push(Row { cells, has_passed: failed == 0 });
         }
     }
     Table { head: "partitions | switch | longest pause, ms | whole command, ms | failed changes", rows }

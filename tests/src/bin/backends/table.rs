@@ -8,7 +8,12 @@ const END: &str = "<!-- the table ends -->\n";
 /// A table in Markdown. The cells of a line are separated by ` | `.
 pub(crate) struct Table {
     pub(crate) head: &'static str,
-    pub(crate) rows: Vec<String>,
+    pub(crate) rows: Vec<Row>,
+}
+
+pub(crate) struct Row {
+    pub(crate) cells: String,
+    pub(crate) has_passed: bool,
 }
 
 impl Table {
@@ -25,6 +30,6 @@ impl Table {
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "| {} |\n|{}", self.head, "---|".repeat(self.head.split('|').count()))?;
-        self.rows.iter().try_for_each(|row| writeln!(f, "| {row} |"))
+        self.rows.iter().try_for_each(|row| writeln!(f, "| {} |", row.cells))
     }
 }
