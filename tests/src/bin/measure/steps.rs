@@ -28,14 +28,16 @@ pub(crate) fn run(args: impl Iterator<Item = String>) -> Result<(), Box<dyn Erro
         }
     }
     machine::raise_open_files();
+    let mut saved = Ok(());
     let compared = comparison::run(&options, |workload, measurement| {
         print!("{}", tables::comparison(&[(workload, &measurement)]));
         if options.baseline.is_none() {
             report.workloads.insert(workload.title.clone(), measurement);
-            // The next row saves this one again.
-            report.save().unwrap_or_else(|error| eprintln!("cannot save the results: {error}"));
+            // After an error, the next row saves this one again.
+            saved = report.save();
         }
     });
+    saved.map_err(|error| format!("cannot save the results: {error}"))?;
     let is_full_run = options.steps.is_empty() && options.time.is_none() && !options.is_smoke;
     if options.has(built_in_client::STEP) || is_full_run {
         let comparison = report.built_in_client.insert(built_in_client::run(&options));
