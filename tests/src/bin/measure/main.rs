@@ -202,12 +202,14 @@ fn first_acknowledged(bootstrap: &str) {
 
 /// The resident memory of a process and its maximum, in MiB.
 fn resident(pid: u32) -> (f64, f64) {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let field = |name: &str| {
-        let line = status.lines().find(|line| line.starts_with(name)).unwrap_or("");
-        line.split_whitespace().nth(1).and_then(|kib| kib.parse::<f64>().ok()).unwrap_or(f64::NAN) / 1024.0
-    };
-    (field("VmRSS"), field("VmHWM"))
+    ["VmRSS", "VmHWM"].map(|field| memory_mib(pid, field).unwrap_or(f64::NAN)).into()
+}
+
+/// A field of `/proc/PID/status`, or `None` if the process has exited.
+fn memory_mib(pid: u32, field: &str) -> Option<f64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = status.lines().find(|line| line.starts_with(field))?;
+    Some(line.split_whitespace().nth(1)?.parse::<f64>().ok()? / 1024.0)
 }
 
 /// The CPU time of a process in seconds.

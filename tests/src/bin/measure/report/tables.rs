@@ -19,7 +19,7 @@ use crate::{
     },
     generator::UNDELIVERED,
     median,
-    soak::{CHECKS, Soak},
+    soak::{ELAPSED, Soak},
 };
 
 const ABSENT: &str = "–";
@@ -119,18 +119,26 @@ fn failures(measured: &[Measured]) -> String {
 }
 
 pub(crate) fn soak(soak: &Soak) -> String {
-    let lines = CHECKS.iter().filter_map(|check| {
-        let trend = soak.trend(check)?;
-        Some(vec![check.title.to_owned(), number(trend.start), number(trend.end), number(trend.allowed)])
+    let lines = soak.trends().filter_map(|(check, trend)| {
+        // A median hides a stall.
+        let worst =
+            soak.samples.iter().max_by(|one, other| one[check.figure].total_cmp(&other[check.figure]))?;
+        let values = [trend.start, trend.end, trend.allowed, worst[check.figure]].map(number);
+        let minute = (worst[ELAPSED] / 60.0).ceil();
+        Some([check.title.to_owned()].into_iter().chain(values).chain([minute.to_string()]).collect())
     });
     format!(
         "The soak {}. It ran for {:.0} minutes at {} records/s, with at most {:.1} GB of logs ({}).\n\n{}",
         soak.verdict().map_or_else(|reason| format!("**failed**: {reason}"), |()| "passed".to_owned()),
-        soak.samples.last().map_or(0.0, |sample| sample[crate::soak::ELAPSED] / 60.0),
+        soak.samples.last().map_or(0.0, |sample| sample[ELAPSED] / 60.0),
         number(soak.records_per_second),
         soak.disk_bytes_max as f64 / 1e9,
         soak.machine,
-        table("median | first third | last third | allowed", 1, &lines.collect::<Vec<_>>()),
+        table(
+            "figure | median at the start | at the end | allowed | worst sample | in minute",
+            1,
+            &lines.collect::<Vec<Vec<String>>>()
+        ),
     )
 }
 

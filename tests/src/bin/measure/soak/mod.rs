@@ -5,6 +5,7 @@ mod features;
 use std::{
     fs,
     io::{BufRead as _, BufReader},
+    ops::Range,
     os::unix::fs::MetadataExt as _,
     path::Path,
     process::Stdio,
@@ -20,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use self::features::FeatureLoad;
 use crate::{
     generator::{self, Figures, P50, P99, RECORDS, UNDELIVERED},
-    machine, median,
+    machine, median, memory_mib,
     options::Options,
     output, resident,
 };
@@ -38,21 +39,52 @@ const TOPIC_ARGS: &str = "--topic soak --partitions 6 --replicas 3 --record-byte
 pub(crate) const ELAPSED: &str = "elapsed_seconds";
 const MEMORY: &str = "memory_mib";
 const DESCRIPTORS: &str = "descriptors";
+/// By node. Resident memory also has the pages of files, whose eviction hides a leak.
+const ANONYMOUS: [&str; 3] = ["node_1_anonymous_mib", "node_2_anonymous_mib", "node_3_anonymous_mib"];
+
+/// The start and the end of a trend, in minutes of an hour. A soak of another length has the same shares.
+type Periods = [Range<usize>; 2];
+/// The logs grow to their retention for six minutes.
+const AFTER_RETENTION: Periods = [6..24, 42..60];
+/// The arenas of glibc grow for 25 minutes, although the live heap is flat.
+const AFTER_ARENAS: Periods = [25..35, 50..60];
+const SAMPLES_MIN: usize = 9;
 
 /// A figure is flat if it ends below `factor` times its start, plus `margin`.
 pub(crate) struct Check {
     pub(crate) figure: &'static str,
     pub(crate) title: &'static str,
+    periods: Periods,
     factor: f64,
     margin: f64,
 }
 
-pub(crate) const CHECKS: [Check; 4] = [
-    Check { figure: MEMORY, title: "memory of the largest node, MiB", factor: 1.1, margin: 2.0 },
-    Check { figure: DESCRIPTORS, title: "most descriptors of a node", factor: 1.05, margin: 4.0 },
-    Check { figure: P50, title: "p50 ms", factor: 1.5, margin: 0.0 },
-    Check { figure: P99, title: "p99 ms", factor: 1.5, margin: 0.0 },
+/// The plot shows the first four.
+pub(crate) const CHECKS: [Check; 7] = [
+    Check {
+        figure: MEMORY,
+        title: "memory of the largest node, MiB",
+        periods: AFTER_ARENAS,
+        factor: 1.1,
+        margin: 2.0,
+    },
+    Check {
+        figure: DESCRIPTORS,
+        title: "most descriptors of a node",
+        periods: AFTER_RETENTION,
+        factor: 1.05,
+        margin: 4.0,
+    },
+    Check { figure: P50, title: "p50 ms", periods: AFTER_RETENTION, factor: 1.5, margin: 0.0 },
+    Check { figure: P99, title: "p99 ms", periods: AFTER_RETENTION, factor: 1.5, margin: 0.0 },
+    leak_check(ANONYMOUS[0], "anonymous memory of node 1, MiB"),
+    leak_check(ANONYMOUS[1], "anonymous memory of node 2, MiB"),
+    leak_check(ANONYMOUS[2], "anonymous memory of node 3, MiB"),
 ];
+
+const fn leak_check(figure: &'static str, title: &'static str) -> Check {
+    Check { figure, title, periods: AFTER_ARENAS, factor: 1.0, margin: 3.0 }
+}
 
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Soak {
@@ -63,7 +95,7 @@ pub(crate) struct Soak {
     pub(crate) failure: Option<String>,
 }
 
-/// The medians of the first and the last third of the samples.
+/// The medians of the two periods of a check.
 pub(crate) struct Trend {
     pub(crate) start: f64,
     pub(crate) end: f64,
@@ -96,8 +128,10 @@ pub(crate) fn run(options: &Options) -> Soak {
 impl Soak {
     pub(crate) fn verdict(&self) -> Result<(), String> {
         self.failure.clone().map_or(Ok(()), Err)?;
-        for check in &CHECKS {
-            let Trend { start, end, allowed } = self.trend(check).ok_or("too few samples")?;
+        if self.samples.len() < SAMPLES_MIN {
+            return Err("too few samples".to_owned());
+        }
+        for (check, Trend { start, end, allowed }) in self.trends() {
             if end > allowed {
                 return Err(format!("{} grew from {start:.1} to {end:.1}", check.title));
             }
@@ -105,16 +139,22 @@ impl Soak {
         Ok(())
     }
 
-    /// The first tenth does not count: the logs grow to their retention then.
-    pub(crate) fn trend(&self, check: &Check) -> Option<Trend> {
-        let samples = &self.samples[self.samples.len() / 10..];
-        let third = Some(samples.len() / 3).filter(|third| *third >= 3)?;
-        let [start, end] = [&samples[..third], &samples[samples.len() - third..]].map(|part| {
-            let mut values: Vec<f64> = part.iter().map(|sample| sample[check.figure]).collect();
-            values.sort_by(f64::total_cmp);
-            median(&values)
-        });
-        Some(Trend { start, end, allowed: start * check.factor + check.margin })
+    /// Leaves out the figures that a stored soak lacks.
+    pub(crate) fn trends(&self) -> impl Iterator<Item = (Check, Trend)> {
+        CHECKS.into_iter().filter_map(|check| {
+            let [start, end] = check.periods.clone().map(|period| self.median_in(period, check.figure));
+            let (start, end) = start.zip(end)?;
+            let allowed = start * check.factor + check.margin;
+            Some((check, Trend { start, end, allowed }))
+        })
+    }
+
+    fn median_in(&self, period: Range<usize>, figure: &str) -> Option<f64> {
+        let at = |minute: usize| self.samples.len() * minute / 60;
+        let samples = &self.samples[at(period.start)..at(period.end)];
+        let mut values: Vec<f64> = samples.iter().filter_map(|sample| sample.get(figure).copied()).collect();
+        values.sort_by(f64::total_cmp);
+        (!values.is_empty()).then(|| median(&values))
     }
 
     fn sample(
@@ -139,6 +179,9 @@ impl Soak {
                 Some(0.0) => return Ok(()),
                 Some(records) => return Err(format!("{records} records were not delivered")),
                 None => sample.retain(|name, _| [ELAPSED, P50, P99].contains(&name.as_str())),
+            }
+            for (figure, pid) in ANONYMOUS.into_iter().zip(pids) {
+                sample.insert(figure.to_owned(), memory_mib(pid, "RssAnon").ok_or("a node has exited")?);
             }
             sample.insert(MEMORY.to_owned(), largest(|pid| resident(pid).0));
             sample.insert(
@@ -194,12 +237,20 @@ mod tests {
         for check in CHECKS {
             assert!(soak(check.figure, |at| 50 + at).verdict().unwrap_err().contains(check.title));
         }
-        assert!(soak(MEMORY, |at| 50 + at / 10).verdict().is_err());
+    }
+
+    #[test]
+    fn a_leak_of_nine_mebibytes_an_hour_on_any_node_fails() {
+        for figure in ANONYMOUS {
+            assert!(soak(figure, |at| 45 + at / 20).verdict().is_err());
+        }
     }
 
     #[test]
     fn growth_at_the_start_and_single_peaks_pass() {
-        assert_eq!(soak(MEMORY, |at| at.min(45)).verdict(), Ok(()));
+        for figure in [MEMORY, ANONYMOUS[0]] {
+            assert_eq!(soak(figure, |at| at.min(75)).verdict(), Ok(()));
+        }
         assert_eq!(soak(P99, |at| if at > 175 { 900 } else { 50 }).verdict(), Ok(()));
     }
 
