@@ -287,7 +287,7 @@ bench: measured-programs ## compares with Apache Kafka on an idle machine and wr
 	$(if $(filter tiered,$(STEPS)),tests/install.sh seaweedfs)
 	$(MEASURE) $(STEPS)
 
-soak: deps measured-programs ## checks that memory, descriptors and latency stay flat under load for an hour (ARGS=--minutes=5)
+soak: deps measured-programs ## checks that memory, descriptors and latency stay flat under load for an hour (ARGS=--minutes=120)
 	$(if $(HAS_S3),tests/install.sh seaweedfs,@echo "the bucket is a directory: the S3 server needs micromamba" >&2)
 	$(MEASURE) soak $(ARGS)
 
@@ -298,4 +298,4 @@ scale: ## measures the controller's decisions and plans for 200 brokers and 500,
 backends: measured-programs ## measures the consensus backends and writes docs/performance.md (ARGS=load selects a part); keep the machine otherwise idle
 	tests/install.sh bench
 	$(CARGO) build --release --locked --examples $(addprefix -p quorate-consensus-,etcd openraft raftrs)
-	$(OPTIMIZED) $(TARGET)/debug/backends $(ARGS)
+	$(OPTIMIZED) QUORATE_LIBRARIES="$(abspath $(TARGET)/release)" $(TARGET)/debug/backends $(ARGS)

@@ -131,13 +131,15 @@ pub fn copied_library(directory: &Path, name: &str) -> PathBuf {
     copy
 }
 
-/// The path of a shared library of this workspace, of the same build profile as the test.
+/// The path of a shared library of this workspace, of the same build profile as the test, or of the profile in the directory
+/// `QUORATE_LIBRARIES`.
 ///
 /// # Panics
 /// If it was not built.
 #[must_use]
 pub fn built_library(name: &str) -> PathBuf {
-    let profile = binary().with_file_name("");
+    let profile =
+        std::env::var_os("QUORATE_LIBRARIES").map_or_else(|| binary().with_file_name(""), PathBuf::from);
     // Cargo writes examples to one directory, and dependencies to the other.
     let places = ["examples", "deps"].map(|directory| profile.join(directory).join(name));
     let built = places.into_iter().find(|place| place.exists());
