@@ -10,7 +10,7 @@ use crate::{
     wire_format,
 };
 
-/// Encodes keys or values in one format.
+/// Encodes keys or values in one format. Its creation warns on standard error if a JSON Schema is checked only in part.
 #[derive(Clone)]
 pub struct Encoder {
     format: Format,
@@ -36,7 +36,7 @@ impl Encoder {
         notation: Option<Notation>,
     ) -> Result<Self, String> {
         let message = schema.as_ref().map(|schema| schema.source.message(format)).transpose()?;
-        let id = schema.and_then(|schema| schema.id);
+        let id = schema.inspect(|schema| schema.source.warn_of_unchecked()).and_then(|schema| schema.id);
         Ok(Self { format: format.clone(), message, id, notation, precedents: Arc::default() })
     }
 

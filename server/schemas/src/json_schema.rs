@@ -4,8 +4,9 @@
 mod json_schema_test;
 mod meter;
 mod prepare;
+mod relax;
 
-use std::error::Error;
+use std::{collections::BTreeSet, error::Error};
 
 use boon::{
     CompileError, Compiler, Draft, ErrorKind, InstanceToken, SchemaIndex, Schemas, UrlLoader, ValidationError,
@@ -31,20 +32,26 @@ pub(crate) struct JsonSchema {
     condition: SchemaIndex,
     pub(crate) title: String,
     pub(crate) patterns: usize,
+    /// The keywords that are not checked, or only in part.
+    pub(crate) unchecked: BTreeSet<String>,
 }
 
 impl JsonSchema {
     pub(crate) fn parse(text: &str, references: &[(String, String)]) -> Result<Self, String> {
         let mut preparer = Preparer::default();
-        let main = preparer.document(text)?;
+        let mut main = preparer.document(text)?;
         let title = main.get("title").and_then(Value::as_str).unwrap_or_default().to_owned();
         let references = references.iter().map(|(name, text)| match preparer.document(text) {
             Ok(document) => Ok((name.clone(), document)),
             Err(error) => Err(format!("{}: {error}", excerpt(name))),
         });
+        let mut references = references.collect::<Result<Vec<_>, _>>()?;
+        let patterns = preparer.patterns();
+        let documents = references.iter_mut().map(|(_, document)| document).chain([&mut main]);
+        let unchecked = preparer.finish(&mut Vec::from_iter(documents));
         let mut compiler = Compiler::new();
         // This replaces the default loader, which reads files.
-        compiler.use_loader(Box::new(References(references.collect::<Result<_, _>>()?)));
+        compiler.use_loader(Box::new(References(references)));
         // The default of Confluent's registry and clients.
         compiler.set_default_draft(Draft::V7);
         meter::install(&mut compiler);
@@ -56,7 +63,7 @@ impl JsonSchema {
             .add_resource(CONDITION_URL, json!({"if": {"$ref": MAIN_URL}, "else": false}))
             .map_err(explain)?;
         let condition = compiler.compile(CONDITION_URL, &mut schemas).map_err(explain)?;
-        Ok(Self { schemas, main, condition, title, patterns: preparer.patterns() })
+        Ok(Self { schemas, main, condition, title, patterns, unchecked })
     }
 
     pub(crate) fn encode(&self, datum: &Datum) -> Result<Vec<u8>, String> {

@@ -103,6 +103,12 @@ impl Schema {
         if let Compiled::Json(schema) = &*self.compiled { schema.patterns } else { 0 }
     }
 
+    /// Lists the keywords of a JSON Schema that are not checked, or only in part.
+    pub(crate) fn unchecked(&self) -> Option<String> {
+        let Compiled::Json(JsonSchema { unchecked, .. }) = &*self.compiled else { return None };
+        (!unchecked.is_empty()).then(|| Mismatch::list(unchecked.iter().map(String::as_str)))
+    }
+
     /// Returns the full names of the messages, nested ones after their parents. Avro and JSON Schema have one message.
     pub fn messages(&self) -> Vec<String> {
         self.names().map(str::to_owned).collect()

@@ -1,6 +1,7 @@
 //! The texts of a schema, which only the process that decodes with it compiles.
 
 use std::{
+    io::{self, Write as _},
     path::Path,
     sync::{
         Arc, OnceLock,
@@ -31,6 +32,8 @@ pub(crate) struct Source {
     references: Vec<(String, String)>,
     #[serde(skip)]
     compiled: OnceLock<Result<Schema, String>>,
+    #[serde(skip)]
+    warned: OnceLock<()>,
 }
 
 impl Source {
@@ -42,7 +45,16 @@ impl Source {
     ) -> Self {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let (number, name) = (COUNT.fetch_add(1, Ordering::Relaxed), "schema".to_owned());
-        Self { number, label, name, kind, text, references, compiled: OnceLock::new() }
+        Self {
+            number,
+            label,
+            name,
+            kind,
+            text,
+            references,
+            compiled: OnceLock::new(),
+            warned: OnceLock::new(),
+        }
     }
 
     /// See [`Schema::read`].
@@ -80,6 +92,19 @@ impl Source {
     pub(crate) fn message(&self, format: &Format) -> Result<Message, String> {
         let name = if let Format::Schema { message, .. } = format { message.as_deref() } else { None };
         self.schema()?.message_by_name(name)
+    }
+
+    /// Names the keywords that a written value may break, once, on standard error.
+    pub(crate) fn warn_of_unchecked(&self) {
+        if let Some(keywords) = self.schema().ok().and_then(Schema::unchecked)
+            && self.warned.set(()).is_ok()
+        {
+            let name = self.name.escape_debug();
+            _ = writeln!(
+                io::stderr(),
+                "quorate: {name}: these keywords are not checked, or only in part: {keywords}"
+            );
+        }
     }
 
     /// Returns the size of all texts, with an allowance for the patterns that are compiled.

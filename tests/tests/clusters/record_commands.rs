@@ -32,6 +32,7 @@ fn records_are_selected_decoded_copied_and_salvaged() {
             json_lines_are_read_back_without_loss,
             a_bad_line_is_reported_with_the_lines_that_were_written,
             a_record_that_does_not_fit_its_schema_shows_its_bytes,
+            produce_names_the_keywords_that_it_does_not_check,
             members_of_groups_lose_no_record_to_a_filter,
             a_filter_counts_what_it_cannot_read_and_names_absent_fields,
             a_copy_has_only_committed_transactions,
@@ -249,6 +250,17 @@ fn a_record_that_does_not_fit_its_schema_shows_its_bytes(cluster: &Cluster) {
     let filtered = run(cluster, &format!("consume {format} --filter value.id>1"), "");
     assert!(filtered.stdout.trim() == second && filtered.stderr.contains("offset 0"), "{filtered:?}");
     assert_prints(cluster, &format!("consume {format} --contains pAID"), second);
+}
+
+fn produce_names_the_keywords_that_it_does_not_check(cluster: &Cluster) {
+    let schema = cluster.directory().join("price.json");
+    fs::write(&schema, r#"{"multipleOf":0.01}"#).unwrap();
+    succeed(cluster, "topic create unchecked --partitions 1", "");
+    for (flags, input) in [("--value 1", ""), ("--input jsonl", "{\"value\":1}\n{\"value\":2}\n")] {
+        let output =
+            run(cluster, &format!("produce unchecked --value-format {} {flags}", schema.display()), input);
+        assert!(output.ok && output.stderr.matches("in part: multipleOf 0.01").count() == 1, "{output:?}");
+    }
 }
 
 fn members_of_groups_lose_no_record_to_a_filter(cluster: &Cluster) {

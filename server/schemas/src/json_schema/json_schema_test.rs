@@ -1,6 +1,7 @@
 use std::sync::LazyLock;
 
 use proptest::{prelude::*, test_runner::RngSeed};
+use serde_json::json;
 
 use crate::schema::{Message, SchemaKind::Json, testing::*};
 
@@ -11,6 +12,8 @@ const ORDER: &str = r##"{"title":"Order","type":"object","required":["id"],"addi
         "items":{"items":{"$ref":"#/definitions/item","type":"string"}},"next":{"$ref":"#"}}}"##;
 
 const FULL_ORDER: &str = r#"{"mail":"me","id":1,"format":{"a":1},"secret":"x","note":null,"items":[{"price":19.990}],"next":{"id":2}}"#;
+
+const DRAFT_2020: &str = "https://json-schema.org/draft/2020-12/schema";
 
 static ORDERS: LazyLock<Message> = LazyLock::new(|| first(Json, ORDER));
 
@@ -135,6 +138,80 @@ fn an_unsupported_pattern_of_properties_allows_any_name() {
     let message = first(Json, schema);
     assert_eq!(echo(&message, r#"{"a":1}"#), r#"{"a":1}"#);
     assert_eq!(echo(&message, r#"{"n":1}"#), "field n: expected null, found number");
+}
+
+#[test]
+fn large_patterns_are_checked_within_the_budget_of_the_schema() {
+    for (pattern, valid) in [("^.{1,128}$", "a"), ("^[^<>]{1,200}$", "a"), (r"^\p{L}{2,10}$", "äß")] {
+        let message = first(Json, &json!({"pattern": pattern}).to_string());
+        assert_eq!(message.schema.unchecked(), None);
+        assert!(encode(&message, &json!(valid).to_string()).is_ok(), "{pattern}");
+        assert!(encode(&message, r#""""#).unwrap_err().contains("does not match"), "{pattern}");
+    }
+    // The groups make each pattern take more than a quarter of the budget.
+    let large = json!({"pattern": "()".repeat(50) + r"^\D{1,160}$"});
+    let message = first(Json, &json!({"items": [large, large, large, large, {"pattern": "^a"}]}).to_string());
+    assert!(message.schema.unchecked().unwrap().starts_with("pattern \"()"));
+    assert!(encode(&message, r#"["a","a","a","1","a"]"#).is_ok());
+    assert!(encode(&message, r#"["1"]"#).is_err());
+    assert!(encode(&message, r#"["a","a","a","a","b"]"#).is_err());
+}
+
+#[test]
+fn an_unchecked_keyword_is_named_and_rejects_no_valid_value() {
+    let half = json!({"multipleOf": 0.5});
+    for (rules, valid, unchecked) in [
+        (json!({"not": {"pattern": "^(?!a)"}}), r#""a""#, r#"not, pattern "^(?!a)""#),
+        (json!({"pattern": r"^[\w-.]$"}), r#""a""#, r#"pattern "^[\\w-.]$""#),
+        (json!({"oneOf": [{"format": "ipv4"}, {"format": "ipv6"}]}), r#""::1""#, "format, oneOf"),
+        (json!({"if": half, "then": false}), "0.3", "if, multipleOf 0.5"),
+        (json!({"not": {"patternProperties": {"^(?!a)": false}}}), r#"{"b":1}"#, r#"not, pattern "^(?!a)""#),
+        (
+            json!({"not": {"$ref": "#/$defs/a~1b"}, "$defs": {"a/b": {"$ref": "#/$defs/c"}, "c": half}}),
+            "0.3",
+            "multipleOf 0.5, not",
+        ),
+        (
+            json!({"not": {"$ref": "#a"}, "definitions": {"b": {"$id": "#a", "multipleOf": 0.5}}}),
+            "0.3",
+            "multipleOf 0.5, not",
+        ),
+        (
+            json!({"oneOf": [half, {"minimum": 0}], "items": {"$ref": "#/oneOf/1"}}),
+            "0.3",
+            "$ref, multipleOf 0.5, oneOf",
+        ),
+        (
+            json!({"$schema": DRAFT_2020, "contains": half, "maxContains": 1}),
+            "[0.3,0.5]",
+            "maxContains, multipleOf 0.5",
+        ),
+        (
+            json!({"$schema": DRAFT_2020, "if": {"items": half}, "else": {"items": true}, "unevaluatedItems": false}),
+            "[0.3]",
+            "if, multipleOf 0.5",
+        ),
+    ] {
+        let message = first(Json, &rules.to_string());
+        assert_eq!(echo(&message, valid), valid, "{rules}");
+        assert_eq!(message.schema.unchecked().unwrap(), unchecked, "{rules}");
+    }
+    let schema = parse(Json, r#"{"not":{"$ref":"half.json"}}"#, &[("half.json", &half.to_string())]).unwrap();
+    assert_eq!(echo(&schema.message_by_name(None).unwrap(), "0.3"), "0.3");
+}
+
+#[test]
+fn the_rest_of_a_relaxed_schema_is_checked() {
+    let rules = json!({"definitions": {"text": {"type": "string"}}, "properties": {
+        "price": {"oneOf": [{"type": "null"}, {"type": "number", "multipleOf": 0.01}]},
+        "not": {"not": {"$ref": "#/definitions/text"}},
+        "one": {"oneOf": [{"minimum": 0}, {"maximum": 0}]},
+    }});
+    let message = first(Json, &rules.to_string());
+    assert!(encode(&message, r#"{"price":19.99,"not":1,"one":1}"#).is_ok());
+    for invalid in [r#"{"price":"1"}"#, r#"{"not":"a"}"#, r#"{"one":0}"#] {
+        assert!(encode(&message, invalid).is_err(), "{invalid}");
+    }
 }
 
 proptest! {
