@@ -87,13 +87,32 @@ fn a_retry_does_not_delete_a_topic_that_was_created_again() {
 fn a_retry_reports_partitions_as_added_only_if_they_are_new() {
     let cluster = cluster();
     cluster.create_topic("orders", 1, 1);
-    // The first request only validates.
     let more =
-        run_losing(&cluster, "topic alter orders --partitions 3", (ApiKey::CREATE_PARTITIONS, 2), || ());
+        run_losing(&cluster, "topic alter orders --partitions 3", (ApiKey::CREATE_PARTITIONS, 1), || ());
     assert_eq!(more.stdout, "topic 'orders' has 3 partitions\n", "{more:?}");
     let fewer =
         run_losing(&cluster, "topic alter orders --partitions 2", (ApiKey::CREATE_PARTITIONS, 1), || ());
     assert!(!fewer.ok && fewer.stderr.contains("2 would not be an increase"), "{fewer:?}");
+}
+
+#[test]
+fn a_change_spends_its_quota_once_and_waits_for_it_only_within_the_timeout() {
+    let cluster = cluster();
+    let run = |line: &str| cluster.quorate(&Vec::from_iter(line.split(' ')), "");
+    for line in [
+        "quota set --user ANONYMOUS controller_mutation_rate=1",
+        // The bucket holds 11 partitions, so this leaves a debt of 2 s.
+        "topic create small --partitions 13",
+        "topic alter small --partitions 100",
+    ] {
+        let output = run(line);
+        assert!(output.ok, "{line}: {output:?}");
+    }
+    for line in ["topic create late", "topic alter small --partitions 101", "topic delete small"] {
+        let output = run(line);
+        let problem = "controller_mutation_rate is exceeded: retry in";
+        assert!(!output.ok && output.stderr.contains(problem), "{line}: {output:?}");
+    }
 }
 
 #[test]

@@ -161,6 +161,9 @@ pub(crate) fn error_text(error: ErrorCode, subject: &str, message: Option<&str>)
         ErrorCode::NOT_CONTROLLER if message.is_none() => {
             format!("{subject}: no active controller: check that a majority of the controllers is running")
         }
+        ErrorCode::THROTTLING_QUOTA_EXCEEDED => {
+            return format!("{subject}: the quota controller_mutation_rate is exceeded");
+        }
         ErrorCode::OFFSET_OUT_OF_RANGE => format!("{subject}: offset out of range"),
         ErrorCode::GROUP_ID_NOT_FOUND => format!("unknown {subject}; 'quorate group list' lists all groups"),
         ErrorCode::NON_EMPTY_GROUP => {

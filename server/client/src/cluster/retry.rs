@@ -10,6 +10,7 @@ use quorate_protocol::{
 };
 
 use super::{AttemptError, ClusterClient, Error, FailureCause};
+use crate::terminal::units::duration;
 
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// The attempts while a broker is unresponsive. They bridge the fencing of one that has exited, but not a session timeout.
@@ -23,6 +24,8 @@ pub(super) struct Failures {
     pub(super) may_have_sent_change: bool,
     /// [`ClusterClient::unknown_outcomes`] at the beginning.
     unknown_before: usize,
+    /// The time for which a quota rejects a repetition of the last attempt.
+    throttle: Duration,
 }
 
 impl ClusterClient {
@@ -58,6 +61,17 @@ impl ClusterClient {
         AttemptError::new(error, subject, message)
     }
 
+    /// Takes the result of a change that counts against `controller_mutation_rate`. The broker mutes the connection for the
+    /// throttle time, also after a success, so later requests use another.
+    pub(crate) fn note_throttle(&mut self, error: ErrorCode, throttle_ms: i32) {
+        if let Some(muted) = self.selected.take_if(|_| throttle_ms > 0) {
+            self.discard(&muted.connection.client);
+        }
+        if error == ErrorCode::THROTTLING_QUOTA_EXCEEDED {
+            self.failures.throttle = Duration::from_millis(throttle_ms.try_into().unwrap_or(0));
+        }
+    }
+
     /// The cause of the error that the last [`ClusterClient::with_retries`] has returned; `None` if that has succeeded.
     pub fn failure_cause(&self) -> Option<FailureCause> {
         self.failures.cause
@@ -65,7 +79,7 @@ impl ClusterClient {
 
     /// Returns whether an operation that has failed may nevertheless have changed the cluster. It errs towards true.
     pub fn is_outcome_unknown(&self) -> bool {
-        let Failures { cause, may_have_sent_change, unknown_before } = self.failures;
+        let Failures { cause, may_have_sent_change, unknown_before, .. } = self.failures;
         may_have_sent_change
             && (cause == Some(FailureCause::Unavailable) || self.unknown_outcomes > unknown_before)
     }
@@ -105,19 +119,22 @@ impl Retry {
             .begun
             .plus(client.timeout)
             .plus(client.rebalance_wait.saturating_sub(self.rebalance_wait_before));
+        let throttle = std::mem::take(&mut client.failures.throttle);
         match error.kind {
             FailureCause::Denied => {
                 let remedy = client.denial_remedy.as_deref().unwrap_or("'quorate acl why' names the rule");
                 Err(error.map(|problem| format!("{problem}; {remedy}")))
             }
             FailureCause::Unavailable
-                if client.runtime.clock.now() < deadline
+                if client.runtime.clock.now().plus(throttle) < deadline
                     && self.unresponsive_attempts < UNRESPONSIVE_ATTEMPTS_MAX =>
             {
                 client.selected = None;
                 client.failed_attempts += 1;
-                Ok(Box::pin(client.runtime.clock.sleep(RETRY_BACKOFF)))
+                Ok(Box::pin(client.runtime.clock.sleep(RETRY_BACKOFF.max(throttle))))
             }
+            _ if !throttle.is_zero() => Err(error
+                .map(|problem| format!("{problem}: retry in {}, or raise --timeout", duration(throttle)))),
             _ => Err(error),
         }
     }
