@@ -82,17 +82,22 @@ impl SecuredEtcd {
         );
         Self { members, issuer, client, backend, extra, _authority: authority }
     }
+
+    fn start_cluster(&self) -> Cluster {
+        let mut cluster = Cluster::start_with(3, &self.backend, &self.extra);
+        cluster.wait_ready();
+        let (_, metrics) = http_get(cluster.node(1).http_port(), "/metrics").unwrap();
+        let expiry = r#"quorate_certificate_expiry_timestamp_seconds{listener="consensus.etcd",store="key"}"#;
+        assert!(metrics.contains(expiry), "no alert would precede the expiry of the client certificate");
+        cluster
+    }
 }
 
 #[test]
 fn a_node_with_a_diverged_log_stops_and_accept_restore_continues_with_its_metadata() {
     let engine = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let mut site = SecuredEtcd::new(&engine);
-    let mut cluster = Cluster::start_with(3, &site.backend, &site.extra);
-    cluster.wait_ready();
-    let (_, metrics) = http_get(cluster.node(1).http_port(), "/metrics").unwrap();
-    let expiry = r#"quorate_certificate_expiry_timestamp_seconds{listener="consensus.etcd",store="key"}"#;
-    assert!(metrics.contains(expiry), "no alert would precede the expiry of the client certificate");
+    let mut cluster = site.start_cluster();
     cluster.create_topic("early", 3, 3);
     produce(&cluster, "early", &values("early", 50));
     for id in [2, 3] {
