@@ -1,6 +1,6 @@
 //! A directory as the bucket.
 
-use quorate_tests::cluster::{Backend, Cluster};
+use quorate_tests::cluster::{Backend, Cluster, quorate, wait_for};
 
 use super::steps::*;
 use crate::{
@@ -23,6 +23,31 @@ fn records_that_have_left_the_disks_are_read_from_the_next_leader() {
     assert!(wait_until_remote(&mut cluster, "orders") > end);
     assert_records(&cluster, "orders", 0..320);
     assert_eq!(offset(&cluster, "orders", timestamp(50)), 50);
+}
+
+#[test]
+fn a_topic_that_is_adopted_after_the_pause_is_tiered_again() {
+    let (bucket, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut cluster = start(&format!("quorate.tiered.url=file://{}\n", bucket.path().display()));
+    let backup = folder.path().join("backup").display().to_string();
+    client(&cluster, &format!("consensus backup {backup}"));
+    client(&cluster, &format!("topic create orders {TIERED}"));
+    fill(&cluster, "orders", 0..200);
+    wait_until_remote(&mut cluster, "orders");
+    cluster.ids().into_iter().for_each(|id| cluster.node(id).kill());
+    for id in cluster.ids() {
+        let file = cluster.node(id).properties().to_str().unwrap();
+        let restored = quorate(&["consensus", "restore", &backup, file, "--yes"], "");
+        assert!(restored.ok, "{restored:?}");
+    }
+    cluster.ids().into_iter().for_each(|id| cluster.node(id).start());
+    cluster.wait_ready();
+
+    client(&cluster, "consensus resume-cleanup --yes");
+    client(&cluster, "topic adopt orders");
+    let is_tiered = || client(&cluster, "config get remote.storage.enable --topic orders").find("true");
+    wait_for("the topic is tiered", TIMEOUT, is_tiered);
+    assert_records(&cluster, "orders", 0..200);
 }
 
 #[test]

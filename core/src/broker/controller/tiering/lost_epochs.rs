@@ -15,13 +15,14 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(context: &Context<'_>) {
     let (node, mut applied, mut examined) = (context.node, context.node.applied(), BTreeSet::new());
+    if !is_cleanup_paused(&node.image()) {
+        examined.extend(node.image().topics.keys().copied());
+    }
     loop {
-        // An adoption adds topics.
+        // An adoption adds topics, also after the pause.
         let is_due = |_: &_| {
             let image = node.image();
-            generation::losses(&image) > 0
-                && is_cleanup_paused(&image)
-                && image.topics.keys().any(|id| !examined.contains(id))
+            generation::losses(&image) > 0 && image.topics.keys().any(|id| !examined.contains(id))
         };
         let _ = applied.wait_for(is_due).await;
         context.bucket.checked().await;
