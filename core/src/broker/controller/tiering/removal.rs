@@ -92,8 +92,9 @@ async fn remove(context: &Context<'_>, key: (TopicId, u32), kept: &mut Kept) -> 
     if is_in_use {
         tracing::warn!(
             "the objects of the deleted topic {name} stay in the bucket, with the prefix {prefix}: the topic was restored, and the \
-             metadata has lost that change. Run 'quorate topic adopt {name}' if brokers have its logs, otherwise 'quorate topic \
-             restore {name}'. To remove the objects, then delete the topic again"
+             metadata has lost that change. Run 'quorate topic adopt -- {}' if brokers have its logs, otherwise 'quorate topic \
+             restore {name}'. To remove the objects, then delete the topic again",
+            key.0
         );
         kept.insert((key, retired.since_ms));
         return true;
