@@ -150,7 +150,9 @@ fn even_voters(status: &Status) -> Option<String> {
 /// `configured`. That list counts only if it is longer than that of the voters, because it may name a replaced one.
 fn missing_votes(status: &Status, image: &Image, configured: &BTreeMap<NodeId, String>) -> Option<String> {
     let running = image.live_brokers().filter(|broker| broker.roles.controller).map(|broker| &broker.node);
-    let listed = configured.keys().filter(|_| configured.len() > status.voters.len());
+    let may_vote = |node: &&NodeId| image.brokers.get(*node).is_none_or(|broker| broker.roles.controller);
+    let listed = configured.keys().filter(may_vote);
+    let listed = listed.clone().filter(|_| listed.clone().count() > status.voters.len());
     let missing: BTreeSet<_> =
         running.chain(listed).filter(|node| !status.voters.contains_key(node)).collect();
     let command = |node: &&NodeId| {
@@ -160,7 +162,7 @@ fn missing_votes(status: &Status, image: &Image, configured: &BTreeMap<NodeId, S
     (!missing.is_empty() && status.change.is_none()).then(|| {
         format!(
             "{} controller(s) are not voters, so the quorum may tolerate fewer failures than intended: run {}, or remove \
-             their controller role and their entries in controller.quorum.voters",
+             their controller role and their entries in controller.quorum.voters, which applies at a restart",
             missing.len(),
             Vec::from_iter(missing.iter().map(command)).join(" and ")
         )
@@ -329,6 +331,7 @@ mod tests {
         assert!(warning(&[1], &[1]).unwrap().contains("run 'quorate consensus add-voter 2 HOST:PORT', or"));
         assert!(warning(&[1], &[1, 2, 5]).unwrap().contains("2 n2' and 'quorate consensus add-voter 5 n5'"));
         assert_eq!(warning(&[1, 2, 6], &[1, 2, 5]), None, "node 6 has replaced node 5");
+        assert_eq!(warning(&[1, 2], &[1, 2, 4]), None, "node 4 has given up its role");
     }
 
     #[test]
