@@ -15,6 +15,7 @@ use crate::{
     Conditions, DecodedRecord, Encoder, Matcher, Part, Verdict, View,
     plan::Planner,
     registry::Registered,
+    schema::on_compiler_thread,
     source::{Loaded, Source},
 };
 
@@ -32,6 +33,10 @@ pub fn serve_decoder(mut socket: UnixStream) -> io::Result<()> {
     while let Ok(header) = read_frame(&mut socket) {
         let (Request { job, schemas, sources }, body) =
             (serde_json::from_slice(&header)?, read_frame(&mut socket)?);
+        if !sources.is_empty() {
+            // The compiled schemas may have left no memory for that thread. The parent then repeats the request with a new child.
+            on_compiler_thread(|| Ok(())).map_err(io::Error::other)?;
+        }
         known.extend(sources.into_iter().map(|source| (source.number, Arc::new(source))));
         let find =
             |number| known.get(&number).cloned().ok_or_else(|| "the decoder lacks a schema".to_owned());
