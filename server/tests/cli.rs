@@ -87,7 +87,8 @@ fn check_shows_every_effective_value_with_its_origin() {
 fn check_warns_if_the_default_listener_advertises_another_host() {
     let listeners = "listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093\n";
     for (host, more, is_warned) in [("h4", "", true), ("localhost", "", false), ("h4", listeners, false)] {
-        let dir = dir_with_properties(&format!("advertised.listeners=PLAINTEXT://{host}:9092\n{more}"));
+        let dir =
+            dir_with_properties(&format!("node.id=1\nadvertised.listeners=PLAINTEXT://{host}:9092\n{more}"));
         let output = run(quorate().current_dir(dir.path()).args(["server", "--check", "server.properties"]));
         let warnings = stderr(&output);
         assert!(output.status.success(), "{warnings}");
