@@ -46,6 +46,8 @@ func workload(bootstrap, topic string, partitions int, duration time.Duration) {
 		all.Go(func() {
 			c := client(bootstrap, kgo.RecordDeliveryTimeout(30*time.Second), kgo.ProducerLinger(0),
 				kgo.RequestRetries(1_000_000), kgo.MetadataMinAge(20*time.Millisecond),
+				// By default, a new client gives up if a node stops between the accept and its first response.
+				kgo.AlwaysRetryEOF(),
 				// The default backoff of several seconds would hide the duration of an interruption.
 				kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }))
 			defer c.Close()
