@@ -160,12 +160,16 @@ impl ProducerState {
         self.batches.back().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
 
+    /// No producer awaits a batch of a transaction that has ended. Its sequence numbers may be in use again: a cluster on copied or
+    /// restored disks repeats the epochs of a transactional id, and can get the earlier batches from the bucket.
     fn duplicate_of(&self, header: &BatchHeader) -> Option<BatchMetadata> {
         if header.producer_epoch != self.epoch {
             return None;
         }
+        let start = if header.attributes.is_transactional() { self.transaction_start? } else { Offset(0) };
         let sequences = (header.base_sequence, header.last_sequence());
-        self.batches.iter().find(|batch| (batch.base_sequence(), batch.last_sequence) == sequences).copied()
+        let mut awaited = self.batches.iter().filter(|batch| batch.last_offset >= start);
+        awaited.find(|batch| (batch.base_sequence(), batch.last_sequence) == sequences).copied()
     }
 
     fn enter_epoch(&mut self, epoch: i16) {

@@ -121,6 +121,24 @@ async fn an_unclean_leader_continues_the_bucket_and_ends_the_transactions_as_rec
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_transaction_in_the_bucket_does_not_acknowledge_the_batch_of_a_later_one() {
+    let mut tiered = Tiered::new();
+    tiered.begin(7);
+    tiered.end(7, TransactionResult::Commit);
+    tiered.segment(&[]).await;
+    assert_eq!(tiered.store(), 2);
+    tiered.erase(NODES[2]);
+    tiered.elect_uncleanly(NODES[2]);
+    tiered.end_recovery();
+    tiered.configure(|settings, _| settings.leader.min_isr = 1);
+    let (retry, refused) = (ErrorCode::NOT_ENOUGH_REPLICAS, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    assert_eq!(
+        [0, 0, 1, 0, 1].map(|sequence| tiered.write_in_transaction(7, sequence)),
+        [Err(retry), Err(refused), Ok(false), Err(refused), Ok(true)]
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_unclean_leader_keeps_committed_records_that_the_bucket_contradicts_in_a_stray() {
     let mut tiered = Tiered::new();
     tiered.segment(&["lost", "too"]).await;

@@ -220,14 +220,20 @@ impl Tiered {
     }
 
     fn begin(&self, producer: i64) {
+        self.write_in_transaction(producer, 0).unwrap();
+    }
+
+    /// Returns whether the batch counts as a duplicate.
+    fn write_in_transaction(&self, producer: i64, sequence: i32) -> Result<bool, ErrorCode> {
         let (producer, builder) = (ProducerId(producer), BatchBuilder::new(Codec::None.into()));
         let data = builder
-            .producer(producer, 0, 0)
+            .producer(producer, 0, sequence)
             .transactional()
             .simple(1_000_000, None, None)
             .build_uncompressed();
         let guard = self.leader().verification_guard(producer, 0, TransactionVersion::V0).unwrap();
-        self.leader().append_in_transaction(ProducingSince::default(), &data, guard).unwrap();
+        let written = self.leader().append_in_transaction(ProducingSince::default(), &data, guard);
+        written.map(|written| written.is_duplicate).map_err(|error| error.error_code())
     }
 
     fn end(&self, producer: i64, result: TransactionResult) {
