@@ -25,6 +25,9 @@ TESTS = LIBRDKAFKA / "tests"
 # The cases mostly wait.
 PARALLEL_CASES = 8
 TIMEOUT_MULTIPLIER = 3
+# These run after the others, one at a time. 0055 limits latencies, 0103 expects records to be queued before the first is
+# sent, and 0118 expects its first consumer to join first.
+ALONE = ("0055", "0103", "0118")
 
 # The cases that need a secured cluster, which run only in these scenarios.
 SECURED = {
@@ -166,7 +169,8 @@ def main(bootstrap, scenario, protocol, logs, *prefixes):
     suite = Suite(bootstrap, scenario, protocol, logs)
     selected = [case for case in cases_of_scenario(scenario) if case.startswith(prefixes or "")]
     with ThreadPoolExecutor(PARALLEL_CASES) as pool:
-        results = Counter(pool.map(suite.run, selected))
+        results = Counter(pool.map(suite.run, (case for case in selected if not case.startswith(ALONE))))
+    results.update(suite.run(case) for case in selected if case.startswith(ALONE))
     print(f"{scenario}, {protocol}: {dict(results)}")
     sys.exit(1 if results["FAILED"] else 0)
 
