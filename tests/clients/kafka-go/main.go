@@ -4,9 +4,11 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"os"
 	"strconv"
 	"strings"
@@ -106,9 +108,16 @@ func subscribe(brokers []string, topic, group string) {
 		if err != nil && ctx.Err() != nil {
 			break
 		}
-		check(err)
-		fmt.Println(string(message.Value))
-		check(reader.CommitMessages(background, message))
+		if err == nil {
+			fmt.Println(string(message.Value))
+			err = reader.CommitMessages(background, message)
+		}
+		// The reader reports a lost connection to its coordinator, and then joins the group again.
+		if _, isLost := errors.AsType[*net.OpError](err); isLost {
+			log.Print(err)
+		} else {
+			check(err)
+		}
 	}
 	check(reader.Close())
 }
