@@ -154,6 +154,7 @@
   cases:
     without members: {}
     unknown group: {groupId: unknown, generationIdOrMemberEpoch: 1, memberId: unknown}
+    a member of a group that has only offsets: {generationIdOrMemberEpoch: 1, memberId: unknown}
     $1:
       _each:
         - [negative offset, [{partitionIndex: 1, committedOffset: -5, committedMetadata: null}]]

@@ -222,6 +222,7 @@
         - {name: unknown, topicId: $unknownId, partitions: [{}]}
     no topics: {topics: []}
     a member of an unknown group: {_since: 3, groupId: unknown, memberId: unknown, generationIdOrMemberEpoch: 1}
+    a member of a group that has only offsets: {_since: 3, memberId: unknown, generationIdOrMemberEpoch: 1}
     commit: *commit
     delayed duplicate: {producerEpoch: 1}
     committed, stable $1: *offsets

@@ -59,6 +59,8 @@ impl GroupShard {
             Some(Group::Share(_)) => return Err(ErrorCode::GROUP_ID_NOT_FOUND),
             Some(Group::Streams(group)) => return group.validate_commit(request, false),
             None if request.generation < 0 => {}
+            // Offsets alone make a group without members, as after an import. The sender then joins it.
+            None if self.offsets.has_group(&request.group) => return Err(ErrorCode::UNKNOWN_MEMBER_ID),
             None if request.supports_group_id_not_found => return Err(ErrorCode::GROUP_ID_NOT_FOUND),
             None => return Err(ErrorCode::ILLEGAL_GENERATION),
         }
