@@ -104,8 +104,10 @@ fn clients_keep_running_when_quorate_takes_over_the_address() {
     // kcat exits when no broker is reachable.
     all.retain(|clients| !clients.topic.starts_with("kcat"));
     exchange(&mut all, 0..10);
-    // This consumer can raise the error of a refused connection from its `poll`.
-    for clients in all.iter_mut().filter(|clients| clients.topic.starts_with("kafka-python")) {
+    // The first can raise the error of a refused connection from its `poll`. The second forgets its member id when a
+    // commit gets UNKNOWN_MEMBER_ID, and does not join again.
+    let need_restart = ["kafka-python-classic", "platformatickafka-consumer"];
+    for clients in all.iter_mut().filter(|clients| need_restart.contains(&clients.topic.as_str())) {
         clients.member = None;
     }
     catch_up(&target);
