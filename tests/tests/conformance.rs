@@ -105,6 +105,13 @@ mod mutants {
         }
     }
 
+    #[test]
+    fn a_compaction_may_be_unavailable_but_not_forever() {
+        found_out_by(Mutation::CompactsOnRetry, &[]);
+        let result = run("compact_behind_newer_is_idempotent", &Mutant::new(Mutation::NeverCompacts));
+        assert!(result.unwrap_err().to_string().ends_with(": no quorum: never"));
+    }
+
     /// All logs of the memory backend have the same id, which only a simulated backend may do.
     #[test]
     fn constant_log_id() {

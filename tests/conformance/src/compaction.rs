@@ -27,10 +27,39 @@ async fn snapshot(
     Ok((SnapshotMeta { index, epoch: item.epoch(), chain, bytes: state.len() as u64 }, state))
 }
 
-fn chunked((meta, state): (SnapshotMeta, Bytes)) -> Snapshot {
+fn chunked((meta, state): &(SnapshotMeta, Bytes)) -> Snapshot {
     let chunks: Vec<_> =
         state.chunks(SNAPSHOT_CHUNK_BYTES).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect();
-    Snapshot { meta, chunks: stream::iter(chunks).boxed() }
+    Snapshot { meta: *meta, chunks: stream::iter(chunks).boxed() }
+}
+
+/// Calls `compact()` on `node`, and again while the backend is unavailable, as a broker does.
+async fn store(
+    cluster: &Cluster,
+    node: NodeId,
+    limit: Duration,
+    snapshot: impl Fn() -> Snapshot,
+) -> Result<Result<(), CompactError>, NotPassed> {
+    let (running, mut last) = (cluster.node(node)?, String::new());
+    let retried = async {
+        loop {
+            match running.compact(snapshot()).await {
+                Err(error @ CompactError::Unavailable(_)) => last = format!(": {error}"),
+                result => return result,
+            }
+            cluster.clock.sleep(cluster.nodes.quiet_period() / 10).await;
+        }
+    };
+    let result = cluster.clock.timeout(limit, retried).await;
+    result.map_err(|_| NotPassed::Failed(format!("compact() did not end within {limit:?}{last}")))
+}
+
+async fn store_in_time(
+    cluster: &Cluster,
+    node: NodeId,
+    snapshot: &(SnapshotMeta, Bytes),
+) -> Result<Result<(), CompactError>, NotPassed> {
+    store(cluster, node, cluster.nodes.settle_timeout(), || chunked(snapshot)).await
 }
 
 /// Compacts the leader's log up to `index`.
@@ -45,11 +74,10 @@ pub(super) async fn compact_node(
     node: NodeId,
     index: LogIndex,
 ) -> Result<(SnapshotMeta, Bytes), NotPassed> {
-    let (meta, state) = snapshot(cluster, node, index).await?;
-    let kept = cluster.node(node)?.compact(chunked((meta, state.clone())));
-    let kept = cluster.in_time("compact()", kept).await?;
+    let snapshot = snapshot(cluster, node, index).await?;
+    let kept = store_in_time(cluster, node, &snapshot).await?;
     kept.map_err(|error| NotPassed::Failed(format!("compact() up to {index}: {error}")))?;
-    Ok((meta, state))
+    Ok(snapshot)
 }
 
 pub(super) async fn late_reader_gets_snapshot_then_tail(backend: &dyn Backend, nodes: usize) -> CaseResult {
@@ -114,11 +142,10 @@ pub(super) async fn compact_behind_newer_is_idempotent(backend: &dyn Backend, no
         indexes.push(cluster.commit(format!("entry {entry}")).await?);
     }
     let (Some(&old), Some(&new)) = (indexes.get(1), indexes.get(4)) else { return Ok(()) };
-    let node = cluster.node(NodeId(1))?.clone();
     let older = snapshot(&cluster, NodeId(1), old).await?;
     let newer = snapshot(&cluster, NodeId(1), new).await?;
     for (round, snapshot) in [&newer, &newer, &older].into_iter().enumerate() {
-        let kept = cluster.in_time("compact()", node.compact(chunked(snapshot.clone()))).await?;
+        let kept = store_in_time(&cluster, NodeId(1), snapshot).await?;
         ensure!(kept.is_ok(), "compact() in round {round}: {kept:?}");
     }
     let last = cluster.commit("last").await?;
@@ -142,11 +169,11 @@ pub(super) async fn compact_keeps_entries_after_the_snapshot(
     let ahead = SnapshotMeta { index: LogIndex(node.status().committed.0 + 100), ..meta };
     let diverged = SnapshotMeta { chain: Chain([0xEE; 16]), ..meta };
     for (what, foreign) in [("ahead of the log", ahead), ("with another chain", diverged)] {
-        let kept = cluster.in_time("compact()", node.compact(chunked((foreign, state.clone())))).await?;
+        let kept = store_in_time(&cluster, NodeId(1), &(foreign, state.clone())).await?;
         ensure!(kept == Err(CompactError::Foreign), "compact() {what}: {kept:?}");
     }
     let short = SnapshotMeta { bytes: meta.bytes + 1, ..meta };
-    let kept = cluster.in_time("compact()", node.compact(chunked((short, state.clone())))).await?;
+    let kept = store_in_time(&cluster, NodeId(1), &(short, state)).await?;
     ensure!(matches!(kept, Err(CompactError::Snapshot(_))), "compact() with missing chunks: {kept:?}");
     compact(&mut cluster, first).await?;
     let last = cluster.commit("last").await?;
@@ -248,11 +275,10 @@ pub(super) async fn large_snapshot_256_mib_streams_in_bounded_memory(
     let last = cluster.commit("entry").await?;
     let (meta, _) = snapshot(&cluster, leader.node, last).await?;
     let meta = SnapshotMeta { bytes: LARGE_SNAPSHOT_CHUNKS * SNAPSHOT_CHUNK_BYTES as u64, ..meta };
-    let chunks = stream::iter((0..LARGE_SNAPSHOT_CHUNKS).map(|number| Ok(large_chunk(number)))).boxed();
+    let chunks = || stream::iter((0..LARGE_SNAPSHOT_CHUNKS).map(|number| Ok(large_chunk(number)))).boxed();
     let settle_timeout = cluster.nodes.settle_timeout() * 6;
-    let kept = cluster.node(leader.node)?.compact(Snapshot { meta, chunks });
-    let kept = cluster.clock.timeout(settle_timeout, kept).await;
-    ensure!(kept == Ok(Ok(())), "compact() with a large snapshot: {kept:?}");
+    let kept = store(&cluster, leader.node, settle_timeout, || Snapshot { meta, chunks: chunks() }).await?;
+    ensure!(kept.is_ok(), "compact() with a large snapshot: {kept:?}");
     let tail = cluster.commit("tail").await?;
     cluster.start(offline_node).await?;
     let caught_up =

@@ -131,6 +131,10 @@ pub enum Mutation {
     LimitsBatch,
     /// Yields a snapshot only together with the next entry.
     SnapshotAwaitsEntry,
+    /// Is unavailable for every snapshot.
+    NeverCompacts,
+    /// Is unavailable for every other snapshot, which the contract allows.
+    CompactsOnRetry,
 }
 
 /// The memory backend with one violation.

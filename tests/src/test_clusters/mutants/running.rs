@@ -283,6 +283,11 @@ impl ConsensusHandle for MutantHandle {
             Mutation::CompactsOnce if self.compacted.lock().replace(snapshot.meta.index).is_some() => {
                 Err(CompactError::Foreign)
             }
+            Mutation::NeverCompacts => Err(CompactError::Unavailable("never".to_owned())),
+            Mutation::CompactsOnRetry if self.compacted.lock().take().is_none() => {
+                *self.compacted.lock() = Some(snapshot.meta.index);
+                Err(CompactError::Unavailable("not now".to_owned()))
+            }
             Mutation::SnapshotAhead if snapshot.meta.index > self.inner.status().committed => Ok(()),
             Mutation::SnapshotOfAnyChain if snapshot.meta.index <= self.inner.status().committed => {
                 match self.inner.compact(snapshot).await {
