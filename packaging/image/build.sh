@@ -36,7 +36,7 @@ jq -c --arg architecture "${DEB_HOST_ARCH:-$(dpkg --print-architecture)}" --arg 
         history: [{created: ($time | todate), created_by: "make package"}]
     }' "$here/$variant/config.json" >"$layout/config"
 config=$(store config config.v1+json)
-gzip --no-name "$layout/layer"
+gzip --best --no-name "$layout/layer"
 layer=$(store layer.gz layer.v1.tar+gzip)
 
 jq -cn --arg mediaType "$media_type.manifest.v1+json" --argjson config "$config" --argjson layer "$layer" \
