@@ -37,7 +37,7 @@ pub(crate) async fn play(cluster: &mut SimulatedCluster) -> Result<(), Violation
     }
     let capacities = Capacities(brokers.iter().map(|node| (*node, capacity(*node))).collect());
     cluster.note(format!("broker {full} has {bytes} bytes, and the capacities are {:?}", capacities.0));
-    capacities.settle(cluster, Some(full)).await?;
+    let lowest = capacities.settle(cluster, Some(full)).await?;
     let movable = sizes(cluster, full).into_iter().find(|(id, bytes)| {
         let fits = |node: &NodeId| {
             !sizes(cluster, *node).contains_key(id) && capacities.fill(cluster, *node, *bytes) < 0.7
@@ -49,9 +49,10 @@ pub(crate) async fn play(cluster: &mut SimulatedCluster) -> Result<(), Violation
         capacities.fill(cluster, full, 0),
         if cluster.shared.world.count(Choice::Racks).is_some() { 0.82 } else { 0.72 },
     );
+    // A relieved broker may take replicas of another one, whose small disk a metadata image has filled.
     ensure!(
         86,
-        fill < level || movable.is_none(),
+        lowest < 0.72 || fill < level || movable.is_none(),
         "broker {full} stays at {fill}, and could give {movable:?}"
     );
 
@@ -102,18 +103,16 @@ impl Capacities {
     }
 
     /// Waits until no replica moves or changes its size. Only `full` may be above the upper level, until it has fallen below.
-    async fn settle(
-        &self,
-        cluster: &mut SimulatedCluster,
-        mut full: Option<NodeId>,
-    ) -> Result<(), Violation> {
+    /// Returns its lowest fill.
+    async fn settle(&self, cluster: &mut SimulatedCluster, full: Option<NodeId>) -> Result<f64, Violation> {
         let (clock, brokers) = (cluster.shared.clock.clone(), cluster.shared.topology.brokers.clone());
         let (begun, mut changed, mut last) = (clock.now(), clock.now(), Vec::new());
+        let mut lowest = f64::INFINITY;
         while clock.now().since(changed) < QUIET && clock.now().since(begun) < TIMEOUT {
             self.apply(cluster, |node| used(cluster, node));
             advance(cluster, STEP).await?;
-            full = full.filter(|node| self.fill(cluster, *node, 0) > 0.75);
-            for node in self.0.keys().filter(|node| Some(**node) != full) {
+            lowest = full.map_or(lowest, |node| lowest.min(self.fill(cluster, node, 0)));
+            for node in self.0.keys().filter(|node| Some(**node) != full || lowest <= 0.75) {
                 let fill = self.fill(cluster, *node, 0);
                 let has_room = fill <= 0.78;
                 ensure!(86, has_room, "moves have filled broker {node} to {fill}");
@@ -131,6 +130,6 @@ impl Capacities {
             clock.now().since(changed) >= QUIET,
             "the replicas keep changing, after moves for {moves:?}"
         );
-        Ok(())
+        Ok(lowest)
     }
 }
