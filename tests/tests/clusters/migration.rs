@@ -1,7 +1,7 @@
 //! Runs the commands of `docs/migrating-from-kafka.md` against Apache Kafka, and compares their output with the page. Moves
 //! share groups between two clusters of Quorate, and fails over and back.
 
-use std::{fs, process::Command};
+use std::{fs, process::Command, thread, time::Duration};
 
 use quorate_tests::{
     cluster::{binary, free_ports, run},
@@ -119,6 +119,21 @@ fn a_resync_of_all_topics_after_one_by_name_copies_later_topics() {
     primary.quorate("topic create invoices --partitions 1");
     standby.quorate("mirror resync source --topics * --yes");
     standby.await_output("topic list", "invoices");
+}
+
+#[test]
+fn a_new_mirror_is_compared_with_a_source_that_starts_during_the_command() {
+    let (mut clusters, [primary, standby]) = start_pair(AUTHORIZER);
+    primary.quorate("topic create orders --partitions 1");
+    clusters[0].node(1).kill();
+    standby.assert_refused("mirror create source --timeout 1", "the source source cannot be read");
+    thread::scope(|scope| {
+        scope.spawn(|| standby.quorate("mirror create source"));
+        thread::sleep(Duration::from_secs(1));
+        clusters[0].node(1).start();
+    });
+    // Without the comparison, the source counts as closed, and its topic is held back.
+    assert!(standby.quorate("topic list").contains("orders"));
 }
 
 #[test]

@@ -62,7 +62,7 @@ pub(super) async fn examine(
 ) -> Result<Vec<Difference>, Error> {
     let existing = session.try_find().await?;
     let spec = changes.apply(&session.name, existing.as_ref())?;
-    let reports = session.check_source(&spec, true).await?;
+    let reports = session.check_source(&spec).await?;
     let mut findings = findings(&reports);
     findings
         .retain(|finding| finding.topic.is_empty() || selection::matches(&changes.topics, &finding.topic));

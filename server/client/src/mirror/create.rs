@@ -127,9 +127,13 @@ pub async fn try_run(session: &mut Session<'_>, changes: &Changes) -> Result<(),
     let selection =
         |spec: &MirrorSpec| [&spec.topics, &spec.excluded_topics, &spec.departed_topics].map(Clone::clone);
     if existing.as_ref().is_none_or(|status| selection(&status.spec) != selection(&spec)) {
-        let reports = session.check_source(&spec, false).await?;
-        if let Some(report) = reports.iter().find(|report| !report.source_cluster.is_empty()) {
-            let differences = Box::pin(preview(session, (spec, existing), &changes.topics, report)).await?;
+        // Topics can be excluded while the source is down.
+        let only_excludes = existing.as_ref().is_some_and(|status| {
+            changes.topics.is_empty()
+                && status.spec.excluded_topics.iter().all(|excluded| spec.excluded_topics.contains(excluded))
+        });
+        if let Some(report) = session.read_source(&spec, only_excludes).await? {
+            let differences = Box::pin(preview(session, (spec, existing), &changes.topics, &report)).await?;
             comparison::require(session, &differences)?;
             comparison::record(session, &differences);
         }

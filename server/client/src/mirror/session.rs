@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     Error,
-    cluster::{ClusterClient, topics_request},
+    cluster::{AttemptError, ClusterClient, topics_request},
     terminal::units::duration,
 };
 
@@ -176,15 +176,33 @@ impl<'a> Session<'a> {
         if self.operator.is_interrupted() { Err("interrupted".to_owned()) } else { Ok(()) }
     }
 
-    /// See [`requests::check_source`].
-    pub(super) async fn check_source(
+    /// See [`requests::check_source`]. The topics are examined too.
+    pub(super) async fn check_source(&mut self, spec: &MirrorSpec) -> Result<Vec<CheckReport>, Error> {
+        let check = async |cluster: &mut ClusterClient| requests::check_source(cluster, spec, true).await;
+        Box::pin(self.cluster.with_retries(check)).await
+    }
+
+    /// Returns the report of a node that reads the source. Waits for one, unless it `is_optional`.
+    pub(super) async fn read_source(
         &mut self,
         spec: &MirrorSpec,
-        includes_topics: bool,
-    ) -> Result<Vec<CheckReport>, Error> {
-        let check =
-            async |cluster: &mut ClusterClient| requests::check_source(cluster, spec, includes_topics).await;
-        Box::pin(self.cluster.with_retries(check)).await
+        is_optional: bool,
+    ) -> Result<Option<CheckReport>, Error> {
+        let command = self.command("check", "");
+        let read = async |cluster: &mut ClusterClient| {
+            let reports = requests::check_source(cluster, spec, false).await?;
+            let report = reports.iter().find(|report| !report.source_cluster.is_empty());
+            if report.is_some() || is_optional {
+                return Ok(report.cloned());
+            }
+            let finding = reports.iter().flat_map(|report| &report.findings).next();
+            let cause = finding.map_or("no node reaches it", |finding| &finding.text);
+            Err(AttemptError::Retriable(format!(
+                "the source {} cannot be read: {cause}; see {command}",
+                spec.name
+            )))
+        };
+        Box::pin(self.cluster.with_retries(read)).await
     }
 
     /// Requests the id and the brokers of this cluster.
