@@ -196,7 +196,7 @@ fn roll_back(old: &Path, backend: &Backend, name: &str) {
                 group_continues(cluster, &format!("{round}-{id}"));
             }
             if round == 0 {
-                check_held(cluster, latest > old_version);
+                check_held(cluster);
             }
             assert_eq!(metadata_version(cluster), old_version);
         }
@@ -206,6 +206,7 @@ fn roll_back(old: &Path, backend: &Backend, name: &str) {
     });
     assert!(acknowledged > 1_000, "only {acknowledged} records were acknowledged");
     assert_eq!(metadata_version(&cluster), latest);
+    assert_upgrade_is_advised(&cluster, false);
     let again = cluster.quorate(&["feature", "upgrade"], "");
     assert!(again.ok && again.stdout.starts_with("nothing to upgrade"), "{again:?}");
     assert_eq!(
@@ -216,17 +217,21 @@ fn roll_back(old: &Path, backend: &Backend, name: &str) {
 }
 
 /// Lets the new release write a topic, configs, a cordon and transactions, and checks the reports of the held version.
-fn check_held(cluster: &Cluster, is_held: bool) {
+fn check_held(cluster: &Cluster) {
     cluster.create_topic("new", 1, 3);
     assert!(cluster.quorate(&["topic", "alter", "new", "--config", "retention.ms=-1"], "").ok);
     fill_transactions(cluster, "new");
     assert!(cluster.quorate(&["feature", "upgrade", "--dry-run"], "").ok);
+    assert_upgrade_is_advised(cluster, true);
+    assert!(cluster.quorate(&["broker", "cordon", "3"], "").ok);
+}
+
+fn assert_upgrade_is_advised(cluster: &Cluster, is_advised: bool) {
     let (address, described) = (cluster.bootstrap(), cluster.quorate(&["feature", "describe"], ""));
     let doctor = quorate(&["doctor", address.split(',').next().expect("a broker")], "");
     for report in [described, doctor] {
-        assert_eq!(report.stdout.contains("quorate feature upgrade"), is_held, "{report:?}");
+        assert_eq!(report.stdout.contains("quorate feature upgrade"), is_advised, "{report:?}");
     }
-    assert!(cluster.quorate(&["broker", "cordon", "3"], "").ok);
 }
 
 fn upgrade(old: &Path, backend: &Backend, name: &str) {
