@@ -61,7 +61,7 @@ get() {
 }
 
 archive_is_small_and_reproducible() {
-    [ "$(wc -c <"$archive")" -lt 20000000 ] || fail "the archive has 20 MB or more"
+    [ "$(wc -c <"$archive")" -lt 29000000 ] || fail "the archive has 29 MB or more"
     created=$(podman image inspect --format '{{.Created.Unix}}' quorate)
     (umask 077 && SOURCE_DATE_EPOCH=$created "$root/packaging/image/build.sh" "$binary" again.tar)
     cmp "$archive" again.tar

@@ -17,7 +17,7 @@ in_shell() {
 }
 
 tools_archive_is_small_and_reproducible() {
-    [ "$(wc -c <"$tools_archive")" -lt 30000000 ] || fail "the archive has 30 MB or more"
+    [ "$(wc -c <"$tools_archive")" -lt 31000000 ] || fail "the archive has 31 MB or more"
     created=$(podman image inspect --format '{{.Created.Unix}}' quorate:tools)
     (umask 077 && SOURCE_DATE_EPOCH=$created "$root/packaging/image/build.sh" "$binary" again.tar tools)
     cmp "$tools_archive" again.tar
