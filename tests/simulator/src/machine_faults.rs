@@ -75,7 +75,7 @@ pub(super) async fn inject(
         }
         (DataLosses, _) if !is_fully_replicated(cluster)? => return Ok(()),
         (DataLosses, 0) => {
-            fail_next_sync(cluster, node);
+            fail_next_sync(cluster, node, &[".log", ".wal"]);
             return Ok(());
         }
         (DataLosses, 1) => return replace_disk(cluster, node).await,
@@ -101,9 +101,10 @@ pub(super) fn slow_down_syncs(cluster: &mut SimulatedCluster, node: NodeId) {
     cluster.note(format!("node {node}: syncs are slow"));
 }
 
-pub(super) fn fail_next_sync(cluster: &mut SimulatedCluster, node: NodeId) {
+/// Picks the kind of file from `suffixes`.
+pub(super) fn fail_next_sync(cluster: &mut SimulatedCluster, node: NodeId, suffixes: &[&str]) {
     let Some(machine) = cluster.machines.get(&node) else { return };
-    machine.disk.inject(if cluster.rng.below(2) == 0 { ".log" } else { ".wal" }, Fault::FailSync, 1);
+    machine.disk.inject(cluster.any_of(suffixes).unwrap_or_default(), Fault::FailSync, 1);
     cluster.checker.repairs.forget();
     cluster.note(format!("node {node}: the next sync of records fails"));
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_consensus::NodeId;
 
 use crate::{
-    Violation,
+    Choice, Violation,
     cluster::SimulatedCluster,
     faults::advance,
     invariants::ensure,
@@ -15,7 +15,14 @@ use crate::{
 
 pub(super) async fn fail_sync(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
     if restore_replication(cluster).await? {
-        machine_faults::fail_next_sync(cluster, node);
+        // Raft's files end with `.log` too. A failed sync in the target of a switch cancels that, and the node continues.
+        let has_raft_targets =
+            [Choice::Raftrs, Choice::Switches].iter().all(|one| cluster.shared.world.has(*one));
+        machine_faults::fail_next_sync(
+            cluster,
+            node,
+            if has_raft_targets { &[".wal"] } else { &[".log", ".wal"] },
+        );
         advance(cluster, cluster.random_duration(200, 600)).await?;
         let is_unhandled = |cluster: &SimulatedCluster| {
             cluster.machines.get(&node).is_some_and(|one| {
