@@ -15,7 +15,7 @@ use quorate_core::{
 };
 
 use crate::{
-    Violation,
+    Choice, Violation,
     cluster::SimulatedCluster,
     commands::{Command, Outcome, Terminal},
     faults::{STEP, advance, advance_until, start_node},
@@ -138,7 +138,16 @@ async fn rejoin(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Viol
     ensure!(46, error.is_some(), "node {node} was rejected, and starts when it reaches no other node");
     cluster.crash(node, Crash::Process).await;
     cluster.heal_links();
-    run(cluster, node, &Command::Rejoin).await?;
+    // The command is refused between the controllers of two generations, so the operator repeats it.
+    let deadline = cluster.shared.clock.now().plus(STEP_TIMEOUT);
+    while let Err(refusal) = run(cluster, node, &Command::Rejoin).await {
+        let is_transient =
+            cluster.shared.world.has(Choice::Switches) && refusal.what.contains("has an active controller");
+        if !is_transient || cluster.shared.clock.now() >= deadline {
+            return Err(refusal);
+        }
+        advance(cluster, STEP).await?;
+    }
     cluster.counts.rejoins += 1;
     start_node(cluster, node).await
 }
