@@ -101,6 +101,12 @@ impl Owner {
             if location.starts_with("file:") { ", and all nodes must share that directory" } else { "" };
         let restore =
             "To restore that cluster onto empty disks, run 'quorate consensus restore --from-bucket FILE'";
+        let regain = match self.losses {
+            0 => "",
+            _ => {
+                ". If this cluster has used it before a restore, keep the URL, and adopt a tiered topic from that time"
+            }
+        };
         let repair = format!("copy the object '{copy}' to 'cluster'");
         Err(Finding::Wrong(match found {
             None if !self.is_confirmed() => return Err(Finding::Unclaimed),
@@ -118,7 +124,7 @@ impl Owner {
             ),
             Some(Ok(_)) => format!(
                 "{location} belongs to another cluster with the same cluster.id, or this cluster has claimed another bucket \
-                 since: {url} must be the same on every node{shared}, and a new cluster needs an unused prefix. {restore}"
+                 since: {url} must be the same on every node{shared}, and a new cluster needs an unused prefix{regain}. {restore}"
             ),
             Some(Err(error)) => format!(
                 "the object 'cluster' in {location} cannot be read ({error}): set {url} to an unused prefix, or if this is \

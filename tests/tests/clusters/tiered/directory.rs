@@ -34,20 +34,52 @@ fn a_topic_that_is_adopted_after_the_pause_is_tiered_again() {
     client(&cluster, &format!("topic create orders {TIERED}"));
     fill(&cluster, "orders", 0..200);
     wait_until_remote(&mut cluster, "orders");
-    cluster.ids().into_iter().for_each(|id| cluster.node(id).kill());
-    for id in cluster.ids() {
-        let file = cluster.node(id).properties().to_str().unwrap();
-        let restored = quorate(&["consensus", "restore", &backup, file, "--yes"], "");
-        assert!(restored.ok, "{restored:?}");
-    }
-    cluster.ids().into_iter().for_each(|id| cluster.node(id).start());
-    cluster.wait_ready();
+    restore_from_file(&mut cluster, &backup);
 
     client(&cluster, "consensus resume-cleanup --yes");
     client(&cluster, "topic adopt orders");
     let is_tiered = || client(&cluster, "config get remote.storage.enable --topic orders").find("true");
     wait_for("the topic is tiered", TIMEOUT, is_tiered);
     assert_records(&cluster, "orders", 0..200);
+}
+
+#[test]
+fn a_cluster_that_is_restored_to_before_its_bucket_recognizes_it_by_a_topic() {
+    let (bucket, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut cluster = start("quorate.tiered.owner.timeout.ms=1000\n");
+    let backup = folder.path().join("backup").display().to_string();
+    client(&cluster, "topic create plain");
+    client(&cluster, &format!("consensus backup {backup}"));
+    for id in cluster.ids() {
+        cluster.node(id).terminate();
+        cluster.node(id).set("quorate.tiered.url", &format!("file://{}", bucket.path().display()));
+        cluster.node(id).start();
+        cluster.wait_ready();
+    }
+    client(&cluster, &format!("topic create orders {TIERED}"));
+    fill(&cluster, "orders", 0..200);
+    let end = wait_until_remote(&mut cluster, "orders");
+    restore_from_file(&mut cluster, &backup);
+
+    let is_refused = |node: &_| format!("{node:?}").contains("adopt a tiered topic");
+    wait_for("the bucket is refused", TIMEOUT, || node_tiers(&cluster).iter().all(is_refused).then_some(()));
+    client(&cluster, "topic adopt orders");
+    let is_tiered = || client(&cluster, "config get remote.storage.enable --topic orders").find("true");
+    wait_for("the topic is tiered", TIMEOUT, is_tiered);
+    fill(&cluster, "orders", 200..360);
+    assert!(wait_for_uploads(&mut cluster, "orders") > end);
+    assert_records(&cluster, "orders", 0..360);
+}
+
+fn restore_from_file(cluster: &mut Cluster, backup: &str) {
+    cluster.ids().into_iter().for_each(|id| cluster.node(id).kill());
+    for id in cluster.ids() {
+        let file = cluster.node(id).properties().to_str().unwrap();
+        let restored = quorate(&["consensus", "restore", backup, file, "--yes"], "");
+        assert!(restored.ok, "{restored:?}");
+    }
+    cluster.ids().into_iter().for_each(|id| cluster.node(id).start());
+    cluster.wait_ready();
 }
 
 #[test]

@@ -7,7 +7,11 @@ use std::time::Duration;
 
 use super::context::Context;
 use crate::{
-    metadata::tiered::{BucketClaim, TieredAction},
+    broker::lost_configs,
+    metadata::{
+        generation,
+        tiered::{BucketClaim, TieredAction},
+    },
     tiered::{
         keys,
         marker::{self, ClusterMarker},
@@ -48,4 +52,19 @@ async fn claim(context: &Context<'_>, former: Option<BucketClaim>) -> Result<(),
         tracing::info!("claimed {} for tiered storage", bucket.location());
     }
     Ok(())
+}
+
+/// Takes the claim in the bucket as this cluster's if it was lost with entries of the metadata, and returns whether it did. The
+/// evidence is a prefix of one of its topics: their ids are random, so another cluster with the same `cluster.id` has none.
+pub(super) async fn regain(context: &Context<'_>) -> Result<bool, StoreError> {
+    let (image, bucket) = (context.node.image_arc(), context.bucket);
+    let is_bound = image.tiered.bucket.is_some_and(|claim| claim.is_confirmed) && image.tiered.is_in_use();
+    if is_bound || generation::losses(&image) == 0 {
+        return Ok(false);
+    }
+    let found = marker::decode(&bucket.get(keys::CLUSTER, marker::BYTES_MAX).await?.bytes).ok();
+    let cluster = image.bootstrap.map(|bootstrap| bootstrap.cluster);
+    let Some(found) = found.filter(|found| Some(found.cluster) == cluster) else { return Ok(false) };
+    let prefixes = lost_configs::highest_epochs(bucket, &image.topics.keys().copied().collect()).await?;
+    Ok(!prefixes.is_empty() && context.propose(TieredAction::ClaimBucket(found.claim.into())).await)
 }

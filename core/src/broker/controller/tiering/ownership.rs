@@ -7,7 +7,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::context::Context;
+use super::{claim, context::Context};
 use crate::{
     broker::bucket::{
         addresses::OwnerAddresses,
@@ -84,7 +84,7 @@ impl Keeper<'_> {
             return Ok(());
         }
         if bucket.is_foreign() {
-            return self.report().await;
+            return if claim::regain(self.context).await? { Ok(()) } else { self.report().await };
         }
         match bucket.read_owner().await? {
             Some(StoredOwner { content: Ok(owner), version }) if is_own(self.context, &owner) => {
