@@ -4,7 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_checker::{Observation, Outcome, TransactionAnomaly, transaction_anomalies};
-use quorate_consensus::{NodeId, ids::PartitionId};
+use quorate_consensus::{
+    NodeId,
+    ids::{PartitionId, ProducerId},
+};
+use quorate_core::metadata::generation;
 
 use super::{Violation, ensure, records::RunningReplica, scan::LogScan};
 use crate::{
@@ -12,6 +16,9 @@ use crate::{
     node::TRANSACTION_AGE_MAX,
     topics::{AGAIN, BRIEF, LATEST, OFFSETS, RESTORED, TRANSACTIONS, TRIMMED, Topic},
 };
+
+/// A recovery skips at least this many producer ids.
+const PRODUCER_ID_GAP: i64 = 1 << 40;
 
 /// Every producer epoch in a response or in a partition is in a committed record of the coordinator. In version 2,
 /// the epoch of a marker first appears in the record that decides the outcome.
@@ -30,7 +37,15 @@ pub(super) fn check_coordinator(
     };
     for (node, log) in scans.get(&id).into_iter().flatten().filter(|(_, log)| has_high_watermark(log)) {
         let written = scans.values().flatten().flat_map(|(_, scan)| &scan.transactions.epochs);
-        for (producer, epoch) in written.chain(&history.transactions.epochs) {
+        // A broker that runs through a loss hands out ids from before it, which the next InitProducerId replaces. Of two such
+        // requests in one batch only the second has a record, and the first producer is fenced.
+        let may_be_replaced = |producer: &ProducerId| {
+            generation::losses(&image) > 0
+                && producer.0 < image.next_producer_id - PRODUCER_ID_GAP
+                && log.stored_epochs.range(producer..).next().is_some_and(|(next, _)| next != producer)
+        };
+        let answered = history.transactions.epochs.iter().filter(|(producer, _)| !may_be_replaced(producer));
+        for (producer, epoch) in written.chain(answered) {
             let stored = log.stored_epochs.get(producer);
             ensure!(
                 32,
