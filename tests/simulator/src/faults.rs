@@ -280,6 +280,7 @@ pub(super) async fn restart_nodes(cluster: &mut SimulatedCluster) -> Result<(), 
     for node in cluster.nodes() {
         if finishing {
             end_for_repair(cluster, node).await?;
+            end_if_left_out(cluster, node).await;
         }
         let down = cluster.machines.get(&node).is_some_and(|machine| machine.process.is_none());
         if down && (finishing || cluster.rng.below(3) > 0) {
@@ -287,6 +288,14 @@ pub(super) async fn restart_nodes(cluster: &mut SimulatedCluster) -> Result<(), 
         }
     }
     Ok(())
+}
+
+/// A controller requests its vote only after a start. One that a switch has left out may only have been cut off.
+async fn end_if_left_out(cluster: &mut SimulatedCluster, node: NodeId) {
+    let is_due = !cluster.history.lock().switches.is_running && !cluster.consensus().is_voter(node);
+    if is_due && cluster.history.lock().switches.left_out.remove(&node) {
+        cluster.crash(node, Crash::Process).await;
+    }
 }
 
 pub(super) async fn heal(cluster: &mut SimulatedCluster) -> Result<(), Violation> {

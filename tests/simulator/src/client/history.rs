@@ -72,6 +72,8 @@ pub(crate) struct SwitchHistory {
     pub(crate) is_running: bool,
     /// A node for which the operator does not wait.
     pub(crate) absent: Option<NodeId>,
+    /// The nodes that a switch was asked to leave out.
+    pub(crate) left_out: BTreeSet<NodeId>,
     /// Generations whose cancellation was acknowledged.
     pub(crate) cancelled: BTreeSet<u64>,
 }

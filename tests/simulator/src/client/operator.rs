@@ -34,6 +34,7 @@ impl Operator {
     async fn switch(&mut self, backend: &str, is_last: bool) -> Option<u64> {
         let rng = self.client.rng.clone();
         let without = self.history.lock().switches.absent.filter(|_| rng.below(2) == 0);
+        self.history.lock().switches.left_out.extend(without);
         let first = match rng.below(8) {
             0 if !is_last => SwitchAction::DryRun,
             1 | 2 if !is_last => SwitchAction::PrepareOnly,
