@@ -11,7 +11,7 @@ use openraft::{
     network::{Backoff, RPCOption},
     raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
 };
-use quorate_consensus::ids::{DirectoryId, Epoch, LogIndex, NodeId};
+use quorate_consensus::ids::{Epoch, LogIndex, NodeId};
 use quorate_consensus_kit::membership::Member;
 use tokio::sync::oneshot;
 
@@ -35,14 +35,10 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     async fn new_client(&mut self, target: u64, member: &Member) -> PeerClient {
         // All ids in a membership are those of nodes. Any other would be unreachable.
         let node = node_of(target).unwrap_or(NodeId(-1));
-        // A replaced disk that is added again begins as a new member, which has acknowledged nothing.
-        self.peers.acknowledged.lock().retain(|(id, disk), _| *id != node || *disk == member.directory_id);
-        PeerClient {
-            peers: self.peers.clone(),
-            buffer: self.buffer.clone(),
-            node,
-            directory_id: member.directory_id,
-        }
+        // A node that is added again has acknowledged nothing, whether its directory is a new one or was emptied.
+        let since = member.since;
+        self.peers.acknowledged.lock().retain(|(id, added), _| *id != node || *added == since);
+        PeerClient { peers: self.peers.clone(), buffer: self.buffer.clone(), node, since }
     }
 }
 
@@ -51,7 +47,8 @@ pub(crate) struct PeerClient {
     peers: Arc<Peers>,
     buffer: Arc<WriteBuffer>,
     node: NodeId,
-    directory_id: DirectoryId,
+    /// See [`Member::since`].
+    since: LogIndex,
 }
 
 impl PeerClient {
@@ -62,14 +59,15 @@ impl PeerClient {
 
     fn record_acknowledged(&self, term: u64, index: LogIndex) {
         let mut acknowledged = self.peers.acknowledged.lock();
-        let last = acknowledged.entry((self.node, self.directory_id)).or_default();
+        let last = acknowledged.entry((self.node, self.since)).or_default();
         *last = (*last).max((Epoch(term), index));
     }
 
+    /// openraft may send a request after the end of its term. By then the next leader may have replaced the peer.
     fn has_acknowledged(&self, term: u64, index: LogIndex) -> bool {
-        let acknowledged = self.peers.acknowledged.lock();
-        let last = acknowledged.get(&(self.node, self.directory_id));
-        last.is_some_and(|(epoch, last)| epoch.0 == term && *last >= index)
+        let last = self.peers.acknowledged.lock().get(&(self.node, self.since)).copied();
+        term == self.buffer.hard_state().term
+            && last.is_some_and(|(epoch, last)| epoch.0 == term && last >= index)
     }
 
     fn unreachable(&self, problem: &str) -> Unreachable {

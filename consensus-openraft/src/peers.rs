@@ -7,7 +7,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_consensus::ids::{DirectoryId, Epoch, LogIndex, NodeId};
+use quorate_consensus::ids::{Epoch, LogIndex, NodeId};
 use tokio::sync::oneshot;
 
 use crate::{
@@ -18,8 +18,9 @@ use crate::{
 pub(crate) struct Peers {
     pub(crate) shared: Arc<Shared>,
     pub(crate) pending: PendingRequests,
-    /// The last entry that each peer has acknowledged to this node, with the newest epoch in which it did.
-    pub(crate) acknowledged: Mutex<BTreeMap<(NodeId, DirectoryId), (Epoch, LogIndex)>>,
+    /// The last entry that each peer has acknowledged to this node, with the newest epoch in which it did. The key has the
+    /// entry that added the peer.
+    pub(crate) acknowledged: Mutex<BTreeMap<(NodeId, LogIndex), (Epoch, LogIndex)>>,
     /// Snapshots that are being sent, one to a peer. Each sender receives whether the peer has installed it.
     pub(crate) snapshots_sent: Mutex<BTreeMap<NodeId, oneshot::Sender<bool>>>,
     /// True while this node sends no AppendEntries as leader, so that the followers can elect another one.

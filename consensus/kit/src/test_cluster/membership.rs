@@ -124,8 +124,9 @@ pub async fn a_wiped_voter_returns_after_it_was_removed_and_added(backend: Backe
     cluster.crash(wiped, Crash::PowerLoss);
     cluster.clock.sleep(SECOND).await;
     assert_eq!(cluster.running(leader).emptied_voters(), Some([].into()), "it is only down");
-    // The second disk is a copy of the original one from before this log.
-    for directory_id in [None, Some(cluster.machines[&wiped].directory_id)] {
+    // The later disks are copies of the original one from before this log.
+    let original = Some(cluster.machines[&wiped].directory_id);
+    for directory_id in [None, original, original] {
         cluster.crash(wiped, Crash::PowerLoss);
         cluster.add_machine(wiped);
         let machine = cluster.machines.get_mut(&wiped).unwrap();
