@@ -62,9 +62,7 @@ pub(super) fn alter(draft: &mut Image, command: AlterTiered) -> Result<CommandOu
 fn claim(state: &mut TieredMetadata, id: Uuid) -> Result<(), Rejection> {
     match state.bucket {
         Some(claim) if claim.id == id => Ok(()),
-        Some(claim) if claim.is_confirmed && state.is_in_use() => {
-            Err(Rejection::Malformed("a bucket with topics is not replaced"))
-        }
+        _ if state.is_bound() => Err(Rejection::Malformed("a bucket with topics is not replaced")),
         _ => {
             state.bucket = Some(BucketClaim { id, is_confirmed: false });
             Ok(())

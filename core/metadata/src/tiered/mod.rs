@@ -114,6 +114,12 @@ impl TieredMetadata {
         !self.retired.is_empty() || self.enabled().next().is_some()
     }
 
+    /// Returns whether the cluster depends on the bucket that it has claimed, so that no other claim may replace that.
+    #[must_use]
+    pub fn is_bound(&self) -> bool {
+        self.bucket.is_some_and(|claim| claim.is_confirmed) && self.is_in_use()
+    }
+
     /// Returns whether a prefix is that of a tiered topic, or retired.
     #[must_use]
     pub fn has_prefix(&self, topic: TopicId, epoch: u32) -> bool {

@@ -25,7 +25,7 @@ use crate::{
 pub(super) struct Owner {
     pub(super) cluster: Uuid,
     pub(super) claim: Option<BucketClaim>,
-    is_in_use: bool,
+    is_bound: bool,
     pub(super) losses: u64,
     pub(super) is_drill: bool,
     tokens: Vec<u64>,
@@ -56,7 +56,7 @@ impl Owner {
         Some(Self {
             cluster,
             claim: tiered.bucket,
-            is_in_use: tiered.is_in_use(),
+            is_bound: tiered.is_bound(),
             losses: generation::losses(image),
             is_drill: ownership::is_drill(image),
             tokens: ownership::tokens(image),
@@ -77,7 +77,7 @@ impl Owner {
     pub(super) fn can_claim(&self, found: &Found) -> bool {
         match found {
             _ if self.is_drill => false,
-            None => !self.is_confirmed() || !self.is_in_use,
+            None => !self.is_bound,
             Some(found) => {
                 !self.is_confirmed() && found.as_ref().is_ok_and(|found| Some(*found) == self.marker())
             }
@@ -101,11 +101,10 @@ impl Owner {
             if location.starts_with("file:") { ", and all nodes must share that directory" } else { "" };
         let restore =
             "To restore that cluster onto empty disks, run 'quorate consensus restore --from-bucket FILE'";
-        let regain = match self.losses {
-            0 => "",
-            _ => {
-                ". If this cluster has used it before a restore, keep the URL, and adopt a tiered topic from that time"
-            }
+        let regain = if self.losses == 0 || self.is_bound {
+            ""
+        } else {
+            ". If this cluster has used it before a restore, keep the URL, and adopt a tiered topic from that time"
         };
         let repair = format!("copy the object '{copy}' to 'cluster'");
         Err(Finding::Wrong(match found {

@@ -58,8 +58,7 @@ async fn claim(context: &Context<'_>, former: Option<BucketClaim>) -> Result<(),
 /// evidence is a prefix of one of its topics: their ids are random, so another cluster with the same `cluster.id` has none.
 pub(super) async fn regain(context: &Context<'_>) -> Result<bool, StoreError> {
     let (image, bucket) = (context.node.image_arc(), context.bucket);
-    let is_bound = image.tiered.bucket.is_some_and(|claim| claim.is_confirmed) && image.tiered.is_in_use();
-    if is_bound || generation::losses(&image) == 0 {
+    if image.tiered.is_bound() || generation::losses(&image) == 0 {
         return Ok(false);
     }
     let found = marker::decode(&bucket.get(keys::CLUSTER, marker::BYTES_MAX).await?.bytes).ok();
