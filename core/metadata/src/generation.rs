@@ -22,6 +22,8 @@ use super::{image::Image, switch::SwitchStep};
 pub(crate) const LOG_INDEX_GAP: u64 = 1 << 32;
 /// Gap of the log's epochs between generations: more elections than any log can have lost.
 pub(crate) const LOG_EPOCH_GAP: u64 = 1 << 20;
+/// A recovery skips at least this many producer ids: more than a block of a thousand for every entry that may have been lost.
+pub const PRODUCER_ID_GAP: i64 = 1 << 40;
 
 impl Generation {
     /// Returns the undecided successor of an image's generation, without id, backend and voters. `None` if the cluster is

@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use super::{
     after_loss,
-    generation::{self, Generation, LOG_EPOCH_GAP, LOG_INDEX_GAP, Origin},
+    generation::{self, Generation, LOG_EPOCH_GAP, LOG_INDEX_GAP, Origin, PRODUCER_ID_GAP},
     image::{BootstrapMetadata, Image, Partition, Topic},
     snapshot,
     switch::{Switch, SwitchStep},
@@ -24,8 +24,6 @@ use super::{
 
 /// Gap of epochs of partitions and of their leaders. The range of a leader epoch is enough for 2,000 losses.
 pub(super) const EPOCH_GAP: i32 = 1 << 20;
-/// Gap of producer ids: more than a block of a thousand for every entry that may have been lost.
-const PRODUCER_ID_GAP: i64 = 1 << 40;
 
 /// The image cannot begin a new generation.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]

@@ -12,9 +12,6 @@ use super::{
     request::{AddPartitions, EndTransaction, InitProducerId, Response, VerifyPartitions},
 };
 
-/// A recovery from a loss of the metadata skips at least this many producer ids.
-const PRODUCER_ID_GAP: i64 = 1 << 40;
-
 /// The requests of one transactional id that are decided in the order of their arrival.
 #[derive(Debug)]
 pub(super) enum ProducerRequest {
@@ -218,6 +215,6 @@ pub(super) fn reusable_id_min(image: &Image) -> i64 {
     if generation::losses(image) == 0 {
         i64::MIN
     } else {
-        image.next_producer_id.saturating_sub(PRODUCER_ID_GAP)
+        image.next_producer_id.saturating_sub(generation::PRODUCER_ID_GAP)
     }
 }

@@ -22,6 +22,7 @@ use super::{
 use crate::{
     command::{Id, uuid},
     election::{self, Change},
+    generation::PRODUCER_ID_GAP,
     image::{Image, Partition, Topic},
     mirror::{
         Mirror, MirrorError, MirrorState, MirroredTopic, Notice,
@@ -35,7 +36,6 @@ use crate::{
 const MIRRORS_MAX: usize = 32;
 /// Kafka's ids have 22 characters.
 const CLUSTER_ID_BYTES_MAX: usize = 256;
-const PRODUCER_ID_GAP: i64 = 1 << 40;
 
 type Outcome = Result<(), Rejection>;
 
