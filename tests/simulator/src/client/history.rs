@@ -91,6 +91,8 @@ pub(crate) struct TransactionHistory {
     pub(crate) sent: BTreeMap<String, (Topic, PartitionId)>,
     /// The epoch in the last successful response to each producer.
     pub(crate) epochs: BTreeMap<ProducerId, i16>,
+    /// The transactional id of each of these producers.
+    pub(crate) owners: BTreeMap<ProducerId, String>,
     /// Transactions whose commit was acknowledged after their producer was fenced.
     pub(crate) zombie_commits: Vec<String>,
     /// Transactions whose offsets OffsetFetch has returned.

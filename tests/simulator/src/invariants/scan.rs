@@ -38,6 +38,8 @@ pub(super) struct LogScan {
     pub(super) transactions: TransactionScan,
     /// The last epoch of each producer in the committed records of a transaction coordinator.
     pub(super) stored_epochs: BTreeMap<ProducerId, i16>,
+    /// The last producer of each transactional id in these records.
+    pub(super) stored_producers: BTreeMap<String, ProducerId>,
 }
 
 #[derive(Clone, Debug)]
@@ -93,6 +95,7 @@ impl LogScan {
             last_offsets,
             transactions,
             stored_epochs,
+            stored_producers: BTreeMap::new(),
         };
         for batch in Batches::of(&bytes) {
             let batch = batch.map_err(|error| Violation::new(20, format!("{name}: {error}")))?;
@@ -150,8 +153,14 @@ impl LogScan {
                     is_visible,
                 });
             }
-            if *replica.topic == *TRANSACTIONS.name && offset < self.progress.high_watermark.0 {
-                self.stored_epochs.extend(record.value.and_then(stored_epoch));
+            if *replica.topic == *TRANSACTIONS.name
+                && offset < self.progress.high_watermark.0
+                && let Some((producer, epoch)) = record.value.and_then(stored_epoch)
+            {
+                self.stored_epochs.insert(producer, epoch);
+                // The key has a version and a length before the transactional id.
+                let id = record.key.and_then(|key| key.get(4..)).unwrap_or_default();
+                self.stored_producers.insert(String::from_utf8_lossy(id).into_owned(), producer);
             }
         }
         self.batches.push(*header);

@@ -17,9 +17,6 @@ use crate::{
     topics::{AGAIN, BRIEF, LATEST, OFFSETS, RESTORED, TRANSACTIONS, TRIMMED, Topic},
 };
 
-/// A recovery skips at least this many producer ids.
-const PRODUCER_ID_GAP: i64 = 1 << 40;
-
 /// Every producer epoch in a response or in a partition is in a committed record of the coordinator. In version 2,
 /// the epoch of a marker first appears in the record that decides the outcome.
 pub(super) fn check_coordinator(
@@ -41,8 +38,10 @@ pub(super) fn check_coordinator(
         // requests in one batch only the second has a record, and the first producer is fenced.
         let may_be_replaced = |producer: &ProducerId| {
             generation::losses(&image) > 0
-                && producer.0 < image.next_producer_id - PRODUCER_ID_GAP
-                && log.stored_epochs.range(producer..).next().is_some_and(|(next, _)| next != producer)
+                && producer.0 < image.next_producer_id - generation::PRODUCER_ID_GAP
+                && !log.stored_epochs.contains_key(producer)
+                && history.transactions.owners.get(producer).and_then(|id| log.stored_producers.get(id))
+                    > Some(producer)
         };
         let answered = history.transactions.epochs.iter().filter(|(producer, _)| !may_be_replaced(producer));
         for (producer, epoch) in written.chain(answered) {

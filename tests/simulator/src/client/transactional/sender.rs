@@ -47,6 +47,7 @@ impl Sender {
                 Ok(identity) => {
                     let mut history = self.history.lock();
                     history.transactions.epochs.insert(identity.0, identity.1);
+                    history.transactions.owners.insert(identity.0, session.transactional_id.to_string());
                     history.producers.entry(identity).or_insert(sent);
                     return Some(identity);
                 }
