@@ -23,11 +23,22 @@ use crate::{
 /// Time in which a config reaches all nodes, and a change the bucket.
 pub(super) const SETTLE_TIME: Duration = Duration::from_millis(2500);
 
-/// A node may still wait for a response that an earlier fault has dropped, and reads no owner meanwhile.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout of the last attempt to read an object of unknown size is 74 s.
+const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(75);
 
 /// The token of another cluster.
 const RIVAL: u64 = 7;
+
+/// A node may still wait for a response that an earlier fault has dropped. Meanwhile it reads no owner, or uploads no backup.
+pub(super) async fn await_timeouts(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+    let Some(tiering) = cluster.shared.tiering.clone() else { return Ok(()) };
+    let deadline = cluster.shared.clock.now().plus(REQUEST_TIMEOUT_MAX);
+    while tiering.store.has_unanswered_requests() {
+        ensure!(40, cluster.shared.clock.now() < deadline, "a request to the store does not time out");
+        advance(cluster, STEP).await?;
+    }
+    advance(cluster, SETTLE_TIME).await
+}
 
 /// Returns whether the configs were accepted.
 pub(super) async fn configure(
@@ -84,7 +95,7 @@ pub(crate) async fn lose_ownership(cluster: &mut SimulatedCluster) -> Result<(),
     let Some(store) = cluster.shared.tiering.as_ref().map(|tiering| tiering.store.clone()) else {
         return Ok(());
     };
-    advance(cluster, REQUEST_TIMEOUT).await?;
+    await_timeouts(cluster).await?;
     let owner = store.object(keys::OWNER).and_then(|object| Ownership::from_object(&object).ok());
     let mut owner = owner.ok_or_else(|| Violation::new(78, "the bucket has no owner"))?;
     (owner.token, owner.losses) = (RIVAL, owner.losses + 1);

@@ -82,6 +82,8 @@ pub(crate) struct SimulatedStore {
     /// The failure of all requests of a node, and its end.
     outages: Mutex<BTreeMap<NodeId, (Failure, Moment)>>,
     last_late_effect: Mutex<Moment>,
+    /// Each request that gets no response has a clone, until its sender stops waiting.
+    unanswered: Arc<()>,
 }
 
 /// The store as one node sees it.
@@ -94,8 +96,17 @@ pub(super) struct Connection {
 
 impl SimulatedStore {
     pub(super) fn new(clock: Clock, tasks: TaskScope, rng: Rng) -> Self {
-        let (objects, outages, last_late_effect) = Default::default();
-        Self { clock, tasks, rng, objects, faults: Mutex::new(Faults::NONE), outages, last_late_effect }
+        let (objects, outages, last_late_effect, unanswered) = Default::default();
+        Self {
+            clock,
+            tasks,
+            rng,
+            objects,
+            faults: Mutex::new(Faults::NONE),
+            outages,
+            last_late_effect,
+            unanswered,
+        }
     }
 
     pub(crate) fn set_faults(&self, faults: Faults) {
@@ -119,6 +130,11 @@ impl SimulatedStore {
     /// Returns whether a failed request has yet to take effect.
     pub(crate) fn has_late_requests(&self) -> bool {
         self.clock.now() <= *self.last_late_effect.lock()
+    }
+
+    /// Returns whether a node waits for a response that it will not get.
+    pub(crate) fn has_unanswered_requests(&self) -> bool {
+        Arc::strong_count(&self.unanswered) > 1
     }
 
     pub(crate) fn digest(&self) -> u64 {
@@ -206,7 +222,10 @@ impl Connection {
         let failed = |kind| Err(StoreError::new(kind, format!("{failure:?}")));
         let result = match failure {
             None => response.await.unwrap_or_else(|_| failed(StoreErrorKind::Unavailable)),
-            Some(Failure::Dropped | Failure::Stuck) => pending().await,
+            Some(Failure::Dropped | Failure::Stuck) => {
+                let _waiting = self.store.unanswered.clone();
+                pending().await
+            }
             Some(Failure::Refused(kind)) => failed(kind),
             Some(Failure::Late) => failed(StoreErrorKind::Unavailable),
             Some(Failure::LostResponse) => {
