@@ -16,11 +16,20 @@ cluster=
 trap '[ -z "$cluster" ] || { kill "$cluster"; wait; }; rm -rf "$scratch"' EXIT
 cd "$scratch"
 
+# Cargo assumes that no file in its git checkouts changes, so it would install the crates that it has built for another commit.
+commit=$(git -C "$root" rev-parse HEAD)
+build=$root/target/installed/build
+if [ -d "$build" ] && ! grep -qsx "$commit" "$build/commit"; then
+    "${CARGO:-cargo}" clean --manifest-path "$root/Cargo.toml" --target-dir "$build" --workspace --release
+fi
+mkdir -p "$build"
+echo "$commit" >"$build/commit"
+
 # Hides a protoc that this machine may have.
 mkdir path
 ln -s /bin/false path/protoc
-env -u PROTOC PATH="$scratch/path:$PATH" "${CARGO:-cargo}" install --locked --git "file://$root" --rev "$(git -C "$root" rev-parse HEAD)" \
-    --root "$root/target/installed" --target-dir "$root/target/installed/build" "$@" quorate
+env -u PROTOC PATH="$scratch/path:$PATH" "${CARGO:-cargo}" install --locked --git "file://$root" --rev "$commit" \
+    --root "$root/target/installed" --target-dir "$build" "$@" quorate
 cp -r "$root/target/installed/bin" .
 
 bin/quorate dev --nodes 3 --port "$port" >log 2>&1 &
