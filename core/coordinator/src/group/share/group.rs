@@ -7,7 +7,7 @@ use std::{
 
 use imbl::OrdMap;
 use quorate_consensus::ids::{PartitionId, TopicId};
-use quorate_metadata::Image;
+use quorate_metadata::{Image, image::Topic};
 
 use super::assignor;
 use crate::group::{
@@ -122,9 +122,19 @@ impl ShareGroup {
         self.hash_of_topics(image) != self.metadata.map_or(0, |metadata| metadata.metadata_hash)
     }
 
+    /// The subscribed topics with a partition that has no state, and gets none yet. The group epoch may already have that
+    /// partition, as every epoch records the present topics.
+    pub(super) fn incomplete_topics<'a>(&self, image: &'a Image) -> impl Iterator<Item = &'a Topic> {
+        let known = |id: &TopicId| self.topics.get(id).map_or(0, SharedTopic::partition_count);
+        let subscribed = self.assignable(image).filter_map(|name| image.topic(name));
+        subscribed.filter(move |topic| known(&topic.id) < topic.partitions.len()).map(|topic| &**topic)
+    }
+
     /// Returns whether a change of topics may concern the group. The states of a lost topic are changed once it is back.
     pub(in crate::group) fn may_be_outdated(&self, image: &Image) -> bool {
-        self.has_other_partitions(image) || self.topics.values().any(SharedTopic::is_changing)
+        self.has_other_partitions(image)
+            || self.incomplete_topics(image).next().is_some()
+            || self.topics.values().any(SharedTopic::is_changing)
     }
 
     /// Kafka's name of the group's state.

@@ -45,10 +45,7 @@ impl ShareUpdate<'_, '_> {
     /// Begins to initialize the subscribed partitions that have no state.
     pub(super) fn initialize_subscribed_partitions(&mut self) {
         let image = self.scope.context.image;
-        let known = |id: &TopicId| self.group.topics().get(id).map_or(0, SharedTopic::partition_count);
-        let subscribed = self.group.assignable(image).filter_map(|name| image.topic(name));
-        let incomplete: Vec<_> =
-            subscribed.filter(|topic| known(&topic.id) < topic.partitions.len()).collect();
+        let incomplete: Vec<_> = self.group.incomplete_topics(image).collect();
         if incomplete.is_empty() {
             return;
         }
