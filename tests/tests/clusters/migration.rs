@@ -1,7 +1,13 @@
 //! Runs the commands of `docs/migrating-from-kafka.md` against Apache Kafka, and compares their output with the page. Moves
 //! share groups between two clusters of Quorate, and fails over and back.
 
-use std::{fs, process::Command, thread, time::Duration};
+use std::{
+    fs,
+    io::{BufRead, BufReader, Write},
+    process::{Command, Stdio},
+    thread,
+    time::Duration,
+};
 
 use quorate_tests::{
     cluster::{binary, free_ports, run},
@@ -119,6 +125,33 @@ fn a_resync_of_all_topics_after_one_by_name_copies_later_topics() {
     primary.quorate("topic create invoices --partitions 1");
     standby.quorate("mirror resync source --topics * --yes");
     standby.await_output("topic list", "invoices");
+}
+
+#[test]
+fn a_failover_includes_a_topic_that_the_mirror_adds_during_its_confirmation() {
+    const IN_TERMINAL: &str = "import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)";
+    let (_clusters, [primary, standby]) = start_pair("");
+    primary.quorate("topic create orders --partitions 1");
+    standby.quorate("mirror create source");
+    let command = standby.command("mirror failover source");
+    let mut terminal = Command::new("python3");
+    terminal.args(["-c", IN_TERMINAL]).arg(command.get_program()).args(command.get_args());
+    let mut failover = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let (mut output, mut confirmations) = (String::new(), 0);
+    for line in BufReader::new(failover.stdout.take().unwrap()).lines().map(Result::unwrap) {
+        output += &(line + "\n");
+        if output.ends_with("Type 'yes' to continue:\n") {
+            confirmations += 1;
+            if confirmations == 1 {
+                primary.quorate("topic create invoices --partitions 1");
+                standby.await_output("topic list", "invoices");
+            }
+            failover.stdin.as_mut().unwrap().write_all(b"yes\n").unwrap();
+        }
+    }
+    assert!(failover.wait().unwrap().success() && confirmations == 2, "{output}");
+    standby.produce("orders", "a");
+    standby.produce("invoices", "a");
 }
 
 #[test]

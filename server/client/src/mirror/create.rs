@@ -258,14 +258,15 @@ pub(super) fn is_closed(spec: &MirrorSpec) -> bool {
 }
 
 /// Keeps the mirror from copying the promoted topics again, and any new topic once all are promoted. Conflicts that
-/// `patterns` has left out keep it open.
-pub(super) async fn close(
-    session: &mut Session<'_>,
-    status: &MirrorStatus,
-    patterns: &[String],
-) -> Result<(), Error> {
-    let spec = closed(status, patterns);
-    if spec == status.spec { Ok(()) } else { session.try_alter(MirrorAction::Put(spec)).await }
+/// `patterns` has left out keep it open. Returns the status afterwards, which has the copies that were added until then.
+pub(super) async fn close(session: &mut Session<'_>, patterns: &[String]) -> Result<MirrorStatus, Error> {
+    let status = session.current_status().await?;
+    let spec = closed(&status, patterns);
+    if spec == status.spec {
+        return Ok(status);
+    }
+    session.try_alter(MirrorAction::Put(spec)).await?;
+    session.try_status().await
 }
 
 /// Lets a closed mirror add new topics again. Returns false if it was open.

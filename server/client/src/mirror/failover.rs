@@ -5,11 +5,11 @@ use std::time::Duration;
 use quorate_metadata::mirror::MirrorState;
 
 use super::{
-    fence,
+    create, fence,
     operator::StepResult,
     promote, selection,
     session::Session,
-    status::TopicStatus,
+    status::{MirrorStatus, TopicStatus},
     stop,
     wording::{counted, extent, named, some_of, topic_lag, topics_named},
 };
@@ -18,33 +18,54 @@ use crate::{Error, terminal::units::duration};
 
 /// Promotes the matching copies, after their open transactions are aborted. `limit` applies to the wait for their leaders.
 pub async fn try_run(session: &mut Session<'_>, patterns: &[String], limit: Duration) -> Result<(), Error> {
-    let status = session.try_status().await?;
+    let mut status = session.try_status().await?;
     let selected = selection::select(&status, patterns)?;
-    let topics = selection::in_states(&status, patterns, MirrorState::is_copy);
+    let copies = |status: &MirrorStatus| selection::in_states(status, patterns, MirrorState::is_copy);
+    if copies(&status).is_empty() {
+        status = create::close(session, patterns).await?;
+    }
+    let mut topics = copies(&status);
     if topics.is_empty() {
         session.operator.show(&format!(
             "nothing to fail over: the mirror has no copies, and {} promoted",
             extent(&selected)
         ));
-        return promote::finish(session, patterns).await;
     }
-    show_lag(session, &topics);
-    session.operator.record(StepResult::FailingOver(&topics));
-    let names = named(&topics);
+    // The mirror adds topics until it is closed, and the first status may be outdated.
+    while !topics.is_empty() {
+        Box::pin(fail_over(session, patterns, &topics, limit)).await?;
+        status = create::close(session, patterns).await?;
+        topics = copies(&status);
+        if !topics.is_empty() {
+            session.operator.show("The mirror has new topics.");
+        }
+    }
+    promote::show_end(session, &status).await
+}
+
+async fn fail_over(
+    session: &mut Session<'_>,
+    patterns: &[String],
+    topics: &[TopicStatus],
+    limit: Duration,
+) -> Result<(), Error> {
+    show_lag(session, topics);
+    session.operator.record(StepResult::FailingOver(topics));
+    let names = named(topics);
     session
         .operator
         .show(&format!("This makes {names} writable without the source, and aborts open transactions."));
     session.operator.warn("records and offsets that were not copied are missing here, and a transaction may be torn across partitions");
-    let mut fences = fence::find_local(session, &topics).await?;
+    let mut fences = fence::find_local(session, topics).await?;
     fences.retain(|(_, fence)| fence.denies_write);
     session.operator.confirm()?;
-    session.try_set_state(MirrorState::FailingOver, &topics).await?;
+    session.try_set_state(MirrorState::FailingOver, topics).await?;
     let wait = session.wait(Some(limit));
     let again = session.command("failover", &selection::arguments(patterns, ""));
     let remedy = format!("; repeat {again}, or select the topics that have leaders with --topics");
     let advise = |error: Error| error.map(|problem| problem + &remedy);
     let settled = loop {
-        let (_, settled) = stop::settle(session, &topics, wait).await.map_err(advise)?;
+        let (_, settled) = stop::settle(session, topics, wait).await.map_err(advise)?;
         if stop::promote(session, &settled).await? {
             break settled;
         }
@@ -55,7 +76,6 @@ pub async fn try_run(session: &mut Session<'_>, patterns: &[String], limit: Dura
     session
         .operator
         .show(&format!("failed over {}; keep the applications from writing to the source", extent(&settled)));
-    promote::finish(session, patterns).await?;
     let (denied, opened) = fence::by_acl(&fences);
     if !denied.is_empty() {
         session.operator.warn(&format!(

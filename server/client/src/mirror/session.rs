@@ -79,6 +79,13 @@ impl<'a> Session<'a> {
         self.describe(false).await?.ok_or_else(|| self.no_mirror())
     }
 
+    /// Describes the mirror with all changes so far, also those of others and those whose response was lost.
+    pub(super) async fn current_status(&mut self) -> Result<MirrorStatus, Error> {
+        // All brokers that respond may be behind. An empty change gives the index that they must reach.
+        self.try_alter(MirrorAction::SetState(SetState::new(MirrorState::Mirroring, Vec::new()))).await?;
+        self.try_status().await
+    }
+
     /// As [`Session::status`], after each broker has imported the offsets of the groups once more.
     pub async fn try_import_offsets(&mut self) -> Result<MirrorStatus, Error> {
         self.describe(true).await?.ok_or_else(|| self.no_mirror())

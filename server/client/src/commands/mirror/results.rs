@@ -75,7 +75,7 @@ pub(super) fn record(result: StepResult<'_>, out: &mut Printer) {
         StepResult::BootstrapServers(servers) => out.set(json!({ "bootstrap_servers": servers })),
         StepResult::FailingOver(topics) => topics.iter().for_each(|topic| out.push("lags", lag(topic))),
         StepResult::FailedOver(topics) => {
-            out.set(json!({ "aborted_transactions": Value::from_iter(topics.iter().flat_map(aborted)) }));
+            topics.iter().flat_map(aborted).for_each(|one| out.push("aborted_transactions", one));
         }
         StepResult::Dropped { topic, from } => {
             let (partition, offset) = from.unzip();

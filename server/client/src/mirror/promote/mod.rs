@@ -166,10 +166,19 @@ pub async fn try_abort(session: &mut Session<'_>, patterns: &[String]) -> Result
     Ok(())
 }
 
-/// Ends the selection of the promoted topics, and shows the address for the applications.
-pub(super) async fn finish(session: &mut Session<'_>, patterns: &[String]) -> Result<(), Error> {
-    let status = session.try_status().await?;
-    create::close(session, &status, patterns).await?;
+/// Ends the selection of the promoted topics. Fails if a matching copy is left.
+async fn finish(session: &mut Session<'_>, patterns: &[String]) -> Result<(), Error> {
+    let status = create::close(session, patterns).await?;
+    let added = selection::in_states(&status, patterns, MirrorState::is_copy);
+    if !added.is_empty() {
+        let again = session.command("promote", &selection::arguments(patterns, ""));
+        return Err(format!("the mirror has added {} meanwhile: repeat {again}", named(&added)).into());
+    }
+    show_end(session, &status).await
+}
+
+/// Shows the copies that a command has left out, and the address for the applications.
+pub(super) async fn show_end(session: &mut Session<'_>, status: &MirrorStatus) -> Result<(), Error> {
     if status.copies().next().is_some() {
         session.operator.show(&format!("the mirror still copies {}", named(status.copies())));
     }
