@@ -2,6 +2,7 @@
 //! share groups between two clusters of Quorate, and fails over and back.
 
 use std::{
+    collections::BTreeMap,
     fs,
     io::{BufRead, BufReader, Write},
     process::{Command, Stdio},
@@ -10,6 +11,7 @@ use std::{
 };
 
 use quorate_tests::{
+    clients::kcat_produce,
     cluster::{binary, free_ports, run},
     kafka::Kafka,
     migration::{Applications, Side, TIMEOUT, configs, define_source, prepare_target, start, start_pair},
@@ -152,6 +154,34 @@ fn a_failover_includes_a_topic_that_the_mirror_adds_during_its_confirmation() {
     assert!(failover.wait().unwrap().success() && confirmations == 2, "{output}");
     standby.produce("orders", "a");
     standby.produce("invoices", "a");
+}
+
+#[test]
+fn a_resync_truncates_a_diverged_topic_unless_it_is_compacted() {
+    let (clusters, [primary, standby]) = start_pair("");
+    define_source(&clusters[0], &standby);
+    primary.quorate("topic create events --partitions 1");
+    primary.quorate("topic create latest --partitions 1 --config cleanup.policy=compact");
+    let produce = |side: &Side, value: &str| {
+        for topic in ["events", "latest"] {
+            kcat_produce(&side.bootstrap, topic, 0, &[], &format!("{value}:{value}\n"));
+        }
+    };
+    produce(&primary, "common");
+    standby.quorate("mirror create source");
+    standby.quorate("mirror status source --wait");
+    standby.quorate("mirror failover source --yes");
+    produce(&primary, "dropped");
+    produce(&standby, "later");
+    primary.quorate("mirror create source");
+    let resync = primary.json("mirror resync source --yes");
+    let dropped = resync["dropped"].as_array().unwrap().iter();
+    let dropped = BTreeMap::from_iter(
+        dropped.map(|one| (one["topic"].as_str().unwrap(), one["first_offset"].as_i64())),
+    );
+    assert_eq!(dropped, [("events", Some(1)), ("latest", None)].into());
+    primary.quorate("mirror status source --wait");
+    assert_eq!(["events", "latest"].map(|topic| primary.values(topic)), ["0=common 1=later"; 2]);
 }
 
 #[test]

@@ -14,12 +14,13 @@ use crate::{
     ids::{LeaderEpoch, PartitionId},
     metadata::{
         Image,
-        image::Partition,
+        image::{Partition, Topic},
         mirror::{
-            MirrorState,
+            MirrorState, MirroredTopic,
             report::{MirrorReport, MirrorsReport, PartitionProgress, TopicReport},
         },
     },
+    partition::settings::Settings,
 };
 
 /// The time that a report waits for the replicas to have its image. After it, dormant leaders are left out.
@@ -95,7 +96,7 @@ impl Reader<'_> {
             let mut described = TopicReport::default();
             (described.name, described.id) = (topic.name.to_string(), id.0.into());
             (described.partition_count, described.mirrored) =
-                (topic.partitions.len() as i32, mirrored.clone());
+                (topic.partitions.len() as i32, self.with_remedies(topic, mirrored));
             for (index, partition) in (0..).zip(&topic.partitions) {
                 let id = PartitionId { topic: id, index };
                 let Some(mut progress) = self.log_of(id, partition, mirrored.state()) else { continue };
@@ -106,6 +107,17 @@ impl Reader<'_> {
         }
         report.topics.sort_by(|left, right| left.name.cmp(&right.name));
         Some(report)
+    }
+
+    /// Makes a resync copy a compacted topic again. The records after a common end may have superseded earlier ones, and a
+    /// replica that has fetched a cleaned log does not know that.
+    fn with_remedies(&self, topic: &Topic, mirrored: &MirroredTopic) -> MirroredTopic {
+        let (node, mut mirrored) = (&self.replication.node, mirrored.clone());
+        for halt in mirrored.partitions.values_mut().filter_map(|partition| partition.halt.as_mut()) {
+            halt.common_end
+                .take_if(|_| Settings::of(self.image, topic, node.id(), &node.config.file).compacted);
+        }
+        mirrored
     }
 
     /// Returns `None` unless this broker serves the partition in the leader epoch of the image.
