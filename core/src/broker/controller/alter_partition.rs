@@ -70,17 +70,17 @@ async fn alter(
     }
     let topics = request.topics.iter();
     let changes = topics.flat_map(|topic| topic.partitions.iter().map(|p| isr_change(topic.topic_id, p)));
-    let command = Command::AlterPartitions(AlterPartitions {
-        node: request.broker_id.0,
-        broker_epoch: request.broker_epoch,
-        changes: changes.collect(),
-    });
-    let (index, accepted) = context.commit(&command, |_| None).await?;
-    let CommandOutput::Altered(results) = accepted else { return Err(unexpected_result()) };
-    Ok((
-        index,
-        results.into_iter().map(|result| result.map_err(crate::controller::alter_partition_code)).collect(),
-    ))
+    let (changes, mut outputs) = (Vec::from_iter(changes), Vec::new());
+    let (node, broker_epoch) = (request.broker_id.0, request.broker_epoch);
+    let command = |changes| Command::AlterPartitions(AlterPartitions { node, broker_epoch, changes });
+    let index = context.commit_items(&changes, command, |_, _, output| outputs.push(output)).await?;
+    let mut results = Vec::new();
+    for output in outputs {
+        let CommandOutput::Altered(part) = output else { return Err(unexpected_result()) };
+        results
+            .extend(part.into_iter().map(|result| result.map_err(crate::controller::alter_partition_code)));
+    }
+    Ok((index, results))
 }
 
 fn isr_change(topic: Uuid, partition: &alter_partition_request::PartitionData) -> IsrChange {

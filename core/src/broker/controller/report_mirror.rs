@@ -48,13 +48,16 @@ impl BrokerRequest for ReportMirrorRequest {
                 index: Some(image.index),
             });
         }
-        let command =
-            MirrorChange::Events(reported).command("", "", context.server.node.runtime.clock.wall_ms());
-        Ok(match context.commit(&command, |_| None).await {
-            Ok((index, _)) => {
-                log_change(image, index, &command);
-                ControllerResponse { body: ReportMirrorResponse::default(), index: Some(index) }
-            }
+        let now_ms = context.server.node.runtime.clock.wall_ms();
+        let command = |events| {
+            let mut part = PartitionEvents::default();
+            part.events = events;
+            MirrorChange::Events(part).command("", "", now_ms)
+        };
+        let committed = context
+            .commit_items(&reported.events, command, |index, command, _| log_change(image, index, command));
+        Ok(match committed.await {
+            Ok(index) => ControllerResponse { body: ReportMirrorResponse::default(), index: Some(index) },
             Err(error) => Self::failed(error.code),
         })
     }

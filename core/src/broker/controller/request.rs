@@ -142,6 +142,32 @@ impl RequestContext<'_> {
         }
     }
 
+    /// Commits independent items in order, in as many entries as the size limit of the backend requires, and calls `applied`
+    /// for each. Returns the last index. After an error, earlier items may have been applied.
+    pub(crate) async fn commit_items<T: Clone>(
+        &self,
+        items: &[T],
+        command: impl Fn(Vec<T>) -> Command,
+        mut applied: impl FnMut(LogIndex, &Command, CommandOutput),
+    ) -> Result<LogIndex, RequestError> {
+        let (mut parts, mut last) = (vec![items], self.image.index);
+        while let Some(part) = parts.pop() {
+            let command = command(part.to_vec());
+            match self.commit(&command, |_| None).await {
+                Ok((index, output)) => {
+                    applied(index, &command, output);
+                    last = index;
+                }
+                Err(error) if error.code == ErrorCode::POLICY_VIOLATION && part.len() > 1 => {
+                    let (first, second) = part.split_at(part.len() / 2);
+                    parts.extend([second, first]);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(last)
+    }
+
     /// Waits for the next active controller. Its image contains every committed entry of this epoch; an entry that it lacks
     /// is never committed.
     async fn image_of_next_epoch(&self) -> Option<Arc<Image>> {

@@ -20,7 +20,7 @@ use crate::{
     broker::cluster_test::{SimulatedCluster, client_identity},
     controller::METADATA_TOPIC,
     ids::NodeId,
-    metadata::{report::NodeReport, switch::SwitchStep},
+    metadata::{Image, report::NodeReport, switch::SwitchStep},
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -84,6 +84,25 @@ async fn a_switch_is_rehearsed_held_continued_and_finalized() {
     cluster.clock.sleep(Duration::from_secs(2)).await;
     assert_eq!(send(&cluster, Finalize, "", &[]).await, Ok(3));
     assert_eq!(remove_voter(&cluster, 3).await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn isr_changes_that_exceed_an_entry_of_the_target_are_applied() {
+    let mut cluster = SimulatedCluster::of_three().await;
+    for number in 0..90 {
+        cluster.create(1, &format!("topic-{number}")).await.unwrap();
+    }
+    send(&cluster, Switch, "next", &[]).await.unwrap();
+    reach(&cluster, SwitchStep::Adopted).await;
+    let have_isrs = |image: &Image, size| {
+        let mut partitions = image.topics.values().flat_map(|topic| topic.partitions.iter());
+        image.topics.len() == 90 && partitions.all(|partition| partition.isr.len() == size)
+    };
+    let follower = cluster.controller() % 3 + 1;
+    cluster.kill(follower);
+    cluster.until("small ISRs", |image| have_isrs(image, 2)).await;
+    cluster.start(follower).await;
+    cluster.until("full ISRs", |image| have_isrs(image, 3)).await;
 }
 
 #[tokio::test(start_paused = true)]
