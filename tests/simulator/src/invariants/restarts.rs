@@ -206,9 +206,19 @@ fn check_registration(
 pub(super) fn check_reopened(cluster: &mut SimulatedCluster, one: &RunningReplica) -> Result<(), Violation> {
     let id = one.replica.partition;
     let Some(stopped) = cluster.checker.restarts.stopped.remove(&(one.node, id)) else { return Ok(()) };
+    // An empty replica replaces one that the disk cannot read, whose files stay. After a crash in between, the replica is missing.
+    let is_kept = |(name, _): &(String, _)| {
+        name.starts_with(&format!("{}-{}.", one.replica.topic, id.index)) && name.ends_with("-stray")
+    };
+    let is_replaced = cluster.met.contains(&Choice::IoErrors)
+        && cluster
+            .machines
+            .get(&one.node)
+            .is_some_and(|machine| machine.has_offline_directory() || machine.entries().iter().any(is_kept));
     ensure!(
         39,
         one.usable
+            || is_replaced
             || cluster
                 .machines
                 .get(&one.node)
@@ -220,15 +230,6 @@ pub(super) fn check_reopened(cluster: &mut SimulatedCluster, one: &RunningReplic
     );
     // A follower that lacks tombstones may have begun to copy the log since it was opened.
     let copies = one.replica.settings().compacted && one.replica.full_truncations() > 0;
-    // An empty replica replaces one that the disk cannot read, whose files stay.
-    let is_kept = |(name, _): &(String, _)| {
-        name.starts_with(&format!("{}-{}.", one.replica.topic, id.index)) && name.ends_with("-stray")
-    };
-    let is_replaced = cluster.met.contains(&Choice::IoErrors)
-        && cluster
-            .machines
-            .get(&one.node)
-            .is_some_and(|machine| machine.has_offline_directory() || machine.entries().iter().any(is_kept));
     if !one.usable || copies || is_replaced {
         return Ok(());
     }
