@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use quorate_consensus::{
     NodeId,
-    ids::{Offset, PartitionId},
+    ids::{Offset, PartitionId, ProducerId},
     runtime::Moment,
 };
 use quorate_core::metadata::image::Partition;
@@ -93,17 +93,25 @@ pub(super) fn check(
         let promotion = cluster.expected.newest().mirrors.partition(id).and_then(|one| one.promotion);
         let last_epoch = scan.batches.last().map(|batch| batch.leader_epoch.0);
         if scan.progress.leads || promotion.is_none_or(|at| last_epoch >= Some(at.leader_epoch)) {
-            check_producers(id, *node, scan, lost)?;
+            check_producers(id, *node, scan, lost, &cluster.history.lock().transactions.epochs)?;
         }
     }
     Ok(())
 }
 
-/// The log has the batch with the last sequence number of each producer, unless a later one is lost.
-fn check_producers(id: PartitionId, node: NodeId, scan: &LogScan, lost: &Lost) -> Result<(), Violation> {
+/// The log has the batch with the last sequence number of each producer, unless a later one is lost. A truncation can restore
+/// the state of a fenced epoch, whose batch the cleaner has removed: `granted` has the epochs of InitProducerId.
+fn check_producers(
+    id: PartitionId,
+    node: NodeId,
+    scan: &LogScan,
+    lost: &Lost,
+    granted: &BTreeMap<ProducerId, i16>,
+) -> Result<(), Violation> {
     let has_batch = |last: Offset| scan.batches.iter().any(|batch| batch.last_offset() == last);
-    let missing =
-        scan.last_offsets.iter().find(|(_, last)| !has_batch(*last) && !lost.overlaps(last.0..i64::MAX));
+    let missing = scan.last_offsets.iter().find(|(producer, epoch, last)| {
+        !has_batch(*last) && !lost.overlaps(last.0..i64::MAX) && granted.get(producer) <= Some(epoch)
+    });
     ensure!(
         34,
         missing.is_none(),

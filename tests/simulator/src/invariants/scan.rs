@@ -33,8 +33,8 @@ pub(super) struct LogScan {
     pub(super) epochs: Vec<EpochEntry>,
     /// The records of a compacted topic, without markers and aborted ones; `None` for other topics.
     pub(super) keyed: Option<Vec<KeyedRecord>>,
-    /// The last offset of each producer, from its state.
-    pub(super) last_offsets: Vec<(ProducerId, Offset)>,
+    /// The epoch and the last offset of each producer, from its state.
+    pub(super) last_offsets: Vec<(ProducerId, i16, Offset)>,
     pub(super) transactions: TransactionScan,
     /// The last epoch of each producer in the committed records of a transaction coordinator.
     pub(super) stored_epochs: BTreeMap<ProducerId, i16>,
@@ -69,7 +69,7 @@ impl LogScan {
             bytes.splice(..0, remote.iter().copied());
             let first = BatchHeader::parse(remote).map_or(log.local_start(), |first| first.base_offset);
             let last_offset = |(id, producer): (ProducerId, &ProducerState)| {
-                producer.batches().last().map(|batch| (id, batch.last_offset))
+                producer.batches().last().map(|batch| (id, producer.epoch, batch.last_offset))
             };
             let last_offsets = producers.iter().filter_map(last_offset).collect();
             let aborted = log.aborted_transactions(log.local_start()..log.end_offset()).ok()?;
