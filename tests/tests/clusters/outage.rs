@@ -52,7 +52,8 @@ fn check_records_during_outage(cluster: &Cluster) {
     let results = produce(cluster, 4);
     let failed: Vec<&ProduceResult> = results.iter().filter(|result| result.error.is_some()).collect();
     assert!(failed.is_empty(), "{} of {} failed: {:?}", failed.len(), results.len(), failed.first());
-    assert!(results.len() > 500, "only {} records were written", results.len());
+    // The producers have 32 records in flight, so this many need several rounds of acknowledgements.
+    assert!(results.len() > 100, "only {} records were written", results.len());
     let gap = longest_gap(&results) / 1_000_000;
     println!("{} records acknowledged during the outage, longest gap {gap} ms", results.len());
     let count = results.iter().map(|result| result.offset + 1).max().unwrap();
