@@ -68,5 +68,6 @@ fn only_an_open_cluster_stores_a_security_config() {
     let file = secured.path(ADMIN);
     let arguments = [&SET[..], &["--command-config", file.to_str().unwrap()]].concat();
     let refused = configs(&format!("127.0.0.1:{}", secured.port), &arguments);
-    assert!(format!("{refused:?}").contains("cannot be changed dynamically"), "{refused:?}");
+    let log = secured.ok("tail -n 30 1.log");
+    assert!(format!("{refused:?}").contains("cannot be changed dynamically"), "{refused:?}\n{log}");
 }
