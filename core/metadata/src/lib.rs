@@ -17,6 +17,7 @@ pub mod configs;
 pub mod cordon;
 pub mod diff;
 mod election;
+pub mod entry_size;
 pub mod generation;
 pub mod image;
 pub mod internal_topics;

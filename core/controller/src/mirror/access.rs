@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use prost::Message as _;
 use quorate_metadata::{
     Image,
+    entry_size::{self, PORTABLE_BYTES},
     mirror::{Mirror, Notice, NoticeKind, command::MirrorChange},
     security::{
         Acl, AclList, AlterQuotas, CLUSTER_NAME, Host, NAME_BYTES_MAX, Operation, PatternType,
@@ -18,8 +20,6 @@ use super::{
 };
 use crate::acls::acl;
 
-/// The ACLs or quota entities of one entry. Each has at most 3 KiB.
-const ITEMS_PER_ENTRY: usize = 250;
 /// No login results in this principal.
 pub(super) const NO_PRINCIPAL: &str = "Unsupported:acl";
 
@@ -94,8 +94,10 @@ pub fn plan_acls_for(
     }));
     let list = |acls: &[&Acl]| acls.iter().copied().collect::<AclList>();
     let change = |created, deleted| MirrorChange::access(mirror.fence_changes, created, deleted, Vec::new());
-    let creations = created.chunks(ITEMS_PER_ENTRY).map(|acls| change(list(acls), AclList::default()));
-    let deletions = deleted.chunks(ITEMS_PER_ENTRY).map(|acls| change(AclList::default(), list(acls)));
+    let [created, deleted] = [&created, &deleted]
+        .map(|acls| entry_size::parts(acls, PORTABLE_BYTES, |acl| list(&[acl]).encoded_len()));
+    let creations = created.into_iter().map(|acls| change(list(acls), AclList::default()));
+    let deletions = deleted.into_iter().map(|acls| change(AclList::default(), list(acls)));
     (creations.chain(deletions).collect(), notices)
 }
 
@@ -268,5 +270,6 @@ pub fn plan_quotas(
     let change = |quotas: &[AlterQuotas]| {
         MirrorChange::access(mirror.fence_changes, AclList::default(), AclList::default(), quotas.to_vec())
     };
-    altered.collect::<Vec<_>>().chunks(ITEMS_PER_ENTRY).map(change).collect()
+    let altered = Vec::from_iter(altered);
+    entry_size::parts(&altered, PORTABLE_BYTES, entry_size::item_bytes).into_iter().map(change).collect()
 }

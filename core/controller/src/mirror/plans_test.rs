@@ -206,6 +206,7 @@ fn acl(permission: PermissionType, operation: Operation, name: &str) -> AclCreat
 fn copy(metadata: &mut TestMetadata, listed: &[AclCreation]) -> Vec<[usize; 2]> {
     let (changes, _) = plan_acls(&metadata.image, &metadata.image.mirrors.mirrors[MIRROR], listed);
     let counts = changes.into_iter().map(|change| {
+        assert!(change.clone().command(MIRROR, "", 0).to_entry().len() <= 64 << 10);
         metadata.alter_mirror(change).unwrap();
         PermissionType::VALUES
             .map(|kind| metadata.image.security.acls.iter().filter(|acl| acl.permission == kind).count())
@@ -324,11 +325,16 @@ fn a_grant_that_was_deleted_here_is_not_copied_again() {
 #[test]
 fn denials_are_created_first_and_deleted_last() {
     let mut metadata = mirrored();
-    let both = |number| PermissionType::VALUES.map(|kind| acl(kind, Operation::Read, &format!("a{number}")));
+    let both =
+        |number| PermissionType::VALUES.map(|kind| acl(kind, Operation::Read, &format!("a{number:0240}")));
     let listed: Vec<_> = (0..250).flat_map(both).collect();
-    assert_eq!(copy(&mut metadata, &listed), [[250, 0], [250, 250]]);
+    let created = copy(&mut metadata, &listed);
     assert!(copy(&mut metadata, &listed).is_empty());
-    assert_eq!(copy(&mut metadata, &[]), [[250, 0], [0, 0]]);
+    let deleted = copy(&mut metadata, &[]);
+    for (steps, last) in [(created, [250, 250]), (deleted, [0, 0])] {
+        assert!(steps.len() > 2 && steps.ends_with(&[last]), "{steps:?}");
+        assert!(steps.iter().all(|[denials, allowances]| *denials == 250 || *allowances == 0), "{steps:?}");
+    }
 }
 
 #[test]

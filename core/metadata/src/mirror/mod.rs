@@ -131,7 +131,7 @@ pub fn epoch_above(source: i32) -> Result<i32, MirrorError> {
 }
 
 impl Notice {
-    /// With these limits, the notices of a mirror fit into one entry.
+    /// With these limits, the notices of a mirror fit into an entry of 1 MiB.
     const PER_KIND_MAX: usize = 200;
     const TOPIC_BYTES_MAX: usize = 255;
     const TEXT_BYTES_MAX: usize = 600;

@@ -22,6 +22,7 @@ use crate::{
         Command,
         apply::validate,
         command::uuid,
+        entry_size,
         mirror::{
             MirrorError, MirrorSpec, MirrorState,
             action::{MirrorAction, MirrorRequest, SetState},
@@ -42,8 +43,6 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     handler: ForwardedHandler::of::<AlterMirrorRequest>(),
 };
 
-/// The items of one entry, which has at most 1 MiB.
-const ITEM_BYTES_MAX: usize = 1000 << 10;
 /// The range of producer ids is enough for 2,000 mirrors that skip this many gaps.
 const PRODUCER_ID_GAPS_MAX: u64 = 1 << 12;
 
@@ -81,22 +80,24 @@ async fn alter(client: &ClientRequest<'_>, request: &AlterMirrorRequest) -> Resu
                 // The promotion is rejected if this adds a partition, whose end it lacks.
                 read_source(client, &name, Job::Refresh).await?;
             }
-            split(change, |change| &mut change.topics, MirrorChange::SetState)
+            split(client, change, |change| &mut change.topics, MirrorChange::SetState)
         }
         MirrorAction::SetFences(change) => {
-            split(change, |change| &mut change.topics, MirrorChange::SetFences)
+            split(client, change, |change| &mut change.topics, MirrorChange::SetFences)
         }
         MirrorAction::SetReturns(change) => {
-            split(change, |change| &mut change.topics, MirrorChange::SetReturns)
+            split(client, change, |change| &mut change.topics, MirrorChange::SetReturns)
         }
-        MirrorAction::Resume(change) => split(change, |change| &mut change.partitions, MirrorChange::Resume),
+        MirrorAction::Resume(change) => {
+            split(client, change, |change| &mut change.partitions, MirrorChange::Resume)
+        }
         MirrorAction::ForgetLeftovers(change) if version::has_mirror_version(&client.context.image) => {
-            vec![MirrorChange::ForgetLeftovers(change)]
+            split(client, change, |change| &mut change.topics, MirrorChange::ForgetLeftovers)
         }
         MirrorAction::UpdateTopics(change) if version::has_mirror_version(&client.context.image) => {
-            split(change, |change| &mut change.topics, MirrorChange::UpdateTopics)
+            split(client, change, |change| &mut change.topics, MirrorChange::UpdateTopics)
         }
-        MirrorAction::Remove(change) => vec![MirrorChange::Remove(change)],
+        MirrorAction::Remove(change) => vec![(0, MirrorChange::Remove(change))],
         MirrorAction::Follow(ids) => return resync(client, &name, Job::Follow(ids)).await,
         MirrorAction::Recreate(ids) => return resync(client, &name, Job::Recreate(ids)).await,
         _ => return Err(unknown_action()),
@@ -117,7 +118,7 @@ async fn put(client: &ClientRequest<'_>, name: &str, spec: MirrorSpec) -> Result
     let cluster = if is_new { read_source(client, name, Job::Identify).await?.0 } else { String::new() };
     finalize_mirror_version(client.context.server, client.context.controller.epoch).await;
     let gaps = u32::try_from(1 + node.runtime.rng.below(PRODUCER_ID_GAPS_MAX)).unwrap_or(1);
-    apply(client, (name, &cluster), vec![MirrorChange::put(spec, gaps)]).await?;
+    apply(client, (name, &cluster), vec![(0, MirrorChange::put(spec, gaps))]).await?;
     if is_new || client.is_retry() {
         match read_source(client, name, Job::Refresh).await {
             Err(error) if error.code == ErrorCode::NOT_CONTROLLER => return Err(error),
@@ -130,7 +131,7 @@ async fn put(client: &ClientRequest<'_>, name: &str, spec: MirrorSpec) -> Result
 
 async fn resync(client: &ClientRequest<'_>, name: &str, job: Job) -> Result<LogIndex, RequestError> {
     let (cluster, changes) = read_source(client, name, job).await?;
-    apply(client, (name, &cluster), changes).await
+    apply(client, (name, &cluster), (0..).zip(changes).collect()).await
 }
 
 fn promotes_stopped(client: &ClientRequest<'_>, change: &SetState) -> bool {
@@ -155,38 +156,34 @@ async fn read_source(
 }
 
 /// Divides the items of a change among as few entries as they need.
-fn split<C: Clone, I: Message>(
+fn split<C: Clone, I: Clone + Message>(
+    client: &ClientRequest<'_>,
     mut change: C,
     items: fn(&mut C) -> &mut Vec<I>,
     wrap: fn(C) -> MirrorChange,
-) -> Vec<MirrorChange> {
-    /// The tag and the length of an item.
-    const HEADER_BYTES_MAX: usize = 4;
+) -> Vec<(usize, MirrorChange)> {
     let all = std::mem::take(items(&mut change));
-    let (mut parts, mut part, mut bytes) = (Vec::new(), change.clone(), 0);
-    for item in all {
-        let size = item.encoded_len() + HEADER_BYTES_MAX;
-        if bytes > 0 && bytes + size > ITEM_BYTES_MAX {
-            parts.push(wrap(std::mem::replace(&mut part, change.clone())));
-            bytes = 0;
-        }
-        bytes += size;
-        items(&mut part).push(item);
+    if all.is_empty() {
+        return vec![(0, wrap(change))];
     }
-    parts.push(wrap(part));
-    parts
+    let parts = client.split(&all, entry_size::item_bytes).map(|(number, of_part)| {
+        let mut part = change.clone();
+        *items(&mut part) = of_part.to_vec();
+        (number, wrap(part))
+    });
+    parts.collect()
 }
 
-/// Applies changes that concern different topics, unless one of them is invalid.
+/// Applies numbered changes that concern different topics, unless one of them is invalid.
 async fn apply(
     client: &ClientRequest<'_>,
     (name, cluster): (&str, &str),
-    changes: Vec<MirrorChange>,
+    changes: Vec<(usize, MirrorChange)>,
 ) -> Result<LogIndex, RequestError> {
     let node = &client.context.server.node;
     let (before, now_ms) = (node.image_arc(), node.runtime.clock.wall_ms());
-    let commands: Vec<Command> =
-        changes.into_iter().map(|change| change.command(name, cluster, now_ms)).collect();
+    let (numbers, commands): (Vec<usize>, Vec<Command>) =
+        changes.into_iter().map(|(part, change)| (part, change.command(name, cluster, now_ms))).unzip();
     if commands.is_empty() && !client.is_active_controller().await {
         return Err(not_controller());
     }
@@ -197,7 +194,7 @@ async fn apply(
         }
     }
     let mut parts = Vec::new();
-    for (part, command) in commands.iter().enumerate() {
+    for (part, command) in numbers.into_iter().zip(&commands) {
         parts.push(client.apply_command(part, Ok(command.clone())));
     }
     let results = run_parts(parts.into_iter()).await;
@@ -207,23 +204,4 @@ async fn apply(
     }
     results.into_iter().try_for_each(|result| result.map(drop))?;
     Ok(node.image().index)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::metadata::{command::Id, mirror::action::TopicEnds};
-
-    #[test]
-    fn a_promotion_that_exceeds_an_entry_is_split_by_topic() {
-        let topics = vec![TopicEnds::new(Id::default(), vec![(1 << 16, 1 << 40); 10_000]); 20];
-        let change = SetState::new(MirrorState::Promoted, topics);
-        let mut counts = Vec::new();
-        for part in split(change, |change| &mut change.topics, MirrorChange::SetState) {
-            assert!(part.clone().command("source", "", 0).to_entry().len() < 1 << 20);
-            let MirrorChange::SetState(part) = part else { panic!() };
-            counts.push((part.state(), part.topics.len()));
-        }
-        assert_eq!(counts, [7, 7, 6].map(|count| (MirrorState::Promoted, count)));
-    }
 }

@@ -36,8 +36,8 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     handler: ForwardedHandler::of::<AlterPartitionReassignmentsRequest>(),
 };
 
-/// The maximum number of partitions in an entry of the metadata log: about 40 bytes each.
-const PARTITIONS_PER_ENTRY: usize = 5000;
+/// The size of a partition in an entry of the metadata log, with up to 30 replicas.
+const PARTITION_BYTES: usize = 200;
 
 impl Forwarded for AlterPartitionReassignmentsRequest {
     async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
@@ -56,7 +56,7 @@ impl Forwarded for AlterPartitionReassignmentsRequest {
             requested.extend(topic.partitions.iter().map(|partition| (topic.name.as_str(), partition)));
         }
         let (mut results, mut index) = (Vec::new(), None);
-        for (part, requested) in requested.chunks(PARTITIONS_PER_ENTRY).enumerate() {
+        for (part, requested) in client.split(&requested, |_| PARTITION_BYTES) {
             match reassign(client, part, requested, !request.allow_replication_factor_change).await {
                 Ok((entry, errors)) => {
                     index = Some(entry);

@@ -15,7 +15,7 @@ use crate::{
     broker::metadata_log::request_ids::RequestTag,
     controller::{RequestError, TopicPlanner},
     ids::LogIndex,
-    metadata::{ApplyResult, Command, CommandOutput, Image, apply::validate},
+    metadata::{ApplyResult, Command, CommandOutput, Image, apply::validate, entry_size},
     planner::Placer,
     runtime::Moment,
     security::{audit::Event, authorizer::Caller},
@@ -80,6 +80,19 @@ impl ClientRequest<'_> {
     /// The id of one part of the request, equal in all attempts.
     pub(super) fn part_id(&self, part: usize) -> Uuid {
         Uuid::from_u128(self.tag.id.as_u128().wrapping_add(part as u128))
+    }
+
+    /// Divides items into parts that fit into an entry each, and numbers the parts.
+    pub(super) fn split<'i, T>(
+        &self,
+        items: &'i [T],
+        item_bytes: impl Fn(&T) -> usize,
+    ) -> impl Iterator<Item = (usize, &'i [T])> {
+        let entry_bytes = self.context.server.log.entry_bytes_max();
+        let parts = entry_size::parts(items, entry_bytes, item_bytes);
+        // Another backend or an earlier release may serve a retry, and divides differently. Its parts have other numbers.
+        let first = if parts.len() > 1 { entry_bytes << 16 } else { 0 };
+        (first..).zip(parts)
     }
 
     /// The state that topics are planned on.

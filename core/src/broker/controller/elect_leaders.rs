@@ -33,8 +33,8 @@ pub(super) const API: Declaration<ForwardedHandler> = Declaration {
     handler: ForwardedHandler::of::<ElectLeadersRequest>(),
 };
 
-/// The maximum number of partitions in an entry of the metadata log.
-const PARTITIONS_PER_ENTRY: usize = 10_000;
+/// Exceeds the size of a partition in an entry of the metadata log, and limits the elections of one entry.
+const PARTITION_BYTES: usize = 80;
 
 impl Forwarded for ElectLeadersRequest {
     async fn serve(client: &ClientRequest<'_>, request: &Self) -> ControllerResponse<Self::Response> {
@@ -58,7 +58,7 @@ impl Forwarded for ElectLeadersRequest {
             topics.extend(image.names.keys().map(|name| (&**name, Vec::new())));
         }
         let mut last = None;
-        for (part, requested) in requested.chunks(PARTITIONS_PER_ENTRY).enumerate() {
+        for (part, requested) in client.split(&requested, |_| PARTITION_BYTES) {
             let results = match elect(client, part, election, requested).await {
                 Ok((index, results)) => {
                     last = Some(index);

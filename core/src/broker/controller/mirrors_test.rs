@@ -10,8 +10,13 @@ use quorate_consensus::{
 };
 use quorate_protocol::{
     bodies::{
-        CreateAclsRequest, MetadataRequest, create_acls_request::AclCreation,
-        metadata_request::MetadataRequestTopic, text, topic_name,
+        AlterPartitionReassignmentsRequest, BrokerId, CreateAclsRequest, ElectLeadersRequest,
+        MetadataRequest,
+        alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+        create_acls_request::AclCreation,
+        elect_leaders_request::TopicPartitions,
+        metadata_request::MetadataRequestTopic,
+        text, topic_name,
     },
     errors::ErrorCode,
     mirror::AlterMirrorRequest,
@@ -54,10 +59,10 @@ impl MirrorSources for Networks {
 }
 
 /// Starts one node with an authorizer. The nodes and the mirror are anonymous.
-async fn start(id: u8, topics: &[&str]) -> SimulatedCluster {
+async fn start(id: u8, topics: &[&str], entry_bytes: usize) -> SimulatedCluster {
     let mut cluster = SimulatedCluster::new(1);
     let mut config = MemoryConfig::timed(1, Duration::from_millis(500));
-    config.log_id = LogId([id; 16]);
+    (config.log_id, config.max_entry_bytes) = (LogId([id; 16]), entry_bytes);
     cluster.consensus = MemoryCluster::new(config, cluster.clock.clone(), Rng::seeded(2));
     cluster.logs = MemoryLogs::new(cluster.consensus.clone());
     cluster.security = |config| Security::read(config, &config.file.iter().collect()).unwrap();
@@ -74,7 +79,15 @@ async fn start(id: u8, topics: &[&str]) -> SimulatedCluster {
 
 /// Returns the source, and a cluster that mirrors its topics "orders" and "taken". The second name exists in both.
 async fn mirrored() -> (SimulatedCluster, SimulatedCluster) {
-    let (source, target) = (start(1, &["orders", "taken"]).await, start(2, &["taken"]).await);
+    mirrored_with(&["orders", "taken"], &["taken"], 1 << 20).await
+}
+
+async fn mirrored_with(
+    all: &[&str],
+    taken: &[&str],
+    entry_bytes: usize,
+) -> (SimulatedCluster, SimulatedCluster) {
+    let (source, target) = (start(1, all, entry_bytes).await, start(2, taken, entry_bytes).await);
     let networks = [&source, &target].map(|cluster| cluster.network.machine("mirror"));
     target.broker(1).mirror_sources.set(Arc::new(Networks(networks)));
     let mut spec = MirrorSpec::new("source");
@@ -206,4 +219,38 @@ async fn a_topic_that_the_source_has_created_again_halts_until_it_is_replaced() 
     assert!(
         copied_partitions(&image, "orders") == Some(2) && id(&target, "orders") != old && !is_halted(&image)
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_of_more_topics_than_fit_into_an_entry_are_applied() {
+    let names = Vec::from_iter((0..250).map(|number| format!("topic-{number}")));
+    let names = Vec::from_iter(names.iter().map(String::as_str));
+    let (taken, copied) = names.split_at(50);
+    let (_source, target) = mirrored_with(&names, taken, 2048).await;
+    assert_eq!(alter(&target, REFRESH).await, OK);
+    assert_eq!(notices(&target.broker(1).image())[0], (NoticeKind::Conflict, "topic-0"));
+
+    let topics = copied.iter().map(|name| TopicEnds::new(id(&target, name), [])).collect();
+    assert_eq!(
+        alter(&target, MirrorAction::SetState(SetState::new(MirrorState::FailingOver, topics))).await,
+        OK
+    );
+    let image = target.broker(1).image_arc();
+    let state = |name: &&str| image.mirrors.state(image.topic(name).unwrap().id);
+    assert!(copied.iter().all(|name| state(name) == Some(MirrorState::FailingOver)));
+
+    let names = || names.iter().map(|name| topic_name(name.to_string()));
+    let topics = names().map(|name| TopicPartitions::default().with_topic(name).with_partitions(vec![0]));
+    let elected = admin(&target)
+        .call(ElectLeadersRequest::default().with_topic_partitions(Some(topics.collect())))
+        .await;
+    let codes = elected.replica_election_results.iter().map(|topic| topic.partition_result[0].error_code);
+    assert_eq!(Vec::from_iter(codes), [ErrorCode::ELECTION_NOT_NEEDED.0; 250]);
+
+    let partition = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(1)]));
+    let topics = names()
+        .map(|name| ReassignableTopic::default().with_name(name).with_partitions(vec![partition.clone()]));
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(topics.collect());
+    let reassigned = admin(&target).call(request).await.responses;
+    assert_eq!(Vec::from_iter(reassigned.iter().map(|topic| topic.partitions[0].error_code)), [0; 250]);
 }

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
+use prost::Message;
 use quorate_consensus::ProposeError;
 use quorate_protocol::{
     apis::ApiKey,
@@ -20,7 +21,7 @@ use crate::{
     broker::controller::active_controller::ActiveController,
     controller::RequestError,
     ids::{LogIndex, NodeId},
-    metadata::{ApplyResult, Command, CommandOutput, Image},
+    metadata::{ApplyResult, Command, CommandOutput, Image, entry_size},
     security::authorizer::denial_message,
 };
 
@@ -144,26 +145,18 @@ impl RequestContext<'_> {
 
     /// Commits independent items in order, in as many entries as the size limit of the backend requires, and calls `applied`
     /// for each. Returns the last index. After an error, earlier items may have been applied.
-    pub(crate) async fn commit_items<T: Clone>(
+    pub(crate) async fn commit_items<T: Clone + Message>(
         &self,
         items: &[T],
         command: impl Fn(Vec<T>) -> Command,
         mut applied: impl FnMut(LogIndex, &Command, CommandOutput),
     ) -> Result<LogIndex, RequestError> {
-        let (mut parts, mut last) = (vec![items], self.image.index);
-        while let Some(part) = parts.pop() {
+        let mut last = self.image.index;
+        for part in entry_size::parts(items, self.server.log.entry_bytes_max(), entry_size::item_bytes) {
             let command = command(part.to_vec());
-            match self.commit(&command, |_| None).await {
-                Ok((index, output)) => {
-                    applied(index, &command, output);
-                    last = index;
-                }
-                Err(error) if error.code == ErrorCode::POLICY_VIOLATION && part.len() > 1 => {
-                    let (first, second) = part.split_at(part.len() / 2);
-                    parts.extend([second, first]);
-                }
-                Err(error) => return Err(error),
-            }
+            let (index, output) = self.commit(&command, |_| None).await?;
+            applied(index, &command, output);
+            last = index;
         }
         Ok(last)
     }

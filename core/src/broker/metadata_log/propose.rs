@@ -40,6 +40,11 @@ impl MetadataLog {
         }
     }
 
+    /// The size limit of an entry in the current backend.
+    pub(crate) fn entry_bytes_max(&self) -> usize {
+        self.consensus.status().max_entry_bytes
+    }
+
     /// Whether the entry follows the end of the previous generation, so that no node applies it.
     fn is_behind_barrier(&self, index: LogIndex) -> bool {
         self.current.record().is_some_and(|record| {

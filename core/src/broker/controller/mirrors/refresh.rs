@@ -10,7 +10,7 @@ use crate::{
     broker::mirror_source::{SourceMetadata, TopicConfigs, TopicMetadata, printable},
     controller::{RequestError, mirror},
     metadata::{
-        Image,
+        Image, entry_size,
         image::Topic,
         mirror::{Mirror, Notice, NoticeKind, command::MirrorChange},
     },
@@ -63,7 +63,7 @@ impl Task {
         for notice in &mut notices {
             (notice.topic, notice.text) = (printable(&notice.topic), printable(&notice.text));
         }
-        let notices = Notice::limited(notices);
+        let notices = fitting(&Notice::limited(notices), self.server.log.entry_bytes_max());
         if notices != mirror.notices {
             let new: Vec<Notice> =
                 notices.iter().filter(|new| !mirror.notices.contains(new)).cloned().collect();
@@ -74,6 +74,13 @@ impl Task {
         }
         failure.map_or(Ok(()), Err)
     }
+}
+
+/// Returns the first notices of each kind, which has an equal share of one entry.
+fn fitting(sorted: &[Notice], entry_bytes: usize) -> Vec<Notice> {
+    let kinds = Vec::from_iter(sorted.chunk_by(|left, right| left.kind == right.kind));
+    let parts = |of_kind| entry_size::parts(of_kind, entry_bytes / kinds.len(), entry_size::item_bytes);
+    kinds.iter().filter_map(|of_kind| parts(of_kind).first().copied()).flatten().cloned().collect()
 }
 
 impl Refresh<'_> {
