@@ -113,9 +113,9 @@ impl Reader<'_> {
     /// replica that has fetched a cleaned log does not know that.
     fn with_remedies(&self, topic: &Topic, mirrored: &MirroredTopic) -> MirroredTopic {
         let (node, mut mirrored) = (&self.replication.node, mirrored.clone());
-        for halt in mirrored.partitions.values_mut().filter_map(|partition| partition.halt.as_mut()) {
-            halt.common_end
-                .take_if(|_| Settings::of(self.image, topic, node.id(), &node.config.file).compacted);
+        let mut halts = mirrored.partitions.values_mut().filter_map(|one| one.halt.as_mut()).peekable();
+        if halts.peek().is_some() && Settings::of(self.image, topic, node.id(), &node.config.file).compacted {
+            halts.for_each(|halt| halt.common_end = None);
         }
         mirrored
     }
