@@ -46,6 +46,11 @@ impl Log {
         self.compaction.first_dirty().max(self.local_start()).min(self.end)
     }
 
+    /// The [`Log::first_dirty_offset`] of a log that is compacted, or still has records from a time when it was.
+    pub(crate) fn cleaner_checkpoint(&self) -> Option<Offset> {
+        Some(self.first_dirty_offset()).filter(|end| self.is_compacted() || *end > self.local_start())
+    }
+
     /// The offset after the last tombstone or marker that is missing in this log, removed here or by the leader that it was copied
     /// from; 0 if none is missing. A log that ends below may have a record that the tombstone deletes. It can be beyond the
     /// end of this log until a leader epoch begins.

@@ -208,7 +208,7 @@ impl<'a> Mover<'a> {
             recovery_point: self.copy.log().recovery_point(),
             local_start: self.copy.log().local_start(),
             high_watermark: replica.progress().high_watermark,
-            first_dirty: replica.with_log(|log, _| log.is_compacted().then(|| log.first_dirty_offset())),
+            first_dirty: replica.with_log(|log, _| log.cleaner_checkpoint()),
         };
         self.check_name_is_free()?;
         self.dir.commit(&*self.node.runtime.disk, source, offsets).map_err(|error| self.sync_error(error))

@@ -36,7 +36,6 @@ pub(crate) struct Checkpoint {
     pub(crate) recovery_point: Offset,
     pub(crate) local_start: Offset,
     pub(crate) high_watermark: Offset,
-    /// `None` without `cleanup.policy=compact`.
     pub(crate) first_dirty: Option<Offset>,
 }
 

@@ -68,6 +68,20 @@ async fn later_segments_are_cleaned_first_if_there_is_no_space_for_an_earlier_on
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_cleaned_end_survives_the_end_of_compaction_and_a_restart() {
+    let mut cluster = SimulatedCluster::with_orders().await;
+    write(&cluster, [1; 40]).await;
+    let node = compact_with_free_bytes(&cluster, 2 << 20).await;
+    cluster.clock.sleep(Duration::from_secs(40)).await;
+    cluster.set_config((TOPIC, "orders"), "cleanup.policy", "delete").await;
+    cluster.clock.sleep(Duration::from_secs(130)).await;
+    cluster.kill(node);
+    cluster.start(node).await;
+    cluster.eventually("the log is open", || cluster.replica(node).is_some()).await;
+    assert_eq!(cluster.replica(node).unwrap().with_log(|log, _| log.first_dirty_offset()), Offset(40));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_shorter_backoff_ends_the_current_one() {
     let cluster = SimulatedCluster::with_orders().await;
     let since_last_run = || cluster.broker(1).log_cleaner_status().since_last_run;

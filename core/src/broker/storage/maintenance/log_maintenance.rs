@@ -231,7 +231,7 @@ fn collect_and_write(directory: &LogDirectory, running: &[Arc<Replica>]) -> io::
                 // The log may have been truncated since. After a crash of the process, the files must reach these offsets.
                 let high_watermark = high_watermark.min(log.written_end());
                 let recovery_point = log.recovery_point_to_checkpoint(high_watermark);
-                let first_dirty = log.is_compacted().then(|| log.first_dirty_offset());
+                let first_dirty = log.cleaner_checkpoint();
                 Some(Checkpoint {
                     recovery_point,
                     local_start: log.local_start().min(log.written_end()),
