@@ -7,14 +7,14 @@ use std::{
     sync::Arc,
 };
 
-use super::KeptName;
+use super::{Kept, KeptName};
 use crate::{
     ids::Offset,
     log::{
         intact::{ValidBatch, ValidBatches},
         scan::SCAN_BYTES,
     },
-    runtime::{Disk, DiskFile, Open},
+    runtime::{Disk, DiskFile, ErrorClass, Open},
 };
 
 /// The copy consists of files of about this size. Each is deleted on its own, so the fetch needs little more space than that.
@@ -79,6 +79,37 @@ impl TailCopy {
     fn write(&mut self, name: KeptName, range: Range<u32>) -> io::Result<()> {
         self.written.push(name);
         copy_range(&*self.source, range, &*self.disk.open(&self.temporary(name), Open::Write)?)
+    }
+}
+
+impl Kept<'_> {
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
+        self.log.kept.segments.keys().map(|name| name.path(&self.log.files.dir)).collect()
+    }
+
+    /// Copies the kept segments of another directory that this one lacks. Without their epochs, no repair restores them.
+    pub(crate) fn copy_from(&mut self, paths: &[PathBuf]) -> io::Result<()> {
+        for path in paths {
+            self.log.create_dir()?;
+            let (disk, copy) =
+                (&self.log.files.disk, self.log.files.dir.join(path.file_name().unwrap_or_default()));
+            if disk.exists(&copy)? {
+                continue;
+            }
+            let copied = disk.open(path, Open::Read).and_then(|source| {
+                let size = u32::try_from(source.len()?).unwrap_or(u32::MAX);
+                copy_range(&*source, 0..size, &*disk.open(&copy, Open::Write)?)
+            });
+            match copied {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                // A replica must be able to leave a failing disk.
+                Err(error) if ErrorClass::of(&error) == ErrorClass::Unreadable => {
+                    tracing::warn!("{}: {error}; the move copies only a part of this file", path.display());
+                }
+                copied => copied?,
+            }
+        }
+        Ok(())
     }
 }
 

@@ -159,6 +159,11 @@ impl FutureLog {
         Ok(())
     }
 
+    /// They may have the only copy of some records.
+    pub(crate) fn copy_kept_segments(&mut self) -> io::Result<()> {
+        self.log.kept().copy_from(&self.source.with_log(|log, _| log.kept().paths()))
+    }
+
     /// Copies the rest of a [closed](Replica::close) source, and its state that the batches do not contain.
     ///
     /// # Errors

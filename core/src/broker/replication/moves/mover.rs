@@ -143,7 +143,8 @@ impl<'a> Mover<'a> {
         self.check_name_is_free()?;
         self.wait_while(|| self.replication.storage.log_cleaner.is_cleaning(&self.request.replica)).await?;
         self.catch_up().await?;
-        // Both are repeated while the replica is closed, and have little left to do then.
+        // These are repeated while the replica is closed, and have little left to do then.
+        self.copy.copy_kept_segments()?;
         self.sync().await?;
         self.request.replica.with_log(|log, _| log.bypass_wal(true));
         self.release_wal_entries().await?;
@@ -202,6 +203,7 @@ impl<'a> Mover<'a> {
         // First, because the reconciler also relies on it if the partition is deleted meanwhile.
         self.release_wal_entries().await?;
         self.copy.complete()?;
+        self.copy.copy_kept_segments()?;
         self.sync().await?;
         let Move { replica, source, .. } = &**self.request;
         let offsets = Checkpoint {

@@ -22,7 +22,7 @@ use crate::{
     metadata::configs::resource_type::{BROKER, TOPIC},
     partition::replica::{Acks, Replica},
     runtime::{
-        Disk as _,
+        Disk as _, read_file, replace_file,
         simulated::{Crash, Fault},
     },
 };
@@ -187,6 +187,19 @@ async fn leaders_and_followers_keep_their_roles_and_producers() {
     let is_equal = |node| values(&cluster.replica(node).unwrap()) == values(&leader);
     cluster.eventually("the replicas are equal", || (1..=3).all(is_equal)).await;
     assert_eq!(cluster.state(&cluster.broker(1).image()), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn kept_segments_move_with_their_log() {
+    const KEPT: &str = "orders-0/00000000000000000005.kept-9000000000000.log";
+    let mut cluster = single_node().await;
+    cluster.write("a").await;
+    cluster.clock.sleep(Duration::from_secs(70)).await;
+    replace_file(&cluster.disks[&1], &Path::new("/a").join(KEPT), b"records").unwrap();
+    restart(&mut cluster, Crash::Process).await;
+    request(&cluster, 1, "/b").unwrap();
+    assert_eq!(outcome(&cluster, 1).await, ["/b"]);
+    assert_eq!(read_file(&cluster.disks[&1], &Path::new("/b").join(KEPT), 100).unwrap(), b"records");
 }
 
 #[tokio::test(start_paused = true)]
