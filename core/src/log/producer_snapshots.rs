@@ -301,6 +301,18 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_damaged_header_changes_no_producer() {
+        // The last bytes of the producer id, the producer epoch and the sequence.
+        for position in [50, 52, 56] {
+            let bench = Bench::new(7);
+            let (mut log, _) = bench.open(RecoveryOptions::unknown());
+            fill(&mut log, &mut ProducerStates::default(), 2);
+            bench.disk.flip_bit(&file_path(&bench.dir, Offset(0), FileKind::Log), position, 1).unwrap();
+            assert!(log.load_producer_states().is_err() && log.unusable().is_some(), "byte {position}");
+        }
+    }
+
+    #[tokio::test]
     async fn a_torn_snapshot_is_replaced_by_an_older_one() {
         let bench = Bench::new(2);
         let (mut log, _) = bench.open(RecoveryOptions::unknown());

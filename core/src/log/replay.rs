@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use quorate_protocol::batch::BatchError;
+use quorate_protocol::batch::{BatchError, NO_PRODUCER};
 
 use super::{
     error::SegmentError,
@@ -151,6 +151,10 @@ impl Log {
             }
             if header.base_offset >= range.end {
                 break;
+            }
+            // With a damaged sequence, a leader would acknowledge the producer's next batch as a duplicate.
+            if header.producer_id != NO_PRODUCER {
+                scan.check(position, &header)?;
             }
             producers.reach(&header, &mut promotion);
             producers.note_gap(end, &header);
