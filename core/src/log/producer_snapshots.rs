@@ -313,6 +313,16 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_restart_without_space_for_its_snapshot_leaves_the_log_in_service() {
+        let bench = Bench::new(8);
+        let (mut log, _) = bench.open(RecoveryOptions::unknown());
+        fill(&mut log, &mut ProducerStates::default(), 1);
+        bench.disk.set_capacity(Some(bench.disk.used_bytes() + 10_000));
+        assert!(log.restart_at(Offset(50), Some(&[0; 100_000])).is_err());
+        assert_eq!((log.unusable(), log.end_offset()), (None, Offset(2)));
+    }
+
+    #[tokio::test]
     async fn a_torn_snapshot_is_replaced_by_an_older_one() {
         let bench = Bench::new(2);
         let (mut log, _) = bench.open(RecoveryOptions::unknown());

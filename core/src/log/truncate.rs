@@ -1,6 +1,6 @@
 //! Truncation: removes the end of a log that the leader does not have, or the whole log.
 
-use std::io;
+use std::{io, path::Path};
 
 use thiserror::Error;
 
@@ -85,6 +85,10 @@ impl Log {
     ) -> Result<(), TruncateError> {
         self.check_usable()?;
         self.create_dir().map_err(|source| self.failure(source))?;
+        // Before the first change: a full disk is then no reason to fail the log. Recovery removes the file.
+        let staged = self.files.path(start, FileKind::Snapshot).with_added_extension("tmp");
+        let stage = |bytes| replace_file(&*self.files.disk, &staged, bytes).map(|()| staged.as_path());
+        let producers = producers.map(stage).transpose().map_err(|source| self.failure(source))?;
         let is_kept = self.has_kept_segments() && start < self.end;
         let kept =
             is_kept.then(|| self.kept().keep_all()).transpose().map_err(|source| self.failure(source))?;
@@ -174,7 +178,7 @@ impl Log {
         &mut self,
         start: Offset,
         snapshots: &[Offset],
-        producers: Option<&[u8]>,
+        producers: Option<&Path>,
     ) -> io::Result<()> {
         self.remove_segments_from(0)?;
         // After the segments, so that a log that survives a crash in between still knows its producers.
@@ -182,7 +186,8 @@ impl Log {
         self.compaction.reset_removed_tombstones(&self.files)?;
         // Before the segment, so that no crash leaves the log without it.
         if let Some(producers) = producers {
-            replace_file(&*self.files.disk, &self.files.path(start, FileKind::Snapshot), producers)?;
+            self.files.disk.rename(producers, &self.files.path(start, FileKind::Snapshot))?;
+            self.files.disk.sync_dir(&self.files.dir)?;
         }
         let mut first = Segment::empty(start, self.clock.wall_ms());
         // The file name defines the local start.
