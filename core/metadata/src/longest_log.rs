@@ -12,6 +12,9 @@ use quorate_consensus::ids::NodeId;
 
 use super::{election::UncleanElections, image::Partition};
 
+/// The leader epoch of a deleted record.
+const UNKNOWN_EPOCH: i32 = -1;
+
 /// The end of a replica's log.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct LogSummary {
@@ -59,6 +62,14 @@ impl LogSummary {
         self.start == Self::ABSENT
     }
 
+    /// Counts the start of an empty log as committed, as only committed records are deleted. A log that ends below it would
+    /// assign those offsets again, and consumers would skip them.
+    pub(super) fn with_committed_start(self) -> Self {
+        let is_emptied = self.epochs.is_empty() && self.start > 0 && !self.is_damaged;
+        let start = is_emptied.then_some(EpochEnd { epoch: UNKNOWN_EPOCH, end: self.start });
+        Self { committed: self.committed.or(start), ..self }
+    }
+
     fn end(&self) -> i64 {
         self.epochs.last().map_or(self.start, |last| last.end)
     }
@@ -66,7 +77,7 @@ impl LogSummary {
     /// Returns whether the log has the record before `position`, and so all earlier ones. Records that are older than the
     /// listed epochs count as present.
     fn contains(&self, position: EpochEnd) -> bool {
-        position.end <= self.start
+        position.end <= if position.epoch == UNKNOWN_EPOCH { self.end() } else { self.start }
             || self.epochs.iter().any(|own| own.epoch == position.epoch && own.end >= position.end)
     }
 }

@@ -55,6 +55,11 @@ fn report(metadata: &mut TestMetadata, logs: &[(i32, LogSummary)]) -> i32 {
     metadata.state("t").0
 }
 
+fn finalize_mirror_version(metadata: &mut TestMetadata) {
+    let (name, level) = super::version::MIRROR_VERSION;
+    std::sync::Arc::make_mut(&mut metadata.image).features.insert(name.into(), level);
+}
+
 fn waits_for(metadata: &TestMetadata) -> String {
     summary(&metadata.image).unwrap().split_once("t-0 ").unwrap().1.to_owned()
 }
@@ -108,6 +113,18 @@ fn uncommitted_records_of_a_later_epoch_do_not_make_a_log_the_longest() {
     let committed = LogSummary { committed: Some(EpochEnd { epoch: 0, end: 20 }), ..log(&[(0, 20)]) };
     let logs = [(1, log(&[(0, 5), (2, 40)])), (2, committed), (3, log(&[(0, 3)]))];
     assert_eq!(report(&mut metadata, &logs), 2, "the short leader has appended other records");
+}
+
+#[test]
+fn a_log_that_retention_has_emptied_is_longer_than_one_that_ends_below_it() {
+    for (has_feature, other_end, leader) in [(true, 79, 2), (true, 95, 3), (true, 96, 3), (false, 79, 3)] {
+        let mut metadata = after_wal_damage();
+        if has_feature {
+            finalize_mirror_version(&mut metadata);
+        }
+        let logs = [(1, log(&[])), (2, LogSummary { start: 95, ..log(&[]) }), (3, log(&[(4, other_end)]))];
+        assert_eq!(report(&mut metadata, &logs), leader, "{other_end}");
+    }
 }
 
 #[test]
@@ -180,8 +197,7 @@ fn absent() -> LogSummary {
 /// The disks of 3 and then 2 are offline, and that of their leader 1 is replaced.
 fn after_three_failed_disks(configs: &[(&str, &str)]) -> TestMetadata {
     let mut metadata = TestMetadata::with_brokers(3, &[]);
-    let (name, level) = super::version::MIRROR_VERSION;
-    std::sync::Arc::make_mut(&mut metadata.image).features.insert(name.into(), level);
+    finalize_mirror_version(&mut metadata);
     metadata.reports_logs = false;
     let id = (metadata.create("t", &[&[1, 2, 3]], configs), 0);
     metadata.send_log(3, id, absent(), true);

@@ -188,7 +188,8 @@ fn report(
     let Some(summaries) = reported.log_summaries.as_mut().filter(|_| is_valid) else {
         return Err(AlterPartitionError::Invalid("only a replica without a leader reports its log").into());
     };
-    summaries.push(log);
+    let trusts_start = version::has_mirror_version(draft) && !partition.was_passed_over(NodeId(log.node));
+    summaries.push(if trusts_start { log.with_committed_start() } else { log });
     let result = partition_change(draft, &topic, &reported, &unchanged(&reported))?;
     drop(topic);
     let after = result.after.clone();
