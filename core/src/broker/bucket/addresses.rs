@@ -18,7 +18,7 @@ type Addresses = BTreeSet<(String, u16)>;
 /// The advertised addresses of the brokers in the owner's last backup of the metadata.
 #[derive(Default)]
 pub(in crate::broker) struct OwnerAddresses {
-    /// `None` without a backup, and empty if it is unreadable.
+    /// `None` without a backup or before its first broker, and empty if it is unreadable.
     addresses: Option<Addresses>,
     /// As [`MetadataBackup::losses`].
     losses: u64,
@@ -26,7 +26,7 @@ pub(in crate::broker) struct OwnerAddresses {
 }
 
 impl OwnerAddresses {
-    /// Returns whether one of the `running` endpoints has such an address. Also returns true without a backup, and for a
+    /// Returns whether one of the `running` endpoints has such an address. Also returns true if none is known, and for a
     /// cluster whose `losses` show a recovery or a restore since then.
     pub(in crate::broker) async fn admit(
         &mut self,
@@ -37,20 +37,23 @@ impl OwnerAddresses {
         let now = runtime.clock.now();
         if self.read_at.is_none_or(|read_at| now.since(read_at) >= READ_INTERVAL) {
             let object = find(bucket, keys::METADATA_BACKUP).await?;
-            let decode = move || object.map(|object| read(&object.bytes).unwrap_or_default());
+            let decode =
+                move || object.map(|object| read(&object.bytes).unwrap_or((Some(Addresses::new()), 0)));
             let Some(decoded) = runtime.tasks.run_blocking(decode).await else { return Ok(false) };
             let (addresses, losses) = decoded.unzip();
-            (self.addresses, self.losses, self.read_at) = (addresses, losses.unwrap_or(0), Some(now));
+            (self.addresses, self.losses, self.read_at) =
+                (addresses.flatten(), losses.unwrap_or(0), Some(now));
         }
         let Some(addresses) = &self.addresses else { return Ok(true) };
         Ok(losses > self.losses || running.iter().any(|endpoint| addresses.contains(&address(endpoint))))
     }
 }
 
-fn read(object: &[u8]) -> Option<(Addresses, u64)> {
+fn read(object: &[u8]) -> Option<(Option<Addresses>, u64)> {
     let stored = MetadataBackup::decode(object).ok()?;
     let image = backup::decode(&stored.file).ok()?.image;
-    Some((addresses(image.brokers.values().flat_map(|broker| &broker.endpoints).map(address)), stored.losses))
+    let all = image.brokers.values().flat_map(|broker| &broker.endpoints).map(address);
+    Some(((!image.brokers.is_empty()).then(|| addresses(all)), stored.losses))
 }
 
 /// A loopback address is the same on every machine, so it counts only in a cluster without others.

@@ -14,7 +14,7 @@ use crate::{
         replication::replication_test::delete, tiering::testing::TieredCluster,
     },
     ids::{NodeId, Offset},
-    metadata::{backup, configs::resource_type::BROKER, snapshot, tiered::ownership::token_text},
+    metadata::{Image, backup, configs::resource_type::BROKER, snapshot, tiered::ownership::token_text},
     runtime::Runtime,
     tiered::{
         backup::MetadataBackup,
@@ -105,14 +105,20 @@ async fn a_restore_is_refused_while_the_owner_runs() {
 
 /// Returns a killed cluster whose bucket was last used at another address.
 async fn copy_of_a_stopped_owner() -> TieredCluster {
+    killed_with_backup(|image| {
+        Arc::make_mut(image.brokers.get_mut(&NodeId(1)).unwrap()).endpoints[0].host = "production".to_owned();
+    })
+    .await
+}
+
+async fn killed_with_backup(edit: fn(&mut Image)) -> TieredCluster {
     let mut cluster = TieredCluster::new(1, 1, &[]).await;
     cluster.upload("a").await;
     cluster.kill(1);
     let memory = &cluster.bucket.memory;
     let mut stored = MetadataBackup::decode(&memory.objects()[keys::METADATA_BACKUP]).unwrap();
     let mut image = backup::decode(&stored.file).unwrap().image;
-    let broker = Arc::make_mut(Arc::make_mut(&mut image).brokers.get_mut(&NodeId(1)).unwrap());
-    broker.endpoints[0].host = "production".to_owned();
+    edit(Arc::make_mut(&mut image));
     stored.file = backup::encode(&snapshot::encode(image), 0).into();
     memory.insert(keys::METADATA_BACKUP, stored.to_object());
     cluster
@@ -146,6 +152,17 @@ async fn a_cluster_at_new_addresses_changes_nothing_in_its_bucket_without_its_op
         cluster.clock.sleep(SETTLED).await;
         cluster.upload("c").await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_whose_last_backup_precedes_its_brokers_stays_the_owner() {
+    let mut cluster = killed_with_backup(|image| {
+        (image.brokers, image.topics, image.names, image.tiered) = Default::default();
+    })
+    .await;
+    cluster.start(1).await;
+    cluster.clock.sleep(SETTLED).await;
+    cluster.upload("b").await;
 }
 
 #[tokio::test(start_paused = true)]
