@@ -46,7 +46,7 @@ struct NodeState {
     cluster: Option<Uuid>,
     /// The id of the generation in its report, which may be prepared.
     generation: Option<Uuid>,
-    /// The epoch of its active controller.
+    /// The epoch of its active controller. A round asks only controllers, so a broker has none.
     epoch: Option<Epoch>,
 }
 
@@ -129,7 +129,7 @@ impl Succession {
                 process_number: machine.process_number,
                 cluster: Uuid::from_slice(&report.cluster).ok(),
                 generation: report.generation.map(|record| record.id),
-                epoch: report.controller.map(|_| image.epoch),
+                epoch: report.controller.filter(|_| report.is_controller).map(|_| image.epoch),
             };
             let since = before.get(&node).filter(|(last, _)| *last == state).map_or(now, |(_, since)| *since);
             self.nodes.insert(node, (state, since));
