@@ -101,6 +101,10 @@ async fn begin(operator: &mut Operator, migration: Migration) -> Result<(), Viol
         if is_upgraded() && !was_upgraded {
             operator.perform(West, Procedure::Create).await?;
         }
+        // The command may have asked a broker of the source that is behind.
+        while operator.sites.observe().clusters.of(West).image.topic(ADDED.name).is_none() {
+            operator.repeat(West, Procedure::Create).await?;
+        }
     }
     let copies_access = operator.sites.copies_access;
     let has_access =

@@ -112,6 +112,14 @@ impl Operator {
         }
     }
 
+    /// Runs a procedure again after a pause, and causes no further faults.
+    pub(super) async fn repeat(&self, side: Side, procedure: Procedure) -> Result<(), Violation> {
+        self.check_timeout(&format!("{procedure:?} has its effect in the {side}"))?;
+        self.sites.clock.sleep(Duration::from_secs(1)).await;
+        let _ = self.attempt(side, procedure, &mut 0).await;
+        Ok(())
+    }
+
     /// Runs a procedure once. It may be killed, or meet a fault, `interruptions` times.
     pub(super) async fn attempt(
         &self,
