@@ -28,6 +28,7 @@ TIMEOUT_MULTIPLIER = 3
 # These run after the others, one at a time. 0055 limits latencies, 0103 expects records to be queued before the first is
 # sent, and 0118 expects its first consumer to join first.
 ALONE = ("0055", "0103", "0118")
+UNINTERRUPTED = ["chrt", "--fifo", "1"]
 
 # The cases that need a secured cluster, which run only in these scenarios.
 SECURED = {
@@ -135,6 +136,9 @@ class Suite:
         elif case in SUBTEST_FILTERS:
             environment["SUBTESTS"] = SUBTEST_FILTERS[case]
         command = [TESTS / "test-runner", "-p1", "-L", "-V", "4.4.0", "-s", self.scenario]
+        # librdkafka reports another error if the broker's certificate arrives before its first read, which 0097 rejects.
+        if number == "0097" and subprocess.call([*UNINTERRUPTED, "true"], stderr=subprocess.DEVNULL) == 0:
+            command = [*UNINTERRUPTED, *command]
         with log.open("w") as output:
             return subprocess.call(command, cwd=TESTS, env=environment, stdout=output, stderr=output) == 0
 
