@@ -105,8 +105,9 @@ impl SharePartition {
         if stored.leader_epoch > self.leader_epoch {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
-        // A group that is deleted and created again may reach the same state epoch.
-        let is_new = stored.written_epoch.is_none() && (is_written || stored.start_offset != start_offset);
+        // A group that is deleted and created again may reach the same state epoch, and a deposed leader may write its state.
+        let is_new = stored.leader_epoch < self.leader_epoch
+            || (stored.written_epoch.is_none() && (is_written || stored.start_offset != start_offset));
         if is_new || stored.state_epoch != state_epoch { Err(REPLACED) } else { Ok(()) }
     }
 

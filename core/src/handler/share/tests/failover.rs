@@ -1,7 +1,7 @@
 //! Changes of the leader, and failures of the share coordinator and the dead-letter topic.
 
 use futures_util::future::join_all;
-use quorate_protocol::bodies::ElectLeadersRequest;
+use quorate_protocol::{bodies::ElectLeadersRequest, share::StateUpdate};
 
 use super::*;
 use crate::ids::LeaderEpoch;
@@ -35,6 +35,22 @@ async fn a_deposed_leader_confirms_nothing() {
     assert_eq!(fixture.summary().await.delivery_complete_count.max(0), 0);
     fixture.sleep(SECOND).await;
     assert_eq!(fixture.cluster.broker(1).share_metrics().partitions.used, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_state_is_dropped_if_a_deposed_leader_has_written_the_next_one() {
+    let mut fixture = Fixture::new().await;
+    fixture.produce(1).await;
+    fixture.kill(1).await;
+    let mut a = fixture.member_at(2, "a").await;
+    assert_eq!(a.fetch(1000).await, [(0..10, 1)]);
+    assert_eq!(a.acknowledge(0..2, Accept).await, ErrorCode::NONE);
+    let (client, id) = (fixture.coordinator().share_state().unwrap(), fixture.id(0));
+    client.delete(&id).await.unwrap();
+    fixture.initialize(0, 1, 0).await;
+    client.read(&id, LeaderEpoch(0)).await.unwrap();
+    client.write(&id, StateUpdate::new(1, LeaderEpoch(0), 5, 0, Vec::new())).await.unwrap();
+    assert_eq!(fixture.member_at(2, "b").await.fetch(1000).await, [(5..10, 1)]);
 }
 
 #[tokio::test(start_paused = true)]
