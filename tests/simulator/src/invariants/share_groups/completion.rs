@@ -50,7 +50,7 @@ fn lagging(cluster: &SimulatedCluster) -> Option<String> {
             let is_done = described.is_some_and(|(start, lag, at)| {
                 *at > since && if *start <= end { *lag == 0 } else { stale == Some(*start) }
             });
-            (!is_done).then(|| {
+            (!is_done && !states::is_lost(cluster, group.name, id)).then(|| {
                 let name = name_of(cluster, group.name, id);
                 format!("{name} ends at {end}, and has the start offset and the lag {described:?}")
             })
@@ -68,7 +68,8 @@ pub(crate) fn check_history(cluster: &mut SimulatedCluster) -> Result<(), Violat
     cluster.counts.dead_letters = letters.len() as u64;
     for group in &cluster.shared.share_groups {
         for topic in &group.topics {
-            for id in partitions_of(cluster, topic) {
+            let partitions = partitions_of(cluster, topic).into_iter();
+            for id in partitions.filter(|id| !states::is_lost(cluster, group.name, *id)) {
                 let is_dead = |offset: i64, record: &Record| {
                     let letter = [group.name, topic.name, &id.index.to_string(), &offset.to_string()];
                     !group.has_dead_letters

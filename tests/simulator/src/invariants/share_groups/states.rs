@@ -27,8 +27,20 @@ pub(super) fn live(cluster: &SimulatedCluster) -> Vec<Key> {
         .collect()
 }
 
+/// Returns whether an unclean election has removed the snapshot of a share-partition. It then waits for the operator's reset.
+pub(super) fn is_lost(cluster: &SimulatedCluster, group: &str, id: PartitionId) -> bool {
+    let (logs, key) = (partitions_of(cluster, &SHARE_STATE), (group.to_owned(), id));
+    logs.iter().any(|log| has_losses(cluster, *log))
+        && logs.iter().all(|log| snapshots(cluster, *log).get(&key).is_none_or(Option::is_none))
+}
+
+fn has_losses(cluster: &SimulatedCluster, log: PartitionId) -> bool {
+    cluster.expected.losses.of(log).overlaps(0..i64::MAX)
+}
+
 pub(in crate::invariants) fn check_snapshots(cluster: &SimulatedCluster) -> Result<(), Violation> {
-    for id in partitions_of(cluster, &SHARE_STATE).into_iter().filter(|_| is_asserted(cluster)) {
+    let is_checked = |log: &PartitionId| is_asserted(cluster) && !has_losses(cluster, *log);
+    for id in partitions_of(cluster, &SHARE_STATE).into_iter().filter(is_checked) {
         let pruned = snapshots(cluster, id).into_iter().find(|(_, snapshot)| snapshot.is_none());
         ensure!(
             67,
