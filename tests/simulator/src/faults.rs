@@ -267,7 +267,8 @@ pub(super) async fn stop(cluster: &mut SimulatedCluster, node: NodeId) -> Result
 
 /// A disk that has failed in service is repaired while its node is down.
 pub(super) async fn end_for_repair(cluster: &mut SimulatedCluster, node: NodeId) -> Result<(), Violation> {
-    if cluster.machines.get(&node).is_some_and(|machine| machine.has_offline_directory()) {
+    let machine = cluster.machines.get(&node);
+    if machine.is_some_and(|machine| machine.has_offline_directory() || machine.leads_unopened_log()) {
         stop(cluster, node).await?;
         cluster.machines.get_mut(&node).map(machine_faults::repair_disk);
     }

@@ -29,6 +29,7 @@ use quorate_core::{
     },
     controller::MissingDirectories,
     handler::{ConnectionContext, Handlers, serve, serve_with_context},
+    log::Unusable,
     metadata::{
         command::SecurityProtocol,
         image::{Endpoint, ProcessRoles},
@@ -292,6 +293,16 @@ impl Machine {
 
     pub(super) fn has_offline_directory(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.broker.offline_directories().next().is_some())
+    }
+
+    /// Returns whether it leads a log that a read error has kept from opening, which lasts until a restart.
+    pub(super) fn leads_unopened_log(&self) -> bool {
+        let mut replicas = self.process.iter().flat_map(|process| process.broker.partitions.all());
+        self.has_io_errors
+            && replicas.any(|replica| {
+                replica.progress().leads
+                    && replica.with_log(|log, _| matches!(log.unusable(), Some(Unusable::Unopened(_))))
+            })
     }
 
     /// Returns the reason why the process has failed.
