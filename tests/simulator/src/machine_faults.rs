@@ -1,10 +1,16 @@
 //! Faults of disks and clocks. A fault that loses synced records begins while all replicas are complete.
 
-use std::{path::Path, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use quorate_consensus::{
     NodeId,
-    runtime::simulated::{Crash, Fault, SimulatedDisk},
+    runtime::{
+        read_file,
+        simulated::{Crash, Fault, SimulatedDisk},
+    },
 };
 
 use super::{
@@ -219,7 +225,14 @@ pub(super) async fn kill_failed(cluster: &mut SimulatedCluster) -> Result<(), Vi
     for node in cluster.nodes() {
         let Some(machine) = cluster.machines.get_mut(&node) else { continue };
         let Some(fatal) = machine.fatal() else { continue };
-        let has_cause = repair_disk(machine);
+        // A log directory must name its cluster before it is used.
+        let is_new = |dir: &PathBuf| {
+            let file = read_file(&machine.disk, &dir.join("meta.properties"), u64::MAX);
+            file.is_ok_and(|file| !String::from_utf8_lossy(&file).contains("cluster.id"))
+        };
+        let is_full_at_first =
+            fatal.ends_with("no storage space") && cluster.shared.topology.log_dirs.iter().any(is_new);
+        let has_cause = repair_disk(machine) || is_full_at_first;
         ensure!(40, has_cause, "node {node} has failed without an error of its disk: {fatal}");
         cluster.note(format!("node {node} has failed: {fatal}"));
         cluster.crash(node, Crash::Process).await;
