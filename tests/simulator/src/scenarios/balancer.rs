@@ -18,8 +18,8 @@ use crate::{
     topics::ORDERS,
 };
 
-/// Time for a step of the balancer and its copies.
-const TIMEOUT: Duration = Duration::from_secs(12);
+/// Time for a step of the balancer and its copies, which may be throttled to 32 KiB/s.
+const TIMEOUT: Duration = Duration::from_secs(24);
 
 /// Returns whether nothing but the scenario can delay the balancer.
 fn is_undisturbed(cluster: &SimulatedCluster) -> bool {
@@ -48,7 +48,7 @@ async fn reaches(
     is_reached: impl Fn(&Image) -> bool,
 ) -> Result<bool, Violation> {
     let deadline =
-        cluster.shared.clock.now().plus(if is_undisturbed(cluster) { TIMEOUT } else { TIMEOUT / 2 });
+        cluster.shared.clock.now().plus(if is_undisturbed(cluster) { TIMEOUT } else { TIMEOUT / 4 });
     while !is_reached(&cluster.expected.newest()) && cluster.shared.clock.now() < deadline {
         advance(cluster, STEP).await?;
     }
