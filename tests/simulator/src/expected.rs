@@ -209,7 +209,10 @@ pub(super) fn is_leader_reassigned(before: &Partition, after: &Partition) -> boo
 
 /// Returns whether a replica outside of ISR and ELR may lead: none is in them, or [`may_lose_records`] holds.
 pub(super) fn permits_unclean_election(after: &Image, id: PartitionId, before: &Partition) -> bool {
-    has_only_former_members(before) || may_lose_records(after, id, before) || is_resync(after, id)
+    // The entry that records the loss of the last member's log may elect too.
+    let mut left = before.clone();
+    left.elr.retain(|node| after.partition(id).is_none_or(|after| !after.has_lost_log(*node)));
+    has_only_former_members(&left) || may_lose_records(after, id, before) || is_resync(after, id)
 }
 
 /// Returns whether a resync of a mirror truncates the partition, which it does like an unclean election.
