@@ -71,6 +71,10 @@ pub(super) fn check(
     let is_clock_steady = !cluster.faults.iter().any(|(_, fault)| fault.contains("wall clock"));
     // A copied tombstone may have begun to age in the source.
     let knows_ages = is_clock_steady && cluster.expected.newest().mirrors.state(id.topic).is_none();
+    // A copy has the producers of its source.
+    let other = cluster.shared.site.as_ref().map(|site| site.sites.history(site.side.other()));
+    let histories = other.iter().chain([&cluster.history]);
+    let granted = histories.flat_map(|history| history.lock().transactions.epochs.clone()).collect();
     for (node, scan) in scans.iter().filter(|(node, _)| partition.isr.contains(node)) {
         let Some(keyed) = &scan.keyed else { continue };
         let last: BTreeMap<&String, i64> = keyed.iter().map(|record| (&record.key, record.offset)).collect();
@@ -93,7 +97,7 @@ pub(super) fn check(
         let promotion = cluster.expected.newest().mirrors.partition(id).and_then(|one| one.promotion);
         let last_epoch = scan.batches.last().map(|batch| batch.leader_epoch.0);
         if scan.progress.leads || promotion.is_none_or(|at| last_epoch >= Some(at.leader_epoch)) {
-            check_producers(id, *node, scan, lost, &cluster.history.lock().transactions.epochs)?;
+            check_producers(id, *node, scan, lost, &granted)?;
         }
     }
     Ok(())

@@ -156,7 +156,7 @@ impl Sites {
         state
     }
 
-    pub(super) fn history(&self, side: Side) -> SharedHistory {
+    pub(crate) fn history(&self, side: Side) -> SharedHistory {
         self.lock().clusters.of(side).history.clone()
     }
 
