@@ -22,7 +22,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct LogReader {
     shared: Arc<Shared>,
     position: Position,
-    /// True if the start position is from this node's state. Otherwise the reader does not update the last known entry.
+    /// True if this node has read the log up to the start position. Otherwise the reader does not update the last known entry.
     is_verified: bool,
     entries: VecDeque<Entry>,
     page_entries: i64,
@@ -40,7 +40,7 @@ impl LogReader {
         } else {
             Some(known.chain).filter(|_| known.index == after)
         };
-        let is_verified = chain.is_some() || after == LogIndex(0);
+        let is_verified = after <= known.index;
         let position = Position { index: after, chain };
         let (entries, page_entries) = (VecDeque::new(), PAGE_ENTRIES_MAX);
         Self { shared, position, is_verified, entries, page_entries, newer_state: None }

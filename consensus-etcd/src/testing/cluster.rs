@@ -365,6 +365,10 @@ async fn apply(id: NodeId, handle: Arc<Handle>, applied: Arc<Mutex<Applied>>, or
                     if position == LogIndex(0) { log.map(Chain::start).unwrap() } else { applied.chain };
                 *applied = Applied { log, index, epoch, chain: before.link(epoch, &data) };
                 position = index;
+                // As after a switch, the next reader may begin before the end of this one's page.
+                if index.0 % 4 == 0 {
+                    stream = handle.committed(position);
+                }
             }
             Committed::Snapshot(mut snapshot) => {
                 let mut state = Vec::new();
