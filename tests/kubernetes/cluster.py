@@ -311,7 +311,8 @@ class Cluster:
         """No node has crashed, failed its liveness probe, or been killed."""
         for pod in self.kubelet.workers.copy().values():
             if pod.namespace == self.namespace and pod.spec["restartPolicy"] == "Always":
-                # SIGTERM ends a pod that has not started its node, as with recovery.stopped.
-                was_waiting = pod.exit_code == 128 + signal.SIGTERM and not any(pod.probe_results["startup"])
+                # SIGTERM ends a pod whose node has not started, because it is new or in recovery.stopped.
+                has_served = any(pod.probe_results["liveness"] + pod.probe_results["readiness"])
+                was_waiting = pod.exit_code == 128 + signal.SIGTERM and not has_served
                 has_failed = pod.restarts or (pod.exit_code and not was_waiting)
                 assert not has_failed, f"{pod.name}: exit code {pod.exit_code}, {pod.restarts} restarts"
