@@ -67,34 +67,36 @@ pub fn group_anomalies(results: &[ProduceResult], events: &[GroupEvent]) -> BTre
     found
 }
 
+/// The highest position that each member has committed in each generation.
+type Commits<'a> = BTreeMap<i32, BTreeMap<&'a str, i64>>;
+
+/// The lowest position that the coordinator may have. A member that has rejoined after a pause may commit what it has read
+/// before. As in Kafka, that moves the position back, because the coordinator checks only the generation. The events do not
+/// tell the order of two members' commits in one generation.
+fn position(commits: &Commits) -> i64 {
+    commits.values().next_back().and_then(|members| members.values().min()).copied().unwrap_or(0)
+}
+
 fn redelivered(events: &[GroupEvent]) -> BTreeSet<GroupAnomaly> {
     let mut by_time: Vec<&GroupEvent> = events.iter().collect();
     by_time.sort_by_key(|event| event.time);
-    // The highest acknowledged position of each partition, and its value when a member got the partition.
-    let mut committed: BTreeMap<i32, i64> = BTreeMap::new();
+    // The acknowledged commits of each partition, and its position when a member got it.
+    let mut committed: BTreeMap<i32, Commits> = BTreeMap::new();
     let mut at_assignment: BTreeMap<(&str, i32), i64> = BTreeMap::new();
-    let mut generations: BTreeMap<i32, i32> = BTreeMap::new();
     let mut found = BTreeSet::new();
     for event in by_time {
         let partition = event.partition;
+        let commits = committed.entry(partition).or_default();
         match event.kind {
             EventKind::Assigned => {
-                let position = committed.get(&partition).copied().unwrap_or(0);
-                at_assignment.insert((&event.member, partition), position);
+                at_assignment.insert((&event.member, partition), position(commits));
             }
             EventKind::Revoked => {}
             EventKind::Committed => {
-                let position = committed.entry(partition).or_default();
-                let generation = generations.entry(partition).or_default();
-                // A member that has rejoined after a pause may commit what it has read before. As in Kafka, that moves the
-                // position back, because the coordinator checks only the generation.
-                if event.offset < *position && event.generation > *generation {
-                    *position = event.offset;
-                    let assigned = at_assignment.iter_mut().filter(|((_, own), _)| *own == partition);
-                    assigned.for_each(|(_, start)| *start = (*start).min(event.offset));
-                }
-                *position = (*position).max(event.offset);
-                *generation = (*generation).max(event.generation);
+                let highest = commits.entry(event.generation).or_default().entry(&event.member).or_default();
+                *highest = (*highest).max(event.offset);
+                let assigned = at_assignment.iter_mut().filter(|((_, own), _)| *own == partition);
+                assigned.for_each(|(_, start)| *start = (*start).min(position(commits)));
             }
             EventKind::Delivered => {
                 let committed = at_assignment.get(&(event.member.as_str(), partition)).copied().unwrap_or(0);
@@ -147,18 +149,21 @@ mod tests {
     }
 
     #[test]
-    fn only_a_commit_of_a_later_generation_moves_the_position_back() {
+    fn a_commit_moves_the_position_back_unless_its_generation_is_older() {
         use EventKind::{Assigned, Committed, Delivered};
-        let is_redelivered = |generation| {
+        let is_redelivered = |time, generation, delivered| {
             let events = [
-                event(1, "a", 2, Committed, 9),
-                event(2, "b", generation, Committed, 5),
-                event(3, "c", 4, Assigned, -1),
-                event(4, "c", 4, Delivered, 5),
+                event(2, "a", 2, Committed, 9),
+                event(time, "b", generation, Committed, 5),
+                event(4, "c", 4, Assigned, -1),
+                event(5, "c", 4, Delivered, delivered),
             ];
             !redelivered(&events).is_empty()
         };
-        assert_eq!([1, 2, 3].map(is_redelivered), [true, true, false]);
+        for time in [1, 3] {
+            assert_eq!([1, 2, 3].map(|generation| is_redelivered(time, generation, 5)), [true, false, false]);
+            assert_eq!([1, 2, 3].map(|generation| is_redelivered(time, generation, 4)), [true; 3]);
+        }
     }
 
     #[test]
