@@ -26,18 +26,32 @@ pub(super) const SETTLE_TIME: Duration = Duration::from_millis(2500);
 /// The timeout of the last attempt to read an object of unknown size is 74 s.
 const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(75);
 
+/// A controller that has received a damaged backup of the metadata reads it again after 10 s.
+const CONFIRMATION_TIME_MAX: Duration = Duration::from_secs(12);
+
 /// The token of another cluster.
 const RIVAL: u64 = 7;
 
-/// A node may still wait for a response that an earlier fault has dropped. Meanwhile it reads no owner, or uploads no backup.
-pub(super) async fn await_timeouts(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
+/// Waits until the active controller owns the bucket, and no node waits for a response that an earlier fault has dropped.
+/// Before that, a node may read no owner, or upload no backup.
+pub(super) async fn await_owner(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
     let Some(tiering) = cluster.shared.tiering.clone() else { return Ok(()) };
     let deadline = cluster.shared.clock.now().plus(REQUEST_TIMEOUT_MAX);
     while tiering.store.has_unanswered_requests() {
         ensure!(40, cluster.shared.clock.now() < deadline, "a request to the store does not time out");
         advance(cluster, STEP).await?;
     }
-    advance(cluster, SETTLE_TIME).await
+    advance(cluster, SETTLE_TIME).await?;
+    let deadline = cluster.shared.clock.now().plus(CONFIRMATION_TIME_MAX);
+    while stored_owner(cluster).is_none_or(|owner| owner.epoch != cluster.expected.newest().epoch.0) {
+        ensure!(40, cluster.shared.clock.now() < deadline, "the active controller does not own the bucket");
+        advance(cluster, SETTLE_TIME).await?;
+    }
+    Ok(())
+}
+
+fn stored_owner(cluster: &SimulatedCluster) -> Option<Ownership> {
+    Ownership::from_object(&cluster.shared.tiering.as_ref()?.store.object(keys::OWNER)?).ok()
 }
 
 /// Returns whether the configs were accepted.
@@ -95,9 +109,8 @@ pub(crate) async fn lose_ownership(cluster: &mut SimulatedCluster) -> Result<(),
     let Some(store) = cluster.shared.tiering.as_ref().map(|tiering| tiering.store.clone()) else {
         return Ok(());
     };
-    await_timeouts(cluster).await?;
-    let owner = store.object(keys::OWNER).and_then(|object| Ownership::from_object(&object).ok());
-    let mut owner = owner.ok_or_else(|| Violation::new(78, "the bucket has no owner"))?;
+    await_owner(cluster).await?;
+    let mut owner = stored_owner(cluster).ok_or_else(|| Violation::new(78, "the bucket has no owner"))?;
     (owner.token, owner.losses) = (RIVAL, owner.losses + 1);
     store.insert(keys::OWNER.to_owned(), owner.to_object());
     cluster.note("another cluster owns the bucket");
@@ -124,10 +137,7 @@ pub(crate) async fn lose_ownership(cluster: &mut SimulatedCluster) -> Result<(),
 
     configure(cluster, (BROKER, ""), &[("quorate.tiered.take.over", &token_text(RIVAL))]).await?;
     converge(cluster).await?;
-    let token = store
-        .object(keys::OWNER)
-        .and_then(|object| Ownership::from_object(&object).ok())
-        .map(|owner| owner.token);
+    let token = stored_owner(cluster).map(|owner| owner.token);
     ensure!(78, token != Some(RIVAL), "the operator cannot take the bucket back");
     Ok(())
 }

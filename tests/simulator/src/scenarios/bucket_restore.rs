@@ -7,7 +7,7 @@ use quorate_core::{
     tiered::keys,
 };
 
-use super::bucket_operations::{SETTLE_TIME, await_timeouts, configure};
+use super::bucket_operations::{SETTLE_TIME, await_owner, configure};
 use crate::{
     Violation,
     cluster::SimulatedCluster,
@@ -24,7 +24,7 @@ use crate::{
 
 /// Follows the convergence of a run, because the clients of its first part rely on a single history.
 pub(crate) async fn play(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
-    await_timeouts(cluster).await?;
+    await_owner(cluster).await?;
     let is_backed_up =
         configure(cluster, (TOPIC, LATEST.name), &[("quorate.tiered.backup.enable", "true")]).await?;
     let lost = cluster.expected.newest();
