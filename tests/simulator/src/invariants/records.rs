@@ -313,6 +313,9 @@ fn check_partition(
     let is_damaged = |node: &&NodeId| {
         cluster.checker.restarts.is_corrupted(**node, id) && (!counts(node) || find(**node).is_none())
     };
+    // A leader that is cut off still waits for a replica that has left ISR and ELR, and was then replaced.
+    let has_left =
+        |node: &NodeId| !counts(node) && find(*node).is_some_and(|one| restarts::is_replaced(cluster, one));
     // The controller rejects the request to add an earlier process.
     let may_join = |node: &&NodeId| {
         cluster
@@ -325,7 +328,7 @@ fn check_partition(
     let members = maximal.iter().filter(may_join).chain(&partition.isr).filter(has_disk);
     // A move to another log directory closes the replica between two checks.
     let is_moving = |node: &NodeId| cluster.shared.world.has(Choice::DirectoryMoves) && find(*node).is_none();
-    for member in members.filter(|node| !is_damaged(node) && !is_moving(node)) {
+    for member in members.filter(|node| !is_damaged(node) && !has_left(node) && !is_moving(node)) {
         let synced = cluster.checker.records.durable.get(&(*member, id)).copied();
         let invariant = if maximal.contains(member) { 17 } else { 21 };
         let complete = synced.unwrap_or_default() >= visible;

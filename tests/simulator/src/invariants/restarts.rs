@@ -201,20 +201,23 @@ fn check_registration(
     Ok(())
 }
 
+/// An empty replica replaces one that the disk cannot read, whose files stay. After a crash in between, the replica is missing.
+pub(super) fn is_replaced(cluster: &SimulatedCluster, one: &RunningReplica) -> bool {
+    let prefix = format!("{}-{}.", one.replica.topic, one.replica.partition.index);
+    let is_kept = |(name, _): &(String, _)| name.starts_with(&prefix) && name.ends_with("-stray");
+    cluster.met.contains(&Choice::IoErrors)
+        && cluster
+            .machines
+            .get(&one.node)
+            .is_some_and(|machine| machine.has_offline_directory() || machine.entries().iter().any(is_kept))
+}
+
 /// A reopened log has all visible records that it had synced, and all records that it kept and that the current leader
 /// has.
 pub(super) fn check_reopened(cluster: &mut SimulatedCluster, one: &RunningReplica) -> Result<(), Violation> {
     let id = one.replica.partition;
     let Some(stopped) = cluster.checker.restarts.stopped.remove(&(one.node, id)) else { return Ok(()) };
-    // An empty replica replaces one that the disk cannot read, whose files stay. After a crash in between, the replica is missing.
-    let is_kept = |(name, _): &(String, _)| {
-        name.starts_with(&format!("{}-{}.", one.replica.topic, id.index)) && name.ends_with("-stray")
-    };
-    let is_replaced = cluster.met.contains(&Choice::IoErrors)
-        && cluster
-            .machines
-            .get(&one.node)
-            .is_some_and(|machine| machine.has_offline_directory() || machine.entries().iter().any(is_kept));
+    let is_replaced = is_replaced(cluster, one);
     ensure!(
         39,
         one.usable
