@@ -160,7 +160,10 @@ fn check_replica(cluster: &mut SimulatedCluster, one: &RunningReplica) -> Result
     {
         seen.out_of_service(node, id);
     }
-    seen.note_synced(node, &one.replica);
+    // A log that could not be opened appears empty, but its files stay as they were synced.
+    if one.usable || now.log_end > Offset(0) {
+        seen.note_synced(node, &one.replica);
+    }
     let last = seen.last.insert((node, id), (one.process_number, now, one.usable));
     if !one.usable {
         seen.out_of_service(node, id);
