@@ -207,7 +207,7 @@ impl SimulatedCluster {
     }
 
     fn kill(&mut self, node: NodeId, crash: Crash) {
-        invariants::records::record_final_logs(self, node, crash);
+        invariants::restarts::record_final_logs(self, node, crash);
         let Some(machine) = self.machines.get_mut(&node) else { return };
         let ran = machine.process.is_some();
         self.counts.crashes += u64::from(ran);
@@ -218,7 +218,7 @@ impl SimulatedCluster {
 
     /// Ends a node's process after a shutdown, also if that has not finished.
     pub(super) fn end(&mut self, node: NodeId, is_clean: bool) {
-        invariants::records::record_final_logs(self, node, Crash::Process);
+        invariants::restarts::record_final_logs(self, node, Crash::Process);
         if let Some(machine) = self.machines.get_mut(&node) {
             machine.process_stopped(is_clean);
             machine.kill(&self.shared);

@@ -113,7 +113,7 @@ pub(super) mod mirrors;
 mod reassignment;
 pub(super) mod records;
 pub(super) mod repairs;
-mod restarts;
+pub(crate) mod restarts;
 mod scan;
 pub(super) mod share_groups;
 mod streams_groups;

@@ -9,7 +9,6 @@ use std::{
 use quorate_consensus::{
     NodeId,
     ids::{BrokerEpoch, LeaderEpoch, Offset, PartitionId},
-    runtime::simulated::Crash,
 };
 use quorate_core::{
     metadata::{
@@ -390,7 +389,7 @@ pub(super) fn scan(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
             continue;
         };
         cluster.checker.records.compare_with_last(one, &scan, &cluster.expected.losses, |committed| {
-            kept_end(cluster, id, committed)
+            restarts::kept_end(cluster, id, committed)
         })?;
         // The source of a copy may have lost records.
         let from_first =
@@ -455,28 +454,6 @@ fn check_isr(id: PartitionId, partition: &Partition, scans: &[(NodeId, LogScan)]
         );
     }
     Ok(())
-}
-
-/// Records the logs of a node whose process ends, for the check after its restart.
-pub(crate) fn record_final_logs(cluster: &mut SimulatedCluster, node: NodeId, crash: Crash) {
-    let mut logs = Vec::new();
-    for one in running(cluster).into_iter().filter(|one| one.node == node && one.usable) {
-        cluster.checker.records.note_synced(node, &one.replica);
-        // Inconsistent logs are reported by the regular checks.
-        if let Ok(Some(scan)) = LogScan::of(&one.replica) {
-            let id = one.replica.partition;
-            cluster.shared.tiering.iter().for_each(|tiering| tiering.visible.lock().observe(&one.replica));
-            logs.push((id, scan, kept_end(cluster, id, one.progress.high_watermark)));
-        }
-    }
-    cluster.checker.restarts.process_ended(node, crash, logs);
-}
-
-/// Returns the offset below which a replica keeps the records that become visible. A copy may drop those that it had beyond
-/// the `committed` end: the next leader fetches equal ones from the source, and commits them without this replica.
-fn kept_end(cluster: &SimulatedCluster, id: PartitionId, committed: Offset) -> i64 {
-    let is_copy = cluster.expected.newest().mirrors.state(id.topic).is_some_and(|state| state.is_copy());
-    if is_copy { committed.0 } else { i64::MAX }
 }
 
 impl Observed {
@@ -562,7 +539,7 @@ impl Observed {
     }
 
     /// Records how far a replica is synced.
-    fn note_synced(&mut self, node: NodeId, replica: &Replica) {
+    pub(super) fn note_synced(&mut self, node: NodeId, replica: &Replica) {
         let now = replica.progress();
         let durable = self.durable.entry((node, replica.partition)).or_default();
         *durable = now.synced_end.max(*durable).min(now.log_end);

@@ -3,7 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_consensus::{NodeId, ids::PartitionId, runtime::simulated::Crash};
+use quorate_consensus::{
+    NodeId,
+    ids::{Offset, PartitionId},
+    runtime::simulated::Crash,
+};
 use quorate_core::metadata::{
     Image,
     image::{DurabilityLevel, Partition},
@@ -43,12 +47,7 @@ struct StoppedLog {
 impl Observed {
     /// Records the logs of a process that has ended, and the offset up to which they survive `crash`: at most the limit
     /// that each has.
-    pub(super) fn process_ended(
-        &mut self,
-        node: NodeId,
-        crash: Crash,
-        logs: Vec<(PartitionId, LogScan, i64)>,
-    ) {
+    fn process_ended(&mut self, node: NodeId, crash: Crash, logs: Vec<(PartitionId, LogScan, i64)>) {
         for (id, scan, limit) in logs {
             let kept = scan.progress.log_end.0.min(limit);
             self.stopped.insert((node, id), StoppedLog { scan, kept });
@@ -92,6 +91,28 @@ impl Observed {
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.stopped.retain(|(of, _), _| *of != node);
     }
+}
+
+/// Records the logs of a node whose process ends, for the check after its restart.
+pub(crate) fn record_final_logs(cluster: &mut SimulatedCluster, node: NodeId, crash: Crash) {
+    let mut logs = Vec::new();
+    for one in running(cluster).into_iter().filter(|one| one.node == node && one.usable) {
+        cluster.checker.records.note_synced(node, &one.replica);
+        // Inconsistent logs are reported by the regular checks.
+        if let Ok(Some(scan)) = LogScan::of(&one.replica) {
+            let id = one.replica.partition;
+            cluster.shared.tiering.iter().for_each(|tiering| tiering.visible.lock().observe(&one.replica));
+            logs.push((id, scan, kept_end(cluster, id, one.progress.high_watermark)));
+        }
+    }
+    cluster.checker.restarts.process_ended(node, crash, logs);
+}
+
+/// Returns the offset below which a replica keeps the records that become visible. A copy may drop those that it had beyond
+/// the `committed` end: the next leader fetches equal ones from the source, and commits them without this replica.
+pub(super) fn kept_end(cluster: &SimulatedCluster, id: PartitionId, committed: Offset) -> i64 {
+    let is_copy = cluster.expected.newest().mirrors.state(id.topic).is_some_and(|state| state.is_copy());
+    if is_copy { committed.0 } else { i64::MAX }
 }
 
 /// Checks one entry of the metadata log.
