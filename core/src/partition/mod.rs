@@ -23,6 +23,7 @@ pub mod last_request;
 pub mod leader;
 pub(crate) mod mirror;
 pub(crate) mod outages;
+pub(crate) mod read_errors;
 pub mod removed_tombstones;
 pub mod replica;
 pub mod settings;

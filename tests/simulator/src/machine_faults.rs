@@ -74,11 +74,6 @@ pub(super) async fn inject(
                 _ => (1 << cluster.rng.below(4), 0),
             };
             let dir = any_log_dir(cluster);
-            // The unreadable logs would yield to replicas whose loss the controller does not know yet.
-            let mut others = cluster.machines.values().filter(|other| other.node != node);
-            if reads > 0 && others.any(|other| other.lost.any_record || other.lost.some_records) {
-                return Ok(());
-            }
             disk.inject(&dir, Fault::FailRead, reads);
             disk.inject(&dir, Fault::FailWrite, writes);
             cluster.machines.entry(node).and_modify(|machine| machine.has_io_errors = true);

@@ -93,7 +93,7 @@ impl DormantReplicas {
         let of_topic =
             || Arc::new(Settings::of(image, topic, replication.node.id(), &replication.node.config.file));
         let settings = self.settings.entry(topic.id).or_insert_with(of_topic).clone();
-        let load = Load { partition, topic: topic.name.clone(), settings };
+        let load = Load::new(partition, topic.name.clone(), settings);
         let is_reassigned = image.reassignments.contains_key(&partition);
         let directory = replication
             .storage

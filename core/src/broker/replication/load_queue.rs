@@ -5,13 +5,21 @@ use std::{collections::BTreeMap, sync::Arc};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use crate::{ids::PartitionId, partition::settings::Settings};
+use crate::{ids::PartitionId, partition::settings::Settings, runtime::Moment};
 
 /// The request to load the log of a replica.
 pub(super) struct Load {
     pub(super) partition: PartitionId,
     pub(super) topic: Arc<str>,
     pub(super) settings: Arc<Settings>,
+    /// The first attempt that a read error has ended.
+    pub(super) unreadable_since: Option<Moment>,
+}
+
+impl Load {
+    pub(super) fn new(partition: PartitionId, topic: Arc<str>, settings: Arc<Settings>) -> Self {
+        Self { partition, topic, settings, unreadable_since: None }
+    }
 }
 
 /// In descending order.
@@ -69,10 +77,7 @@ mod tests {
         let queue = LoadQueue::default();
         let id = |index| PartitionId { topic: TopicId(uuid::Uuid::nil()), index };
         for (index, priority) in (0..).zip([Priority::Follower, Priority::Leader, Priority::Follower]) {
-            queue.push(
-                priority,
-                Load { partition: id(index), topic: "orders".into(), settings: Arc::default() },
-            );
+            queue.push(priority, Load::new(id(index), "orders".into(), Arc::default()));
         }
         queue.prioritize(id(2));
         queue.prioritize(id(9));

@@ -17,16 +17,21 @@ use super::{
 use crate::{
     broker::{
         settings::StorageSettings,
-        storage::layout::{log_directory::LogDirectory, partition_dirs::Found, strays},
+        storage::layout::{
+            log_directory::LogDirectory,
+            partition_dirs::{Found, without_path},
+            strays,
+        },
     },
     ids::PartitionId,
     log::{Log, OpenError, ReadError, RecoveryOptions, partition_dir_name, wal::Replayed},
-    metadata::{Image, balancer::AutomaticMove, configs::keys::CORDONED_LOG_DIRS, image::Partition},
+    metadata::{Image, balancer::AutomaticMove, configs::keys::CORDONED_LOG_DIRS},
     partition::{
+        read_errors::{InSyncPeers, NEEDED_RETRY_TIME},
         replica::{PartitionMirror, Replica, WorkQueues},
         work_queue::WorkQueue,
     },
-    runtime::{ErrorClass, Moment},
+    runtime::ErrorClass,
 };
 
 /// Limits `num.recovery.threads.per.data.dir`.
@@ -34,9 +39,6 @@ const THREADS_PER_DIRECTORY_MAX: usize = 64;
 
 /// Pause before a replica is opened again after the disk was full or file descriptors were exhausted.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
-/// See [`Loader::reads_again`]. Counts from the start of the node.
-const READ_RETRY_TIME: Duration = Duration::from_secs(60);
 
 /// The reason why a replica without files is not replaced by an empty one.
 pub(super) const IN_OFFLINE_DIRECTORY: &str = "its log may be in a log directory that is offline";
@@ -46,6 +48,9 @@ enum OpenReplicaError {
     /// See [`ErrorClass::is_retriable`].
     #[error("{0}")]
     Retriable(String),
+    /// See [`Loader::reads_again`].
+    #[error("{0}")]
+    Unreadable(String),
     /// The partition's directory or one of its files is damaged or denied. Other partitions of the disk are not
     /// affected.
     #[error("{reason}")]
@@ -63,7 +68,8 @@ impl OpenReplicaError {
     fn new(error: &dyn std::fmt::Display, cause: Option<&io::Error>) -> Self {
         match cause.map(|cause| (ErrorClass::of(cause), cause.kind())) {
             Some((ErrorClass::NoSpace | ErrorClass::NoDescriptors, _)) => Self::Retriable(error.to_string()),
-            Some((ErrorClass::Path | ErrorClass::Unreadable, kind)) => Self::OutOfService {
+            Some((ErrorClass::Unreadable, _)) => Self::Unreadable(error.to_string()),
+            Some((ErrorClass::Path, kind)) => Self::OutOfService {
                 reason: error.to_string(),
                 is_denied: kind == io::ErrorKind::PermissionDenied,
             },
@@ -74,7 +80,7 @@ impl OpenReplicaError {
 
 impl From<io::Error> for OpenReplicaError {
     fn from(error: io::Error) -> Self {
-        Self::new(&error, Some(&error))
+        Self::new(&error, Some(without_path(&error)))
     }
 }
 
@@ -98,7 +104,6 @@ impl From<ReadError> for OpenReplicaError {
 pub(super) struct Loader {
     replication: Arc<Replication>,
     pub(super) completed: WorkQueue<(Load, Loaded<Arc<Replica>>)>,
-    started: Moment,
 }
 
 impl Loader {
@@ -107,9 +112,7 @@ impl Loader {
         let per_directory = replication.node.settings(StorageSettings::read).recovery_threads_per_directory;
         let threads =
             THREADS_PER_DIRECTORY_MAX.min(per_directory) * replication.storage.dirs.directories.len();
-        let started = replication.node.runtime.clock.now();
-        let loader =
-            Arc::new(Self { replication: replication.clone(), completed: WorkQueue::default(), started });
+        let loader = Arc::new(Self { replication: replication.clone(), completed: WorkQueue::default() });
         for number in 0..threads {
             replication.node.spawn_disk_thread(&format!("log-loader-{number}"), loader.clone().run());
         }
@@ -144,14 +147,14 @@ impl Loader {
     async fn run(self: Arc<Self>) {
         let replication = &self.replication;
         loop {
-            let load = tokio::select! { biased;
+            let mut load = tokio::select! { biased;
                 () = replication.node.runtime.tasks.stopping() => return,
                 Some(load) = replication.partitions.loads.next() => load,
             };
             let name = partition_dir_name(&load.topic, load.partition.index);
             // A load may wait for the WAL, whose task ends with the node.
             let loaded = tokio::select! { biased;
-                loaded = self.load(&load) => loaded,
+                loaded = self.load(&mut load) => loaded,
                 () = replication.node.runtime.tasks.stopping() => return,
             };
             match loaded {
@@ -159,7 +162,10 @@ impl Loader {
                 Err(OpenReplicaError::OutOfService { reason, is_denied }) => {
                     self.completed.push((load, Loaded::OutOfService { reason, is_denied }));
                 }
-                Err(OpenReplicaError::Retriable(reason)) => {
+                Err(OpenReplicaError::Unreadable(reason)) if !self.reads_again(&mut load) => {
+                    self.completed.push((load, Loaded::OutOfService { reason, is_denied: false }));
+                }
+                Err(OpenReplicaError::Retriable(reason) | OpenReplicaError::Unreadable(reason)) => {
                     tracing::error!("{name}: the replica cannot be opened yet: {reason}");
                     self.retry(load);
                 }
@@ -176,10 +182,13 @@ impl Loader {
         }
     }
 
-    /// Returns whether an unreadable log is opened again: the error may pass, and no other replica can take over.
-    fn reads_again(&self, partition: &Partition) -> bool {
-        partition.isr.iter().all(|node| *node == self.replication.node.id())
-            && self.replication.node.runtime.clock.now().since(self.started) < READ_RETRY_TIME
+    /// Records a failed read. Returns whether the log is opened again: the error may pass, and the ISR needs the replica.
+    fn reads_again(&self, load: &mut Load) -> bool {
+        let node = &self.replication.node;
+        let (now, image) = (node.runtime.clock.now(), node.image_arc());
+        let peers = image.partition(load.partition).map(|partition| InSyncPeers::of(partition, node.id()));
+        now.since(*load.unreadable_since.get_or_insert(now)) < NEEDED_RETRY_TIME
+            && peers.is_some_and(|peers| peers.are_below_min_isr(&load.settings))
     }
 
     fn retry(&self, load: Load) {
@@ -190,8 +199,8 @@ impl Loader {
         });
     }
 
-    async fn load(&self, load: &Load) -> Result<Loaded<Arc<Replica>>, OpenReplicaError> {
-        let Load { partition, ref topic, ref settings } = *load;
+    async fn load(&self, load: &mut Load) -> Result<Loaded<Arc<Replica>>, OpenReplicaError> {
+        let Load { partition, ref topic, ref settings, .. } = *load;
         let (name, dirs) = ((topic.clone(), partition.index), &self.replication.storage.dirs);
         let placed = Placement::of(&self.replication.node.image(), self.replication.node.id(), &name)
             .map(|placed| (placed.id, placed.may_adopt_stray()));
@@ -254,9 +263,7 @@ impl Loader {
         let context = dirs.log_context(&directory);
         let (log, report) = Log::open(&path(&directory, load), settings.log, &context, options)?;
         let replica = new_replica(&self.replication, load, log, &directory)?;
-        if replica.with_log(|log, _| log.is_unreadable())
-            && known.is_some_and(|known| self.reads_again(known))
-        {
+        if replica.with_log(|log, _| log.is_unreadable()) && self.reads_again(load) {
             return Err(OpenReplicaError::Retriable("the disk cannot read its log".to_owned()));
         }
         replica.restore(&report);

@@ -255,11 +255,7 @@ impl Reconciler {
                 let _ = respond.send(is_closed);
             }
             Switch::Reopen { closed, is_moved } => {
-                let load = Load {
-                    partition: closed.partition,
-                    topic: closed.topic.clone(),
-                    settings: closed.settings(),
-                };
+                let load = Load::new(closed.partition, closed.topic.clone(), closed.settings());
                 match is_moved {
                     true => self.replication.partitions.loads.push(Priority::Requested, load),
                     false => self.complete_load(&load, Loaded::Replica(closed)),
@@ -555,7 +551,7 @@ impl Reconciler {
     }
 
     fn load_of(&mut self, Placement { topic, id, .. }: Placement<'_>) -> Load {
-        Load { partition: id, topic: topic.name.clone(), settings: self.settings(topic) }
+        Load::new(id, topic.name.clone(), self.settings(topic))
     }
 
     fn settings(&mut self, topic: &Topic) -> Arc<Settings> {

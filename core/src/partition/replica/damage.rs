@@ -6,13 +6,13 @@
 //! replica reports its log, so that the longest one can be elected.
 //!
 //! A read error may pass, and may hit all replicas at once. A replica gives up for it only while another one is in the ISR, and
-//! its log is then replaced instead of truncated.
+//! its log is then replaced instead of truncated. [`read_errors`](crate::partition::read_errors) decides when.
 //!
 //! A missing partition directory counts as damage, and so does a complete replica that ends below its checkpointed high
 //! watermark. A replica that may have the only copy of some records remains for the operator, as does one whose files
 //! are denied. If an unclean election chooses another replica, the damaged directory is renamed to `…-stray`.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, sync::Arc};
 
 use parking_lot::MutexGuard;
 use quorate_protocol::fetch_response::EpochEndOffset;
@@ -23,6 +23,7 @@ use crate::{
     metadata::image::Partition,
     partition::{
         isr::{AlterPartition, AlterPartitionResult, FollowUp, awaits_metadata},
+        read_errors::{FailedReads, InSyncPeers},
         settings::Settings,
     },
     runtime::Moment,
@@ -30,19 +31,12 @@ use crate::{
 
 use super::{Replica, Role, State, last_copy::WithdrawalDelay, repair::RepairWork};
 
-/// A leader withdraws when its reads have failed for this time.
-const READ_RETRY_TIME: Duration = Duration::from_secs(5);
-
-/// A failed read that follows the last one later than this starts a new series. Clients retry sooner.
-const READ_FAILURE_GAP_MAX: Duration = Duration::from_millis(4500);
-
 /// Progress of the recovery.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DamageRecovery {
     stage: Stage,
     pub(super) membership: Membership,
-    /// The first and the last of a series of failed reads.
-    failed_reads: Option<(Moment, Moment)>,
+    failed_reads: FailedReads,
     /// Epochs of the last request to leave ISR and ELR, or to report the log.
     requested: Option<(LeaderEpoch, PartitionEpoch)>,
     /// Set if the log was damaged when it was opened: [`RecoveryReport::written_end`].
@@ -78,8 +72,7 @@ pub(super) struct Membership {
     was_last_complete: bool,
     /// The partition has no other replica.
     is_sole: bool,
-    /// Another replica is in the ISR.
-    has_in_sync_peer: bool,
+    peers: InSyncPeers,
     /// See [`Partition::consistent`].
     pub(super) is_consistent: bool,
     /// See [`Partition::awaits_log_summary`].
@@ -100,7 +93,7 @@ impl Membership {
             in_isr_or_elr,
             was_last_complete: if in_isr_or_elr { is_alone } else { self.was_last_complete },
             is_sole: partition.replicas.len() == 1,
-            has_in_sync_peer: partition.isr.iter().any(|other| *other != node),
+            peers: InSyncPeers::of(partition, node),
             is_consistent: partition.consistent.contains(&node),
             is_summary_awaited: partition.awaits_log_summary(node),
         }
@@ -179,7 +172,7 @@ impl Replica {
     pub(super) fn repair(&self, state: &mut State, partition: &Partition) {
         state.apply_membership(self.node, partition);
         let membership = state.damage_recovery.membership;
-        if !membership.has_in_sync_peer {
+        if membership.peers.is_empty() {
             state.resume_reads();
         }
         let (is_damaged, is_new_epoch) = (state.is_damaged(), partition.leader_epoch > state.leader_epoch());
@@ -290,25 +283,21 @@ impl State {
         matches!(self.log.unusable(), Some(Unusable::Damaged(_))) && !self.log.is_unreadable()
     }
 
-    /// Returns an unreadable log to service if no other replica is in the ISR, or if it leads and the error may still pass.
-    pub(super) fn tolerate_failed_read(&mut self, now: Moment) {
-        if !self.log.is_unreadable() {
-            return;
-        }
-        let recovery = &mut self.damage_recovery;
-        let series = recovery.failed_reads.filter(|(_, last)| now.since(*last) <= READ_FAILURE_GAP_MAX);
-        let first = series.map_or(now, |(first, _)| first);
-        recovery.failed_reads = Some((first, now));
-        let may_pass = matches!(self.role, Role::Leader(_)) && now.since(first) < READ_RETRY_TIME;
-        if may_pass || !recovery.membership.has_in_sync_peer {
-            self.resume_reads();
-        }
+    /// Returns an unreadable log to service if no other replica is in the ISR, or if the error may still pass. Returns whether it did.
+    pub(super) fn tolerate_failed_read(&mut self, settings: &Settings, now: Moment) -> bool {
+        let DamageRecovery { failed_reads, membership, .. } = &mut self.damage_recovery;
+        let is_leader = matches!(self.role, Role::Leader(_));
+        self.log.is_unreadable()
+            && failed_reads.tolerate(now, is_leader, membership.peers, settings)
+            && self.resume_reads()
     }
 
-    fn resume_reads(&mut self) {
-        if self.log.resume_reads() {
+    fn resume_reads(&mut self) -> bool {
+        let has_resumed = self.log.resume_reads();
+        if has_resumed {
             self.damage_recovery.stage = Stage::Trusted;
         }
+        has_resumed
     }
 
     /// Records the place of the replica of `node` in the partition's state.

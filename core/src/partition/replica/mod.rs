@@ -434,7 +434,10 @@ impl Replica {
         if guard.log.health().is_offline() && !guard.is_stopped() {
             guard.log.mark_offline();
         }
-        guard.tolerate_failed_read(now);
+        // The fetcher drops a replica that it finds out of service.
+        if guard.tolerate_failed_read(&settings, now) && guard.following().is_some() {
+            self.enqueue(&self.in_fetch_updates, &self.queues.fetch_updates);
+        }
         guard.delay_withdrawal(now);
         guard.advance(&settings, now);
         guard.follow_source_start();

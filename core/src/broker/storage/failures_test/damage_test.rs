@@ -17,7 +17,7 @@ use crate::{
     ids::{LeaderEpoch, NodeId, Offset},
     metadata::Image,
     partition::replica::{FetchError, FetchQuery, LogReadResult, Reader, Replica},
-    runtime::{Disk as _, Open, read_file, simulated::Fault::FailRead},
+    runtime::{Disk as _, Open, read_file},
 };
 
 /// Destination of partition directories that a test moves away.
@@ -25,7 +25,7 @@ const ASIDE: &str = "/data/aside";
 
 impl SimulatedCluster {
     /// Kills a node after the write-back of its WAL, whose replay would repair the segments.
-    async fn kill_after_write_back(&mut self, node: i32) {
+    pub(super) async fn kill_after_write_back(&mut self, node: i32) {
         self.replica(node).unwrap().with_log(|log, _| log.wal_entries()).release().await;
         self.kill(node);
     }
@@ -93,7 +93,7 @@ impl SimulatedCluster {
 }
 
 /// A consumer reads from the beginning.
-fn read_all(replica: &Arc<Replica>) -> Result<LogReadResult, FetchError> {
+pub(super) fn read_all(replica: &Arc<Replica>) -> Result<LogReadResult, FetchError> {
     replica.read(&FetchQuery {
         reader: Reader::Consumer,
         from: Offset(0),
@@ -318,93 +318,4 @@ async fn a_new_topic_whose_directories_were_not_created_gets_a_leader() {
     cluster.until("the topic is known", |image| image.topic("orders").is_some()).await;
     cluster.write("first").await;
     assert_eq!(values(&cluster.leader().await.1), ["first"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_leader_with_an_unreadable_sector_keeps_running_and_fetches_the_records_again() {
-    let cluster = SimulatedCluster::with_replicas(3, "2").await;
-    let expected: Vec<String> = (0..20).map(|number| format!("{number:0100}")).collect();
-    for value in &expected {
-        cluster.write(value).await;
-    }
-    let (node, replica) = cluster.leader().await;
-    cluster.clock.sleep(Duration::from_secs(61)).await;
-    let segment = replica.with_log(|log, _| log.dir().join("00000000000000000000.log"));
-    cluster.disks[&node].break_sector(&segment, 2000).unwrap();
-    let target = crate::log::PrefetchTarget::Batches { from: Offset(0), max_bytes: 1 << 20 };
-    replica.prefetch(target, crate::log::ReadPace::Full);
-    for _ in 0..6 {
-        assert!(read_all(&replica).is_err());
-        cluster.clock.sleep(Duration::from_secs(1)).await;
-    }
-    cluster.until("another replica leads", |image| cluster.state(image).leader != NodeId(node)).await;
-    cluster.until("it is in sync again", |image| cluster.state(image).isr.len() == 3).await;
-    assert_eq!(values(&cluster.replica(node).unwrap()), expected);
-    assert_eq!(*cluster.broker(node).fatal().borrow(), None);
-    assert!(cluster.disks[&node].list("/data".as_ref()).unwrap().iter().any(|name| name.ends_with("-stray")));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_disk_that_fails_only_reads_is_not_filled_with_strays() {
-    let cluster = SimulatedCluster::with_replicas(3, "2").await;
-    cluster.write("first").await;
-    let node = cluster.leader().await.0 % 3 + 1;
-    cluster.disks[&node].inject("orders-0/0", FailRead, u32::MAX);
-    for _ in 0..200 {
-        cluster.clock.sleep(Duration::from_secs(1)).await;
-        if let Some(replica) = cluster.broker(node).partitions.get(cluster.partition()) {
-            replica.with_log(|log, _| log.last_batch_below(Offset(1)).ok());
-            replica.tick();
-        }
-    }
-    let names = cluster.disks[&node].list("/data".as_ref()).unwrap();
-    assert_eq!(names.iter().filter(|name| name.ends_with("-stray")).count(), 3);
-    cluster.disks[&node].heal();
-    cluster.clock.sleep(Duration::from_secs(200)).await;
-    assert_eq!(cluster.state(&cluster.broker(node).image()).isr.len(), 3);
-    assert_eq!(values(&cluster.replica(node).unwrap()), ["first"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn read_errors_on_all_replicas_pass_without_a_loss() {
-    for (replicas, seconds) in [(1, 4), (1, 40), (3, 4), (3, 40)] {
-        let cluster = SimulatedCluster::with_replicas(replicas, "1").await;
-        cluster.permit_unclean_elections().await;
-        cluster.write("first").await;
-        cluster.clock.sleep(Duration::from_secs(61)).await;
-        let before = cluster.state(&cluster.broker(1).image());
-        cluster.disks.values().for_each(|disk| disk.inject("orders-0/0", FailRead, u32::MAX));
-        for _ in 0..seconds {
-            let (_, leader) = cluster.leader().await;
-            let target = crate::log::PrefetchTarget::Batches { from: Offset(0), max_bytes: 1 << 20 };
-            leader.prefetch(target, crate::log::ReadPace::Full);
-            assert!(read_all(&leader).is_err());
-            cluster.clock.sleep(Duration::from_secs(1)).await;
-        }
-        cluster.disks.values().for_each(|disk| disk.heal());
-        cluster.until("all are in sync", |image| cluster.state(image).isr.len() == before.isr.len()).await;
-        cluster.write("second").await;
-        assert_eq!(
-            values(&cluster.leader().await.1),
-            ["first", "second"],
-            "{replicas} replicas, {seconds} s"
-        );
-        let is_same_epoch = cluster.state(&cluster.broker(1).image()).leader_epoch == before.leader_epoch;
-        assert_eq!(is_same_epoch, replicas == 1 || seconds == 4);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_sole_replica_is_opened_again_after_read_errors_at_the_start() {
-    let mut cluster = SimulatedCluster::with_replicas(1, "1").await;
-    cluster.permit_unclean_elections().await;
-    cluster.write("first").await;
-    let (node, _) = cluster.leader().await;
-    cluster.kill_after_write_back(node).await;
-    cluster.disks[&node].inject("orders-0/00000000000000000000.log", FailRead, u32::MAX);
-    cluster.start(node).await;
-    cluster.clock.sleep(Duration::from_secs(10)).await;
-    cluster.disks[&node].heal();
-    cluster.write("second").await;
-    assert_eq!(values(&cluster.leader().await.1), ["first", "second"]);
 }

@@ -497,8 +497,17 @@ pub(crate) fn with_path(path: &Path, error: io::Error) -> io::Error {
     if !is_path_error(&error) {
         return error;
     }
-    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+    io::Error::new(error.kind(), AtPath(path.to_owned(), error))
 }
+
+/// Undoes [`with_path`], which hides the [`ErrorClass`] of a failed read.
+pub(crate) fn without_path(error: &io::Error) -> &io::Error {
+    error.get_ref().and_then(|inner| inner.downcast_ref()).map_or(error, |AtPath(_, cause)| cause)
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{path}: {1}", path = .0.display())]
+struct AtPath(PathBuf, io::Error);
 
 /// Whether a directory has a segment that is not empty, or whose base offset is above 0: older ones were deleted before
 /// it.
