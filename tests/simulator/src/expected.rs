@@ -209,10 +209,7 @@ pub(super) fn is_leader_reassigned(before: &Partition, after: &Partition) -> boo
 
 /// Returns whether a replica outside of ISR and ELR may lead: none is in them, or [`may_lose_records`] holds.
 pub(super) fn permits_unclean_election(after: &Image, id: PartitionId, before: &Partition) -> bool {
-    // The entry that records the loss of the last member's log may elect too.
-    let mut left = before.clone();
-    left.elr.retain(|node| after.partition(id).is_none_or(|after| !after.has_lost_log(*node)));
-    has_only_former_members(&left) || may_lose_records(after, id, before) || is_resync(after, id)
+    has_only_former_members(after, id, before) || may_lose_records(after, id, before) || is_resync(after, id)
 }
 
 /// Returns whether a resync of a mirror truncates the partition, which it does like an unclean election.
@@ -231,15 +228,20 @@ fn may_lose_records(after: &Image, id: PartitionId, before: &Partition) -> bool 
         let is_replicated = settings::durability(after, topic) == DurabilityLevel::Replicated;
         is_lost
             || settings::unclean_election(after, topic)
-            || (is_replicated && has_only_former_members(before))
+            || (is_replicated && has_only_former_members(after, id, before))
     })
 }
 
 /// After a loss of the metadata log, any replica may be a former member.
-fn has_only_former_members(partition: &Partition) -> bool {
-    partition.isr.is_empty()
-        && partition.elr.is_empty()
-        && (partition.is_isr_unknown || partition.replicas.len() == 1 || !partition.last_known_elr.is_empty())
+fn has_only_former_members(after: &Image, id: PartitionId, before: &Partition) -> bool {
+    // The entry that records the last member's loss may elect too: a withdrawal, or a registration after a power cut.
+    let is_leaving = |node: &NodeId| {
+        after.partition(id).is_some_and(|after| after.has_lost_log(*node))
+            || after.broker_epoch(*node).0.cast_unsigned() == after.index.0
+    };
+    before.isr.is_empty()
+        && before.elr.iter().all(is_leaving)
+        && (before.is_isr_unknown || before.replicas.len() == 1 || !before.last_known_elr.is_empty())
 }
 
 pub(super) fn partitions(image: &Image) -> impl Iterator<Item = (PartitionId, &Partition)> {
