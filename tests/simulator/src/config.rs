@@ -56,13 +56,19 @@ pub(super) fn config(node: NodeId, shared: &Shared) -> BrokerConfig {
         log_dirs: topology.log_dirs.clone(),
         metadata_dir: PathBuf::from(METADATA),
         backend: BACKEND.to_owned(),
-        bootstrap: ClusterDefaults {
-            durability: DurabilityLevel::Synced,
-            defaults: balancer_configs(shared),
-        },
+        bootstrap: ClusterDefaults { durability: DurabilityLevel::Synced, defaults: cluster_configs(shared) },
         file: file(shared),
         timings: Timings::default(),
     }
+}
+
+/// A config file cannot set these: the server moves them into the bootstrap. A third of the worlds keep the minimum ISR of 1.
+fn cluster_configs(shared: &Shared) -> Configs {
+    let mut configs = balancer_configs(shared);
+    if !shared.seed.is_multiple_of(3) {
+        configs.insert("min.insync.replicas".to_owned(), "2".to_owned());
+    }
+    configs
 }
 
 /// Returns the metadata version of the earliest release that has the features of a world.
@@ -97,8 +103,7 @@ fn file(shared: &Shared) -> Configs {
     let Shared { world, topology, .. } = shared;
     let [factor, min_isr] = [3, 2].map(|most| topology.replication_factor().min(most).to_string());
     let file = [
-        ("min.insync.replicas", &*min_isr),
-        ("transaction.state.log.min.isr", &min_isr),
+        ("transaction.state.log.min.isr", &*min_isr),
         ("share.coordinator.state.topic.min.isr", &min_isr),
         ("default.replication.factor", &factor),
         ("offsets.topic.replication.factor", &factor),
