@@ -315,3 +315,17 @@ async fn a_follower_that_has_restarted_alone_follows_the_next_leader() {
     copy.copy(&[foreign(100, 4, "b")], 100).unwrap();
     copy.assert_replicated(&[foreign(100, 4, "b")]).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_without_epochs_diverges_only_with_local_batches() {
+    let copy = Mirrored::new();
+    copy.copy(&[foreign(0, 3, "a"), foreign(2, 3, "b")], 0).unwrap();
+    let reader = reader(NODES[1], broker_epoch_of(NODES[1]).unwrap());
+    let query = FetchQuery { reader, leader_epoch: copy.state.leader_epoch, ..query(4, -1) };
+    let diverging_end = |local_start| {
+        let located = copy.leader().locate_for(&query, Isolation::ReadUncommitted, Offset(local_start));
+        let Ok(Located::Local(read)) = located else { panic!("no local read") };
+        read.diverging.map(|diverging| diverging.end)
+    };
+    assert_eq!([diverging_end(2), diverging_end(4)], [Some(Offset(0)), None]);
+}

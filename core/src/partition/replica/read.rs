@@ -304,8 +304,7 @@ impl Replica {
             removed_tombstones_end: None,
             cleaned_end: None,
         };
-        let comparable_end = state.comparable_end(&query.reader).max(reader_local_start);
-        if let Some(diverging) = state.divergence(query, comparable_end)? {
+        if let Some(diverging) = state.divergence(query, reader_local_start)? {
             if let Reader::Replica { node, committed_end: Some(committed), .. } = query.reader
                 && state.must_yield_to(committed)
             {
@@ -451,10 +450,13 @@ impl State {
     fn divergence(
         &self,
         query: &FetchQuery,
-        comparable_end: Offset,
+        reader_local_start: Offset,
     ) -> Result<Option<EpochEndOffset>, FetchError> {
+        let comparable_end = self.comparable_end(&query.reader).max(reader_local_start);
         if query.last_epoch == LeaderEpoch::NONE {
-            return Ok(self.divergence_without_epochs(query, comparable_end));
+            // A follower without local batches may not know the epochs of those in the bucket.
+            let has_batches = reader_local_start < query.from;
+            return Ok(self.divergence_without_epochs(query, comparable_end).filter(|_| has_batches));
         }
         let (start, end) = (self.log.log_start(), self.log.end_offset());
         let out_of_range = FetchError::OutOfRange { requested: query.from, start, end };
