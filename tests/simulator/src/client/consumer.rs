@@ -17,7 +17,7 @@ use quorate_core::protocol::{
 };
 
 use super::{ClusterClient, SharedHistory, TopicMetadata, read_committed};
-use crate::topics::{LOOSE, SPARSE, Topic};
+use crate::topics::{FAST, LOOSE, SPARSE, Topic};
 
 /// Timestamp of ListOffsets for the log start.
 const EARLIEST: i64 = -2;
@@ -60,7 +60,7 @@ impl Consumer {
             self.client.pause().await;
         }
         // After an unclean election the log may grow past the position between two fetches, and this consumer compares no epochs.
-        let mut must_reread = self.topic == LOOSE && self.mode == Mode::Committed;
+        let mut must_reread = [FAST, LOOSE].contains(&self.topic) && self.mode == Mode::Committed;
         loop {
             if must_reread && self.history.lock().finishing {
                 (must_reread, self.next) = (false, Offset(0));
