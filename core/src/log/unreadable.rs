@@ -13,6 +13,11 @@ impl Log {
         self.availability.is_unreadable()
     }
 
+    /// Returns whether the log is unreadable, and has to be opened again to return to service.
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.availability.is_interrupted()
+    }
+
     /// Returns an unreadable log to service, unless it has to be opened again. Returns whether it did.
     pub fn resume_reads(&mut self) -> bool {
         self.availability.resume_reads()

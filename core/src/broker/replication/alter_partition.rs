@@ -109,6 +109,8 @@ async fn send_request(replication: &Arc<Replication>, pending: &[Arc<Replica>]) 
     for replica in pending {
         if let Some(change) = replica.take_alter_partition() {
             changes.insert(replica.partition, (replica.clone(), change));
+        } else if replica.must_reopen() {
+            replication.partitions.repairs.ready.push(replica.partition);
         }
     }
     if changes.is_empty() {

@@ -191,10 +191,27 @@ impl Loader {
             && peers.is_some_and(|peers| peers.are_below_min_isr(&load.settings))
     }
 
+    /// Ends a running replica, and loads its log when the segments have all records of the WAL.
+    pub(super) fn reopen(&self, load: Load) {
+        let Some(replica) = self.replication.partitions.remove(load.partition) else { return };
+        tracing::warn!("{}-{}: opening the log again after a read error", load.topic, load.partition.index);
+        replica.mark_removed();
+        let entries = replica.with_log(|log, _| log.wal_entries());
+        self.load_after(load, async move { entries.release().await });
+    }
+
     fn retry(&self, load: Load) {
+        let clock = self.replication.node.runtime.clock.clone();
+        self.load_after(load, async move { clock.sleep(RETRY_INTERVAL).await });
+    }
+
+    fn load_after(&self, load: Load, wait: impl Future<Output = ()> + Send + 'static) {
         let replication = self.replication.clone();
         self.replication.node.runtime.tasks.spawn(async move {
-            replication.node.runtime.clock.sleep(RETRY_INTERVAL).await;
+            tokio::select! { biased;
+                () = replication.node.runtime.tasks.stopping() => return,
+                () = wait => {}
+            }
             replication.partitions.loads.push(Priority::Follower, load);
         });
     }

@@ -91,7 +91,7 @@ pub(crate) async fn run(replication: Arc<Replication>, stored: Vec<PartitionName
                 }
             }
             switch = replication.partitions.moves.switches.next() => reconciler.switch(switch),
-            partition = replication.partitions.repairs.copied.next() => reconciler.apply_again(partition),
+            partition = replication.partitions.repairs.ready.next() => reconciler.apply_again(partition),
             evictions = replication.partitions.evictions.take() => {
                 evictions.into_iter().flatten().for_each(|partition| reconciler.evict(partition));
             }
@@ -285,6 +285,7 @@ impl Reconciler {
         let (id, topic) = match &event {
             Event::Placed(placed)
             | Event::Replaceable(placed)
+            | Event::Interrupted(placed)
             | Event::Loaded(Some(placed), _)
             | Event::Removed(Some(placed), _) => (Some(placed.id), Some(placed.topic)),
             Event::Unplaced(id) => (Some(*id), None),
@@ -369,6 +370,11 @@ impl Reconciler {
                     "{topic}-{index}: damaged replica replaced by an empty one, which follows node {leader}"
                 );
                 self.stop(name, placed.id, Disposal::Stray);
+            }
+            Action::Reopen(placed) => {
+                self.cancel(placed.id);
+                let load = self.load_of(placed);
+                self.loader.reopen(load);
             }
             Action::Remove(disposal, wal_entries) => {
                 self.request_removal(name.clone(), disposal, wal_entries)
@@ -473,6 +479,9 @@ impl Reconciler {
             &balancer::demoted_followers(placed.image, placed.topic, placed.id.index),
             active(placed.image),
         );
+        if replica.must_reopen() {
+            return self.handle(&(replica.topic.clone(), placed.id.index), Event::Interrupted(placed));
+        }
         if replica.is_replaceable() {
             self.replace(replica, placed);
         } else if replica.has_repair_work() {

@@ -18,8 +18,8 @@ const STEP_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Repairs {
     pub(super) requested: WorkQueue<Arc<Replica>>,
-    /// Replicas whose logs can be truncated now, or were by a resync.
-    pub(super) copied: WorkQueue<PartitionId>,
+    /// Replicas whose logs can be truncated now, were truncated by a resync, or have to be opened again.
+    pub(super) ready: WorkQueue<PartitionId>,
 }
 
 /// Runs until the node stops.
@@ -31,7 +31,7 @@ pub(super) async fn run(replication: Arc<Replication>) {
         replicas.retain(|partition, replica| {
             let step = replica.repair_step();
             if step == RepairStep::Copied {
-                repairs.copied.push(*partition);
+                repairs.ready.push(*partition);
             }
             has_progress |= step == RepairStep::Progress;
             step != RepairStep::Done

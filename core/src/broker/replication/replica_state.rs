@@ -63,6 +63,8 @@ pub(super) enum Event<'a, R> {
     Unplaced(PartitionId),
     /// The log is damaged, and an empty one can take its place.
     Replaceable(Placement<'a>),
+    /// A read error has interrupted a change of the log, and the ISR needs it.
+    Interrupted(Placement<'a>),
     /// The files belong to no replica.
     Orphaned(Disposal, Option<WalEntries>),
     Closed(R),
@@ -106,6 +108,8 @@ pub(super) enum Action<'a, R> {
     Stop(PartitionId),
     /// As [`Action::Stop`], and the files are kept under another name.
     Replace(Placement<'a>),
+    /// Ends the replica, and loads its log again.
+    Reopen(Placement<'a>),
     Remove(Disposal, Option<WalEntries>),
     /// Reports the loss of the only copy of a log, and removes its checkpoints.
     RemoveLost(PathBuf),
@@ -133,6 +137,7 @@ impl<R> ReplicaState<R> {
 
             (Running, Event::Replaceable(placed)) => (Absent, Action::Replace(placed)),
             (Denied, Event::Replaceable(_)) => (Denied, Action::None),
+            (Running, Event::Interrupted(placed)) => (Loading, Action::Reopen(placed)),
             (Absent | Stored, Event::Orphaned(disposal, wal)) => (Removing, Action::Remove(disposal, wal)),
 
             (Running, Event::Closed(replica)) => (Closed(replica), Action::None),

@@ -27,6 +27,10 @@ impl Availability {
         self.failed_read.is_some()
     }
 
+    pub(in crate::log) fn is_interrupted(&self) -> bool {
+        self.failed_read == Some(FailedRead::Change)
+    }
+
     /// Takes the log out of service. An earlier reason stays.
     pub(in crate::log) fn mark_unusable(&mut self, reason: Unusable) {
         self.unusable.get_or_insert(reason);

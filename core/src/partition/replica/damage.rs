@@ -37,6 +37,7 @@ pub(super) struct DamageRecovery {
     stage: Stage,
     pub(super) membership: Membership,
     failed_reads: FailedReads,
+    was_opened_damaged: bool,
     /// Epochs of the last request to leave ISR and ELR, or to report the log.
     requested: Option<(LeaderEpoch, PartitionEpoch)>,
     /// Set if the log was damaged when it was opened: [`RecoveryReport::written_end`].
@@ -103,7 +104,8 @@ impl Membership {
 impl DamageRecovery {
     /// Returns the state after the log was opened.
     pub(super) fn opened(is_damaged: bool) -> Self {
-        Self { stage: if is_damaged { Stage::PredatesEpoch } else { Stage::Trusted }, ..Self::default() }
+        let stage = if is_damaged { Stage::PredatesEpoch } else { Stage::Trusted };
+        Self { stage, was_opened_damaged: is_damaged, ..Self::default() }
     }
 
     /// Allows a rejected withdrawal to be sent again.
@@ -151,6 +153,11 @@ impl Replica {
     #[must_use]
     pub fn is_replaceable(&self) -> bool {
         self.state.lock().damage_recovery.stage == Stage::Replaceable
+    }
+
+    /// See [`State::must_reopen`].
+    pub(crate) fn must_reopen(&self) -> bool {
+        self.state.lock().must_reopen(&self.settings.load())
     }
 
     /// Lets the next state of the partition decide again: by then this replica may have the last copy.
@@ -292,6 +299,17 @@ impl State {
             && self.resume_reads()
     }
 
+    /// Returns whether a read error has interrupted a change of a log that the ISR needs. The replica is then loaded again
+    /// instead of withdrawn. A leader withdraws first, because its state is only in memory.
+    pub(super) fn must_reopen(&self, settings: &Settings) -> bool {
+        let DamageRecovery { was_opened_damaged, may_lack_records, membership, .. } = &self.damage_recovery;
+        self.log.is_interrupted()
+            && self.following().is_some()
+            && !was_opened_damaged
+            && !may_lack_records
+            && membership.peers.are_below_min_isr(settings)
+    }
+
     fn resume_reads(&mut self) -> bool {
         let has_resumed = self.log.resume_reads();
         if has_resumed {
@@ -339,6 +357,8 @@ impl State {
             && self.damage_recovery.requested != version
             && ((is_summary_awaited && is_durable() && !self.restores_before_election())
                 || self.must_withdraw())
+            && !self.is_stopped()
+            && !self.must_reopen(settings)
     }
 
     /// Returns the request to withdraw or to report the log, once.

@@ -443,7 +443,7 @@ impl Replica {
         guard.follow_source_start();
         self.check_offset_order(&mut guard);
         let has_alter_partition = matches!(&guard.role, Role::Leader(leader) if leader.has_alter_partition());
-        if has_alter_partition || guard.has_report(&settings) {
+        if has_alter_partition || guard.has_report(&settings) || guard.must_reopen(&settings) {
             self.enqueue(&self.in_alter_partition, &self.queues.alter_partition);
         }
         if self.publish(&guard) && guard.log.has_dir() {

@@ -123,6 +123,7 @@ impl LocalReplica {
                 self.disposal = Disposal::Stray;
                 "stop the replica to replace it"
             }
+            Action::Reopen(_) => "stop the replica and load it again",
             Action::Remove(Disposal::Delete, _) => "delete the files",
             Action::Remove(Disposal::LeftOver, _) => "remove the files if they have a topic id",
             Action::Remove(Disposal::Stray, _) => "rename the files",

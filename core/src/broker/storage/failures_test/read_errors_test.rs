@@ -211,6 +211,33 @@ async fn a_follower_fetches_again_after_its_fetcher_has_found_it_unreadable() {
     disk.inject(SEGMENT, FailRead, u32::MAX);
     assert!(replica.with_log(|log, _| log.last_batch_below(Offset(1)).is_err()));
     disk.heal();
-    cluster.broker(follower).partitions.fetch_updates.push(replica);
+    cluster.broker(follower).partitions.fetch_updates.push(replica.clone());
+    cluster.clock.sleep(Duration::from_secs(1)).await;
+    replica.tick();
     cluster.assert_both_have_all("").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_needed_log_is_opened_again_after_a_read_error_in_a_change() {
+    for (is_leader, lasts) in [(false, false), (true, false), (false, true), (true, true)] {
+        let (cluster, leader, follower) = SimulatedCluster::with_needed_replicas().await;
+        let (node, case) = (if is_leader { leader } else { follower }, format!("{is_leader} {lasts}"));
+        let (disk, replica) = (&cluster.disks[&node], cluster.replica(node).unwrap());
+        replica.with_log(|log, _| log.wal_entries()).release().await;
+        match lasts {
+            true => disk.break_sector(format!("/data/{SEGMENT}").as_ref(), 0).unwrap(),
+            false => disk.inject(SEGMENT, FailRead, u32::MAX),
+        }
+        assert!(replica.with_log(|log, _| log.reload_producer_states().is_err()));
+        replica.tick();
+        cluster.clock.sleep(Duration::from_secs(50)).await;
+        let state = cluster.state(&cluster.broker(node).image());
+        assert!(!cluster.has_stray(node) && state.is_complete(NodeId(node)) != is_leader, "{case}");
+        if lasts {
+            cluster.eventually(&case, || cluster.has_stray(node)).await;
+        }
+        disk.heal();
+        cluster.assert_both_have_all(&case).await;
+        assert_eq!(cluster.has_stray(node), lasts, "{case}");
+    }
 }

@@ -28,7 +28,7 @@ impl Replica {
         position: &Position,
         leader: EpochEndOffset,
     ) -> Result<Offset, FollowError> {
-        Follower::lock(self, position)?.truncate(leader)
+        Follower::lock(self, position)?.truncate(leader).inspect_err(|_| self.tick())
     }
 
     /// Deletes all records and restarts the log at the leader's log start, because the leader has deleted everything
@@ -43,7 +43,9 @@ impl Replica {
         leader_start: Offset,
         lacks_tombstones: bool,
     ) -> Result<(), FollowError> {
-        Follower::lock(self, position)?.truncate_fully(leader_start, lacks_tombstones)
+        Follower::lock(self, position)?
+            .truncate_fully(leader_start, lacks_tombstones)
+            .inspect_err(|_| self.tick())
     }
 }
 
