@@ -195,14 +195,15 @@ async fn the_last_committed_batch_of_a_producer_stays_while_a_later_one_may_be_t
 async fn a_retry_is_a_duplicate_after_all_records_of_the_producer_were_superseded() {
     let mut bench = bench(1);
     let (mut log, _) = bench.open(RecoveryOptions::unknown());
-    let mut last = Vec::new();
-    for sequence in 0..3 {
-        last = write(&mut log, None, Codec::None, &[record("a", Some("1"))], Some((7, sequence)));
-    }
+    let send = |sequence| write(&mut log, None, Codec::None, &[record("a", Some("1"))], Some((7, sequence)));
+    let sent = Vec::from_iter((0..8).map(send));
     put(&mut log, "a", Some("2"));
     seal(&mut log);
     clean(&mut log).await;
-    assert_eq!(keys(&mut log), [(3, "a".to_owned())]);
+    assert_eq!(keys(&mut log), [(8, "a".to_owned())]);
+    let bytes = read_all(&mut log, 0, 9);
+    let kept = Vec::from_iter(Batches::of(&bytes).map(|batch| batch.unwrap().header().base_offset.0));
+    assert_eq!(kept, [0, 3, 4, 5, 6, 7, 8], "the first batch begins a leader epoch");
     for name in bench.disk.list(&bench.dir).unwrap() {
         if name.ends_with(".snapshot") {
             bench.disk.remove_file(&bench.dir.join(name)).unwrap();
@@ -210,9 +211,13 @@ async fn a_retry_is_a_duplicate_after_all_records_of_the_producer_were_supersede
     }
     let (mut log, _) = bench.crash(log, Crash::PowerLoss, RecoveryOptions::unknown());
     let mut producers = log.load_producer_states().unwrap();
-    let retry = *Batch::split_first(&last).unwrap().0.header();
-    producers.expire_recovered(retry.max_timestamp, std::time::Duration::from_millis(1), log.end_offset());
-    assert!(matches!(producers.check(&retry), Ok(SequenceCheck::Duplicate(_))));
+    producers.expire_recovered(5_000, std::time::Duration::from_millis(1), log.end_offset());
+    for retry in sent[3..].iter().map(|bytes| *Batch::split_first(bytes).unwrap().0.header()) {
+        let found = producers.check(&retry);
+        assert!(
+            matches!(found, Ok(SequenceCheck::Duplicate(first)) if first.base_offset() == retry.base_offset)
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]

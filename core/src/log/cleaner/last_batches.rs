@@ -1,5 +1,6 @@
 //! The batches from which a replica that copies the log rebuilds the state of each live producer: the last one with data of its
-//! current epoch has its sequence number, and the last marker its epoch.
+//! current epoch has its sequence number, and the last marker its epoch. Outside of a transaction, the producer may still retry each
+//! batch of its state.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +16,8 @@ pub(super) struct LastBatches(BTreeMap<ProducerId, LastOffsets>);
 /// The last offsets of a producer's batches; `None` if they are unknown.
 struct LastOffsets {
     epoch: i16,
+    /// The oldest batch of the producer's state.
+    first_retained: Option<Offset>,
     data: Option<Offset>,
     marker: Option<Offset>,
 }
@@ -24,7 +27,8 @@ impl LastBatches {
     pub(super) fn new(producers: &ProducerStates, stable_end: Offset) -> Self {
         let last_offsets = |(id, producer): (ProducerId, &ProducerState)| {
             let stable = producer.batches().map(|batch| batch.last_offset).filter(|last| *last < stable_end);
-            (id, LastOffsets { epoch: producer.epoch, data: stable.last(), marker: None })
+            let first_retained = producer.batches().next().map(|batch| batch.last_offset);
+            (id, LastOffsets { epoch: producer.epoch, first_retained, data: stable.last(), marker: None })
         };
         Self(producers.iter().map(last_offsets).collect())
     }
@@ -37,9 +41,14 @@ impl LastBatches {
         }
     }
 
-    /// True if the batch may be the last one of its kind.
+    /// True if the batch may be the last one of its kind, or may be retried.
     pub(super) fn contains(&self, header: &BatchHeader) -> bool {
         let Some(last) = self.0.get(&header.producer_id) else { return false };
+        if !header.attributes.is_transactional()
+            && last.first_retained.is_some_and(|first| header.last_offset() >= first)
+        {
+            return true;
+        }
         // The coordinator has fenced the earlier epochs of a transactional producer, so no truncation revives them.
         let is_fenced = header.attributes.is_transactional() && header.producer_epoch != last.epoch;
         let known = match header.attributes.is_control() {

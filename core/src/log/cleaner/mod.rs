@@ -8,7 +8,8 @@
 //! segment from the log start on again without the records that the map supersedes. It runs without the replica's lock;
 //! a segment is replaced under the lock, if the log still has it.
 //! - Offsets, timestamps, headers and the order of records stay. The last batch of each live producer stays, if
-//!   necessary without records, because it has the last sequence number. That of a fenced epoch does not.
+//!   necessary without records, because it has the last sequence number. That of a fenced epoch does not. Outside of
+//!   transactions the last five stay, so that a replica that copies the log detects a retry of each.
 //! - The last batch of a segment stays as well. So each segment ends where the next one begins, and a missing file is
 //!   not taken for a gap that the cleaner has left.
 //! - A tombstone stays for `delete.retention.ms` after the first pass that keeps it (KIP-534). A follower that has not
