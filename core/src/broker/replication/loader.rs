@@ -244,6 +244,8 @@ impl Loader {
             );
             return Ok(Loaded::OutOfService { reason, is_denied: true });
         }
+        let disk = &*self.replication.node.runtime.disk;
+        directory.replay_deferred(disk, partition, dirs.previous.is_page_cache_suspect)?;
         let mut replayed_end = None;
         for any in &dirs.directories {
             match any.replayed.lock().get(&partition) {
@@ -261,7 +263,6 @@ impl Loader {
         let image = self.replication.node.image_arc();
         let known = image.partition(partition);
         let start_of_stray = || {
-            let disk = &*self.replication.node.runtime.disk;
             (placed == Some((partition, true)))
                 .then(|| strays::read_log_start(disk, &path(&directory, load)))?
         };

@@ -32,6 +32,7 @@ pub(super) use epoch::{read_wal_epoch, write_wal_epoch};
 pub use log_entry::WalAppend;
 pub use open::{Wal, WalError, WalOptions};
 pub use release::{WalEntries, WalNumber, WalReleases};
+pub(crate) use replay::ReplayTarget;
 pub use replay::Replayed;
 pub use write_back::WriteBack;
 pub use writer::{CommitError, WalWriter};

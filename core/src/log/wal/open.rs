@@ -27,7 +27,7 @@ use crate::{
 pub(super) const FILE_NAMES: [&str; 2] = ["quorate.0.wal", "quorate.1.wal"];
 
 /// More than the largest `quorate.log.wal.bytes` permits.
-const FILE_BYTES_MAX: u64 = 1 << 31;
+pub(super) const FILE_BYTES_MAX: u64 = 1 << 31;
 
 /// The input of [`Wal::open`].
 pub struct WalOptions<'a> {

@@ -10,6 +10,7 @@ use super::{
     WalOptions,
     epoch::{read_wal_epoch, write_wal_epoch},
     format::{BLOCK_HEADER_BYTES, EntryHeader, Header, Location},
+    open::FILE_BYTES_MAX,
 };
 use crate::{
     ids::{Offset, PartitionId},
@@ -19,7 +20,7 @@ use crate::{
         partition_dir::{PARTITION_METADATA, read_topic_id, sync_new_dir, write_topic_id},
         partition_dir_name,
     },
-    runtime::{Open, is_path_error, replace_file},
+    runtime::{Disk, Open, is_path_error, read_file, replace_file},
 };
 
 /// Ends the name of a file with the entries of one partition that could not be replayed.
@@ -33,6 +34,41 @@ pub enum Replayed {
     /// The partition's files are missing or denied, and may lack synced records. The next start replays the entries from
     /// `file`; the log must not be opened while it exists.
     Deferred { topic: Arc<str>, file: PathBuf, reason: String },
+}
+
+/// The directory of a log that is not open.
+#[derive(Clone, Copy)]
+pub(crate) struct ReplayTarget<'a> {
+    pub(crate) disk: &'a dyn Disk,
+    pub(crate) dir: &'a Path,
+    /// The opposite of [`WalOptions::is_checkpointed`].
+    pub(crate) is_new_dir: bool,
+    /// See [`WalOptions::rewrite`].
+    pub(crate) rewrite: bool,
+}
+
+impl ReplayTarget<'_> {
+    /// Repeats the replay of a [`Replayed::Deferred`] file, and removes it. Returns the end offset of its last entry that is not void.
+    pub(crate) fn replay_deferred(self, file: &Path) -> io::Result<Option<Offset>> {
+        let content = read_file(self.disk, file, FILE_BYTES_MAX)?;
+        let mut log = None;
+        let damage = Header::decode(&content).and_then(|header| {
+            header.scan(&content, |entry, batches| {
+                log.get_or_insert_with(|| LogEntries::new(&entry)).push(entry.location, batches);
+            })
+        });
+        let log = log.filter(|_| damage.is_none()).ok_or(io::ErrorKind::InvalidData)?;
+        let end = log.write_segments(self, true)?;
+        self.remove_deferred(file)?;
+        Ok(end)
+    }
+
+    fn remove_deferred(self, file: &Path) -> io::Result<()> {
+        self.disk.sync_dir(self.dir)?;
+        sync_new_dir(self.disk, self.dir)?;
+        self.disk.remove_file(file)?;
+        file.parent().map_or(Ok(()), |log_dir| self.disk.sync_dir(log_dir))
+    }
 }
 
 /// The entries of one log.
@@ -68,13 +104,12 @@ impl LogEntries {
         let dir = options.dir.join(partition_dir_name(&self.topic, index));
         let file = options.dir.join(format!("{}.{index}{DEFERRED_SUFFIX}", topic.0.simple()));
         let was_deferred = options.disk.exists(&file)?;
-        match self.write_segments(options, &dir, was_deferred) {
+        let is_new_dir = !(options.is_checkpointed)(&self.topic, index);
+        let target = ReplayTarget { disk: &*options.disk, dir: &dir, is_new_dir, rewrite: options.rewrite };
+        match self.write_segments(target, was_deferred) {
             Ok(end) => {
                 if was_deferred {
-                    options.disk.sync_dir(&dir)?;
-                    sync_new_dir(&*options.disk, &dir)?;
-                    options.disk.remove_file(&file)?;
-                    options.disk.sync_dir(options.dir)?;
+                    target.remove_deferred(&file)?;
                 }
                 Ok(end.map(Replayed::UpTo))
             }
@@ -91,9 +126,9 @@ impl LogEntries {
     }
 
     /// Returns the end offset of the last entry that is not void. With `sync`, the segments are synced.
-    fn write_segments(&self, options: &WalOptions<'_>, dir: &Path, sync: bool) -> io::Result<Option<Offset>> {
-        let disk = &*options.disk;
-        self.restore_dir(options, dir)?;
+    fn write_segments(&self, target: ReplayTarget<'_>, sync: bool) -> io::Result<Option<Offset>> {
+        let ReplayTarget { disk, dir, rewrite, .. } = target;
+        self.restore_dir(target)?;
         let stored = read_wal_epoch(disk, dir)?;
         let epoch = self.ranges.iter().map(|(location, _)| location.epoch).fold(stored, i64::max);
         if epoch > stored {
@@ -113,7 +148,7 @@ impl LogEntries {
             let segment = disk.open(&path, Open::Write)?;
             let mut found = vec![0; bytes.len()];
             let is_intact = segment.read_at(&mut found, position)? == bytes.len() && found == *bytes;
-            if !is_intact || options.rewrite {
+            if !is_intact || rewrite {
                 segment.write_at(&mut [IoSlice::new(bytes)], position)?;
             }
             if sync {
@@ -124,27 +159,23 @@ impl LogEntries {
     }
 
     /// Creates the directory of a new partition again if a power cut has removed it, or its topic id.
-    fn restore_dir(&self, options: &WalOptions<'_>, dir: &Path) -> io::Result<()> {
-        let disk = &*options.disk;
+    fn restore_dir(&self, target: ReplayTarget<'_>) -> io::Result<()> {
+        let ReplayTarget { disk, dir, is_new_dir, rewrite } = target;
         let has_first_batch =
             self.ranges.first().is_some_and(|(first, _)| first.base == Offset(0) && first.position == 0);
         let problem = match read_topic_id(disk, dir)? {
             Some(found) if found == self.partition.topic => {
-                let is_suspect = options.rewrite && self.is_new_dir(options);
+                let is_suspect = rewrite && is_new_dir;
                 return if is_suspect { write_topic_id(disk, dir, found) } else { Ok(()) };
             }
             Some(found) => format!("it belongs to topic id {found}"),
-            None if has_first_batch && self.is_new_dir(options) => {
+            None if has_first_batch && is_new_dir => {
                 disk.create_dir_all(dir)?;
                 return write_topic_id(disk, dir, self.partition.topic);
             }
             None => format!("the directory or its {PARTITION_METADATA} is missing or damaged"),
         };
         Err(io::Error::new(io::ErrorKind::InvalidData, problem))
-    }
-
-    fn is_new_dir(&self, options: &WalOptions<'_>) -> bool {
-        !(options.is_checkpointed)(&self.topic, self.partition.index)
     }
 
     /// Returns a WAL file with these entries.

@@ -147,9 +147,15 @@ async fn a_sole_replica_is_opened_again_after_read_errors_at_the_start() {
 
 #[tokio::test(start_paused = true)]
 async fn passing_read_errors_at_a_start_and_one_lost_log_lose_no_record() {
-    for file in [SEGMENT, "orders-0/partition.metadata"] {
+    let files = [SEGMENT, "orders-0/partition.metadata"];
+    for (file, is_power_cut) in files.into_iter().flat_map(|file| [(file, false), (file, true)]) {
         let (mut cluster, leader, follower) = SimulatedCluster::with_needed_replicas().await;
-        cluster.kill_after_write_back(follower).await;
+        if is_power_cut {
+            cluster.kill(follower);
+            cluster.disks[&follower].crash(Crash::PowerLoss);
+        } else {
+            cluster.kill_after_write_back(follower).await;
+        }
         cluster.disks[&follower].inject(file, FailRead, u32::MAX);
         cluster.start(follower).await;
         cluster.clock.sleep(Duration::from_secs(10)).await;
@@ -157,8 +163,11 @@ async fn passing_read_errors_at_a_start_and_one_lost_log_lose_no_record() {
         cluster.start_without_records(leader).await;
         cluster.clock.sleep(Duration::from_secs(30)).await;
         cluster.disks[&follower].heal();
-        cluster.assert_both_have_all(file).await;
-        assert!(!cluster.has_stray(follower), "{file}");
+        let case = format!("{file} {is_power_cut}");
+        cluster.assert_both_have_all(&case).await;
+        assert!(!cluster.has_stray(follower), "{case}");
+        let names = cluster.disks[&follower].list("/data".as_ref()).unwrap();
+        assert!(!names.iter().any(|name| name.ends_with(".deferred.wal")), "{case}");
     }
 }
 
@@ -201,6 +210,20 @@ async fn a_lasting_read_error_is_repaired_although_the_minimum_isr_needs_the_rep
         cluster.eventually(case, || cluster.has_stray(node)).await;
         cluster.assert_both_have_all(case).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_is_fetched_again_after_a_lasting_read_error_in_the_replay() {
+    let (mut cluster, _, follower) = SimulatedCluster::with_needed_replicas().await;
+    cluster.kill(follower);
+    cluster.disks[&follower].crash(Crash::PowerLoss);
+    cluster.disks[&follower].inject(SEGMENT, FailRead, u32::MAX);
+    cluster.start(follower).await;
+    cluster.clock.sleep(Duration::from_secs(55)).await;
+    assert!(!cluster.has_stray(follower));
+    cluster.eventually("it is replaced", || cluster.has_stray(follower)).await;
+    cluster.disks[&follower].heal();
+    cluster.assert_both_have_all("").await;
 }
 
 #[tokio::test(start_paused = true)]

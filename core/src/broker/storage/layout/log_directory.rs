@@ -24,7 +24,8 @@ use crate::{
     ids::{DirectoryId, PartitionId},
     log::{
         DiskHealth, FileSystemSync, LogDirState, is_renamed_dir_name, parse_partition_dir_name,
-        wal::{Replayed, Wal, WalError, WalOptions, WalWriter, WriteBack},
+        partition_dir_name,
+        wal::{ReplayTarget, Replayed, Wal, WalError, WalOptions, WalWriter, WriteBack},
     },
     metrics::Histogram,
     partition::{
@@ -32,7 +33,7 @@ use crate::{
         replica::Replica,
         work_queue::WorkQueue,
     },
-    runtime::{Disk, Runtime, create_dir_durably},
+    runtime::{Disk, ErrorClass, Runtime, create_dir_durably},
 };
 
 /// Kafka's suffix of a directory that is being deleted.
@@ -172,6 +173,21 @@ impl LogDirectory {
     /// The duration of such an fsync on the undisturbed disk; `None` before the first one.
     pub(crate) fn usual_sync_time(&self) -> Option<Duration> {
         self.syncs.times.usual()
+    }
+
+    /// Repeats the replay of a partition if it was deferred. It stays deferred while a file is missing or denied.
+    pub(crate) fn replay_deferred(&self, disk: &dyn Disk, id: PartitionId, rewrite: bool) -> io::Result<()> {
+        let replayed = self.replayed.lock().get(&id).cloned();
+        let Some(Replayed::Deferred { topic, file, .. }) = replayed else { return Ok(()) };
+        let dir = self.path.join(partition_dir_name(&topic, id.index));
+        let is_new_dir = !self.checkpoints.contains(&topic, id.index);
+        match (ReplayTarget { disk, dir: &dir, is_new_dir, rewrite }).replay_deferred(&file) {
+            Ok(Some(end)) => drop(self.replayed.lock().insert(id, Replayed::UpTo(end))),
+            Ok(None) => drop(self.replayed.lock().remove(&id)),
+            Err(error) if ErrorClass::of(&error) == ErrorClass::Path => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
     /// Deletes the deferred WAL entries of the partitions for which `is_removed` returns true, without a sync.
