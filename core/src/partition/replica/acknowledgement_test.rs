@@ -83,6 +83,7 @@ async fn a_replica_that_cannot_reload_its_producers_after_a_truncation_acknowled
     bench.disks[0].inject(".snapshot", crate::runtime::simulated::Fault::NoDescriptor, 1);
     let diverging = EpochEndOffset { epoch: LeaderEpoch(1), end: Offset(1) };
     assert!(first.truncate(&first.position().unwrap(), diverging).is_err());
+    assert!(first.progress().is_out_of_service, "it does not wait for the next tick");
     bench.elect(NODES[0], &NODES);
     bench.apply_state();
     assert!(first.append_as_leader(&idempotent("b", 0, 1), Acks::All).is_err());

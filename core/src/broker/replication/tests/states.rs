@@ -57,6 +57,7 @@ impl LocalReplica {
             "the log cannot be opened" => loaded(out_of_service(false)),
             "the log is denied" => loaded(out_of_service(true)),
             "the log is replaceable" => Event::Replaceable(placed.unwrap()),
+            "a change is interrupted" => Event::Interrupted(placed.unwrap()),
             "files remain" => Event::Orphaned(self.disposal, None),
             "the removal succeeds" => Event::Removed(placed, Ok(())),
             "the removal fails" => Event::Removed(placed, Err(String::new())),
