@@ -264,7 +264,12 @@ impl Producer {
     /// Evaluates the response to the oldest batch without an outcome.
     fn evaluate(&self, batch: &ProducedBatch, epoch: LeaderEpoch, produced: &ProducedPartition) -> Delivery {
         match produced.error {
-            ErrorCode::NONE => Delivery::Acked(produced.base_offset.0),
+            ErrorCode::NONE => {
+                // Later batches may be retried until after a permitted loss of this one.
+                let end = produced.base_offset.0 + i64::try_from(batch.values.len()).unwrap_or(0);
+                self.history.lock().record_visible(batch.id, end);
+                Delivery::Acked(produced.base_offset.0)
+            }
             // The batch is in the log, but its offset is no longer known.
             ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Delivery::Unknown("a duplicate".to_owned()),
             error @ (ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
@@ -356,10 +361,6 @@ impl Producer {
                 offset: if offset < 0 { -1 } else { offset + at },
                 error: error.clone(),
             });
-        }
-        if offset >= 0 {
-            let end = offset + i64::try_from(batch.values.len()).unwrap_or(0);
-            history.record_visible(batch.id, end);
         }
     }
 }
