@@ -267,7 +267,18 @@ fn is_confirmed(cluster: &SimulatedCluster, suspected: &SuspectedViolation) -> b
     let is_explained = match suspected.cause {
         Cause::At(offset) => losses.contains(suspected.id, offset),
         Cause::Sent(sent) => losses.of(suspected.id).may_include(sent),
-        Cause::Of(producer) => losses.of(suspected.id).may_include(cluster.history.lock().began(producer)),
+        Cause::Of(producer) => {
+            let history = cluster.history.lock();
+            // A coordinator that has lost its last records grants their epochs again.
+            let may_repeat_epoch = history.transactions.epochs.contains_key(&producer.0)
+                && image.topic(crate::topics::TRANSACTIONS.name).is_some_and(|topic| {
+                    let mut partitions = crate::expected::partitions(&image);
+                    partitions.any(|(id, _)| {
+                        id.topic == topic.id && losses.of(id).may_include(history.began(producer))
+                    })
+                });
+            may_repeat_epoch || losses.of(suspected.id).may_include(history.began(producer))
+        }
     };
     present && !is_explained
 }
