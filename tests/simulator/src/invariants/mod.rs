@@ -270,7 +270,8 @@ fn is_confirmed(cluster: &SimulatedCluster, suspected: &SuspectedViolation) -> b
         Cause::Of(producer) => {
             let history = cluster.history.lock();
             // A coordinator that has lost its last records grants their epochs again.
-            let may_repeat_epoch = history.transactions.epochs.contains_key(&producer.0)
+            let may_repeat_epoch = suspected.violation.invariant == 27
+                && history.transactions.epochs.contains_key(&producer.0)
                 && image.topic(crate::topics::TRANSACTIONS.name).is_some_and(|topic| {
                     let mut partitions = crate::expected::partitions(&image);
                     partitions.any(|(id, _)| {
