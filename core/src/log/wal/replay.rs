@@ -31,8 +31,8 @@ pub(super) const DEFERRED_SUFFIX: &str = ".deferred.wal";
 pub enum Replayed {
     /// The log was synced up to this offset. A shorter one is damaged.
     UpTo(Offset),
-    /// The partition's files are missing or denied, and may lack synced records. The next start replays the entries from
-    /// `file`; the log must not be opened while it exists.
+    /// The partition's files are missing or denied, and may lack synced records. The loader or the next start replays the
+    /// entries from `file`; the log must not be opened while it exists.
     Deferred { topic: Arc<str>, file: PathBuf, reason: String },
 }
 
