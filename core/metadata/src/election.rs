@@ -221,6 +221,13 @@ pub(super) fn lead_uncleanly(before: &Partition) -> Result<Change, Exhausted> {
     Ok(Change { after, unclean: true })
 }
 
+/// Begins a leader epoch with the same leader and ISR.
+pub(super) fn lead_again(before: &Partition) -> Result<Change, Exhausted> {
+    let mut after = before.clone();
+    renew(before, &mut after)?;
+    Ok(Change { after, unclean: false })
+}
+
 /// Makes `after`, which follows from `before`, a new leadership, though the leader may be the same.
 pub(super) fn renew(before: &Partition, after: &mut Partition) -> Result<(), Exhausted> {
     after.leader_epoch = LeaderEpoch(before.leader_epoch.0.checked_add(1).ok_or(Exhausted)?);

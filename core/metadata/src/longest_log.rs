@@ -20,7 +20,8 @@ const UNKNOWN_EPOCH: i32 = -1;
 pub struct LogSummary {
     #[prost(int32, tag = "1")]
     pub node: i32,
-    /// The start offset of the first of `epochs`, or the log end offset if there is none; or [`LogSummary::ABSENT`].
+    /// The start offset of the first of `epochs`, or the log end offset if there is none; or [`LogSummary::ABSENT`] or
+    /// [`LogSummary::INTERRUPTED`].
     #[prost(int64, tag = "2")]
     pub start: i64,
     /// Up to [`LogSummary::EPOCHS_MAX`] of the newest leader epochs with records, oldest first.
@@ -57,6 +58,10 @@ impl LogSummary {
     /// The `start` of a log that may return with the next start of its broker, as from an offline disk. With
     /// [`MIRROR_VERSION`](crate::version::MIRROR_VERSION), its replica counts like that of a stopped broker.
     pub const ABSENT: i64 = -1;
+
+    /// The `start` in the withdrawal of a leader that has to open its log again after a read error. With
+    /// [`MIRROR_VERSION`](crate::version::MIRROR_VERSION), it stays in the ISR, and only the epochs grow.
+    pub const INTERRUPTED: i64 = -2;
 
     pub(super) fn is_absent(&self) -> bool {
         self.start == Self::ABSENT

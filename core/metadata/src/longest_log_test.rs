@@ -194,6 +194,28 @@ fn absent() -> LogSummary {
     LogSummary { start: LogSummary::ABSENT, ..damaged(0, None) }
 }
 
+#[test]
+fn only_an_interrupted_leader_stays_in_the_isr_and_only_with_the_mirror_version() {
+    for (sender, is_finalized, isr) in [(1, true, &[1, 2][..]), (1, false, &[2]), (2, true, &[1])] {
+        let mut metadata = TestMetadata::with_brokers(2, &[]);
+        if is_finalized {
+            finalize_mirror_version(&mut metadata);
+        }
+        let id = (metadata.create("t", &[&[1, 2]], &[]), 0);
+        let epoch = metadata.partition("t").leader_epoch;
+        metadata.send_log(
+            sender,
+            id,
+            LogSummary { start: LogSummary::INTERRUPTED, ..damaged(0, None) },
+            true,
+        );
+        let partition = metadata.partition("t");
+        assert_eq!(Vec::from_iter(partition.isr.iter().map(|node| node.0)), isr);
+        assert_eq!((partition.leader.0, partition.leader_epoch.0), (isr[0], epoch.0 + 1));
+        assert_eq!(partition.has_lost_log(NodeId(sender)), isr.len() == 1);
+    }
+}
+
 /// The disks of 3 and then 2 are offline, and that of their leader 1 is replaced.
 fn after_three_failed_disks(configs: &[(&str, &str)]) -> TestMetadata {
     let mut metadata = TestMetadata::with_brokers(3, &[]);

@@ -24,8 +24,9 @@ pub const SHARE_VERSION: (&str, u32) = ("share.version", 2);
 pub const STREAMS_VERSION: (&str, u32) = ("streams.version", 1);
 
 /// At level 1, a mirror has waves, records the configs that it has copied and its leftovers in the source, and gives copies the
-/// source's topic ids. An election also waits for logs on offline disks, and prefers an emptied log to a shorter one. An
-/// upgraded cluster finalizes it only when it needs it, so that others can be rolled back.
+/// source's topic ids. An election also waits for logs on offline disks, and prefers an emptied log to a shorter one. A leader
+/// stays in the ISR while it opens its log again. An upgraded cluster finalizes it only when it needs it, so that others can be
+/// rolled back.
 pub const MIRROR_VERSION: (&str, u32) = ("quorate.mirror.version", 1);
 
 /// Kafka's features that a cluster finalizes by itself, each with the metadata version from which all its nodes support it.

@@ -205,7 +205,7 @@ fn report(
 /// compared with it, if the log is absent, or if unclean elections are enabled.
 /// A damaged replica does not lead while the partition has others, even
 /// if they are offline: they would truncate their logs to the readable part of its own. A sole replica leads with the records
-/// before the damage.
+/// before the damage. An [interrupted](LogSummary::INTERRUPTED) leader only gets a new epoch.
 fn withdraw(
     draft: &mut Image,
     id: PartitionId,
@@ -239,7 +239,10 @@ fn withdraw(
         _ if permits_unclean || may_return => Some(unusable),
         _ => log.and_then(|log| log.written_end).map(|_| Loss::Damage(sender)),
     };
-    let result = if loss.is_some() {
+    let is_interrupted = change.log.as_ref().is_some_and(|log| log.start == LogSummary::INTERRUPTED);
+    let result = if is_interrupted && before.leader == sender && version::has_mirror_version(draft) {
+        election::lead_again(&before)?
+    } else if loss.is_some() {
         let isr = before.isr.iter().copied().filter(|node| *node != sender).collect();
         let mut result =
             partition_change(draft, &topic, &before, &Wanted { isr, loss, leaving: Some(sender) })?;

@@ -20,7 +20,7 @@ use quorate_protocol::fetch_response::EpochEndOffset;
 use crate::{
     ids::{LeaderEpoch, NodeId, PartitionEpoch},
     log::{RecoveryReport, TruncateError, Unusable},
-    metadata::image::Partition,
+    metadata::{image::Partition, longest_log::LogSummary},
     partition::{
         isr::{AlterPartition, AlterPartitionResult, FollowUp, awaits_metadata},
         read_errors::{FailedReads, InSyncPeers},
@@ -299,12 +299,16 @@ impl State {
             && self.resume_reads()
     }
 
-    /// Returns whether a read error has interrupted a change of a log that the ISR needs. The replica is then loaded again
-    /// instead of withdrawn. A leader withdraws first, because its state is only in memory.
+    /// Returns whether the replica is loaded again instead of withdrawn. A leader asks for a new epoch first, because the state
+    /// of its own is only in memory.
     pub(super) fn must_reopen(&self, settings: &Settings) -> bool {
+        self.following().is_some() && self.is_needed_and_interrupted(settings)
+    }
+
+    /// Returns whether a read error has interrupted a change of a log that the ISR needs.
+    pub(super) fn is_needed_and_interrupted(&self, settings: &Settings) -> bool {
         let DamageRecovery { was_opened_damaged, may_lack_records, membership, .. } = &self.damage_recovery;
         self.log.is_interrupted()
-            && self.following().is_some()
             && !was_opened_damaged
             && !may_lack_records
             && membership.peers.are_below_min_isr(settings)
@@ -366,8 +370,11 @@ impl State {
         let (leader_epoch, partition_epoch) =
             self.damage_recovery.membership.version.filter(|_| self.has_report(settings))?;
         self.damage_recovery.requested = Some((leader_epoch, partition_epoch));
-        let (withdraws, log) = (self.must_withdraw(), Some(self.summary(node)));
-        Some(AlterPartition { leader_epoch, partition_epoch, isr: Vec::new(), withdraws, log })
+        let (withdraws, mut log) = (self.must_withdraw(), self.summary(node));
+        if self.is_needed_and_interrupted(settings) {
+            log.start = LogSummary::INTERRUPTED;
+        }
+        Some(AlterPartition { leader_epoch, partition_epoch, isr: Vec::new(), withdraws, log: Some(log) })
     }
 
     /// Handles the result of a withdrawal or a report. It takes effect with the next metadata image.

@@ -303,7 +303,9 @@ impl Replica {
         self.repair(state, wanted);
         let is_repaired = !was_usable && state.log.unusable().is_none();
         let followed = state.following();
-        let may_lead = !state.damage_recovery.may_lack_records && !state.awaits_resync();
+        let may_lead = !state.damage_recovery.may_lack_records
+            && !state.awaits_resync()
+            && !state.is_needed_and_interrupted(&self.settings.load());
         if wanted.leader_epoch > state.leader_epoch() || wanted.leader != self.node {
             state.tiering.end_leadership();
         }

@@ -255,12 +255,75 @@ async fn a_needed_log_is_opened_again_after_a_read_error_in_a_change() {
         replica.tick();
         cluster.clock.sleep(Duration::from_secs(50)).await;
         let state = cluster.state(&cluster.broker(node).image());
-        assert!(!cluster.has_stray(node) && state.is_complete(NodeId(node)) != is_leader, "{case}");
+        assert!(!cluster.has_stray(node) && state.is_complete(NodeId(node)), "{case}");
         if lasts {
             cluster.eventually(&case, || cluster.has_stray(node)).await;
         }
         disk.heal();
         cluster.assert_both_have_all(&case).await;
         assert_eq!(cluster.has_stray(node), lasts, "{case}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_error_in_a_change_of_a_leader_and_one_lost_log_lose_no_record() {
+    for (replicas, is_unclean) in [(2, false), (3, false), (2, true), (3, true)] {
+        let mut cluster = SimulatedCluster::with_replicas(replicas, "2").await;
+        if is_unclean {
+            cluster.permit_unclean_elections().await;
+        }
+        cluster.write("first").await;
+        let (leader, replica) = cluster.leader().await;
+        let mut followers = (1..=3).filter(|node| *node != leader && cluster.replica(*node).is_some());
+        let (follower, outdated) = (followers.next().unwrap(), followers.next());
+        if let Some(node) = outdated {
+            cluster.kill_after_write_back(node).await;
+            cluster.until("the ISR shrinks", |image| cluster.state(image).isr.len() == 2).await;
+        }
+        cluster.write("second").await;
+        replica.with_log(|log, _| log.wal_entries()).release().await;
+        cluster.disks[&leader].inject(SEGMENT, FailRead, u32::MAX);
+        assert!(replica.with_log(|log, _| log.reload_producer_states().is_err()));
+        replica.tick();
+        cluster.clock.sleep(Duration::from_secs(10)).await;
+        cluster.kill(follower);
+        cluster.start_without_records(follower).await;
+        if let Some(node) = outdated {
+            cluster.start(node).await;
+        }
+        cluster.clock.sleep(Duration::from_secs(30)).await;
+        cluster.disks[&leader].heal();
+        cluster.write("third").await;
+        let case = format!("{replicas} {is_unclean}");
+        assert_eq!(values(&cluster.leader().await.1), ["first", "second", "third"], "{case}");
+        assert!(!cluster.has_stray(leader), "{case}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_leader_without_another_complete_replica_keeps_its_log() {
+    for replicas in [1, 2] {
+        let mut cluster = SimulatedCluster::with_replicas(replicas, "1").await;
+        cluster.permit_unclean_elections().await;
+        cluster.write("first").await;
+        let (leader, replica) = cluster.leader().await;
+        if let Some(node) = (1..=3).find(|node| *node != leader && cluster.replica(*node).is_some()) {
+            cluster.kill_after_write_back(node).await;
+            cluster.until("the ISR shrinks", |image| cluster.state(image).isr.len() == 1).await;
+        }
+        cluster.write("second").await;
+        replica.with_log(|log, _| log.wal_entries()).release().await;
+        cluster.disks[&leader].inject(SEGMENT, FailRead, u32::MAX);
+        assert!(replica.with_log(|log, _| log.reload_producer_states().is_err()));
+        cluster.disks[&leader].heal();
+        replica.tick();
+        cluster.clock.sleep(Duration::from_secs(15)).await;
+        if replicas == 1 {
+            assert!(read_all(&cluster.replica(leader).unwrap()).is_err());
+            cluster.kill(leader);
+            cluster.start(leader).await;
+        }
+        cluster.write("third").await;
+        assert_eq!(values(&cluster.leader().await.1), ["first", "second", "third"], "{replicas}");
     }
 }
