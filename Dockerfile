@@ -1,7 +1,7 @@
 # Builds the images of `make package` from source:
 #   docker build -t quorate .
 #   docker build -t quorate:tools --target tools .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends bash-static busybox-static make musl-tools perl \
     && rustup target add "$(uname -m)-unknown-linux-musl"
 WORKDIR /source

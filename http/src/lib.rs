@@ -4,8 +4,9 @@
 use std::pin::{Pin, pin};
 
 use bytes::Bytes;
+pub use http;
 use http_body_util::{BodyExt as _, Full, Limited};
-pub use hyper::{HeaderMap, Method, Request, StatusCode, Uri, header, http};
+pub use hyper::{HeaderMap, Method, Request, StatusCode, Uri, header};
 use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use thiserror::Error;

@@ -27,7 +27,6 @@ use quorate_sasl::kerberos;
 use process::exit;
 
 /// Runs the command in the arguments of the process.
-#[must_use]
 pub fn run() -> ExitCode {
     // Before the first thread starts.
     kerberos::configure(&jaas_file::kerberos_options(&config::environment()));

@@ -140,8 +140,13 @@ pub fn copied_library(directory: &Path, name: &str) -> PathBuf {
 pub fn built_library(name: &str) -> PathBuf {
     let profile =
         std::env::var_os("QUORATE_LIBRARIES").map_or_else(|| binary().with_file_name(""), PathBuf::from);
-    // Cargo writes examples to one directory, and dependencies to the other.
-    let places = ["examples", "deps"].map(|directory| profile.join(directory).join(name));
-    let built = places.into_iter().find(|place| place.exists());
+    // `cargo test` leaves the library of a package in build/<package>/<hash>/out, once for each way to build it.
+    let entries = |directory: PathBuf| {
+        fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+    };
+    let builds = entries(profile.join("build")).flat_map(entries).map(|build| build.join("out"));
+    let places = builds.chain([profile.join("examples")]).map(|directory| directory.join(name));
+    let built = places.filter_map(|place| Some((place.metadata().ok()?.modified().ok()?, place))).max();
+    let built = built.map(|(_, newest)| newest);
     built.unwrap_or_else(|| panic!("{name} is missing in {}: run `make test`", profile.display()))
 }

@@ -1,6 +1,5 @@
 //! Clusters of `quorate server` processes on loopback, in a temporary directory.
 #![expect(clippy::disallowed_methods, reason = "real processes run on real time")]
-#![expect(clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 mod secured;
 
@@ -500,10 +499,10 @@ pub fn binary() -> PathBuf {
         return named.into();
     }
     let own = std::env::current_exe().expect("the program's own path");
-    // Tests are in target/<profile>/deps, programs one directory above.
+    // Programs are in target/<profile>, and tests in its build/<package>/<hash>/out.
     let directory = own.parent().expect("a folder");
     let profile =
-        if directory.ends_with("deps") { directory.parent().expect("target/<profile>") } else { directory };
+        directory.ancestors().nth(if directory.ends_with("out") { 4 } else { 0 }).expect("target/<profile>");
     let binary = profile.join("quorate");
     assert!(binary.exists(), "{} is missing: run `make test`, which builds it", binary.display());
     binary

@@ -1,6 +1,5 @@
 //! Runs commands with a timeout.
 #![expect(clippy::disallowed_methods, reason = "real processes run on real time")]
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     io::{Read as _, Write as _},

@@ -1,5 +1,4 @@
 //! The clients of the matrix. `tests/clients/README.md` has the commands of their drivers.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{fs, process::Command, time::Duration};
 

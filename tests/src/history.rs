@@ -1,5 +1,4 @@
 //! Checks that every record that was acknowledged under load is in the log once, in order and at its offset.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
 //! Network namespaces, whose packets can be dropped. A proxy in user space would acknowledge them instead.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     fs,

@@ -1,5 +1,4 @@
 //! A program in the background, with its output in files.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     fs::{self, File},

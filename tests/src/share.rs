@@ -1,5 +1,4 @@
 //! Members of share groups, and the check of their history. `tests/clients/README.md` describes their modes and events.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     collections::{BTreeMap, BTreeSet},

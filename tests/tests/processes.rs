@@ -2,8 +2,6 @@
 //!
 //! Each backend runs the short list of cases, or with `CONFORMANCE=full`, which `make conformance` sets, the full one.
 
-#![expect(clippy::indexing_slicing, reason = "a panic here is a failed test")]
-
 use std::{
     collections::BTreeSet,
     path::Path,

@@ -38,7 +38,7 @@ impl LogReader {
         } else if after == shared.resume.applied {
             Some(shared.resume.chain)
         } else {
-            Some(known.chain).filter(|_| known.index == after)
+            (known.index == after).then_some(known.chain)
         };
         let is_verified = after <= known.index;
         let position = Position { index: after, chain };

@@ -121,10 +121,10 @@ impl Restore {
         {
             let known = LogId::of(cluster, generation);
             let root = keys.root();
-            return Err(found.map_or_else(
+            return Err(RestoreError::from(found.map_or_else(
                 || LogCheckError::Missing { root: root.clone(), known },
                 |found| LogCheckError::WrongCluster { root: root.clone(), found, known },
-            ))?;
+            )));
         }
         let Some(history) = newest.history else {
             return Err(RestoreError::Rejected(format!("the key {} is missing in etcd", keys.history())));

@@ -66,6 +66,7 @@ impl TlsClient {
 }
 
 fn load(files: &Tls, disk: &dyn Disk) -> Result<ClientConfig, String> {
+    #[expect(deprecated, reason = "ring lacks only post-quantum key exchange")]
     let provider = Arc::new(ring::default_provider());
     let roots = match &files.ca_file {
         Some(file) => Arc::new(roots(certificates(disk, file)?)),

@@ -10,10 +10,10 @@ use quorate_consensus::{
 };
 use quorate_consensus_plugin::Library;
 
-/// Cargo builds the examples before the tests, into a folder beside theirs.
+/// Cargo builds the examples before this test, which is in `target/<profile>/build/<package>/<hash>/out`.
 fn library() -> (tempfile::TempDir, Arc<Library>) {
     let program = std::env::current_exe().expect("a path");
-    let built = program.ancestors().nth(2).expect("target/<profile>").join("examples/libpanics.so");
+    let built = program.ancestors().nth(5).expect("target/<profile>").join("examples/libpanics.so");
     // A library is not loaded from a folder that a group can write, as the build folder may be.
     let folder = tempfile::tempdir().expect("a folder");
     let copy = folder.path().join("libpanics.so");

@@ -57,7 +57,7 @@ impl ByteSemaphore {
     }
 
     fn try_take(&self, bytes: usize) -> bool {
-        self.free.fetch_update(SeqCst, SeqCst, |free| free.checked_sub(bytes)).is_ok()
+        self.free.try_update(SeqCst, SeqCst, |free| free.checked_sub(bytes)).is_ok()
     }
 }
 

@@ -223,6 +223,17 @@ fn an_abandoned_stream_leaves_nothing_to_the_next_one_of_its_thread() {
 }
 
 #[test]
+fn an_lz4_frame_of_any_size_has_the_header_that_kafka_writes() {
+    for size in [0, 1, 64 << 10, 200_000] {
+        assert_eq!(
+            compressed(Codec::Lz4, &vec![7; size])[..7],
+            [0x04, 0x22, 0x4D, 0x18, 0x60, 0x40, 0x82],
+            "{size}"
+        );
+    }
+}
+
+#[test]
 fn levels_out_of_range_are_clamped() {
     for codec in CODECS {
         for level in [i32::MIN, -1, 0, 9, 22, i32::MAX] {

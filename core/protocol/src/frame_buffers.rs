@@ -88,7 +88,7 @@ fn register() -> Arc<Buffers> {
 impl Reservation {
     fn of(bytes: usize) -> Option<Self> {
         let add = |total: usize| Some(total + bytes).filter(|total| *total <= TOTAL_BYTES_MAX);
-        TOTAL_BYTES.fetch_update(Relaxed, Relaxed, add).ok().map(|_| Self(bytes))
+        TOTAL_BYTES.try_update(Relaxed, Relaxed, add).ok().map(|_| Self(bytes))
     }
 }
 

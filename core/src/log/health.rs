@@ -157,7 +157,7 @@ impl DiskHealth {
     /// Takes `bytes` of the spare space; returns false if less is left.
     pub(super) fn take_spare_bytes(&self, bytes: u64) -> bool {
         self.spare_bytes
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |spare| spare.checked_sub(bytes))
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |spare| spare.checked_sub(bytes))
             .is_ok()
     }
 

@@ -186,8 +186,8 @@ mod tests {
     fn a_batch_may_have_ids_exactly_if_one_of_its_records_has_one() {
         let (rng, mut with_ids) = (Rng::seeded(1), 0);
         let field = || {
-            let bytes = (0..rng.below(12).pow(2)).map(|_| rng.below(12) as u8);
-            Some(Vec::from_iter(bytes)).filter(|_| rng.below(4) > 0)
+            let bytes = Vec::from_iter((0..rng.below(12).pow(2)).map(|_| rng.below(12) as u8));
+            (rng.below(4) > 0).then_some(bytes)
         };
         for _ in 0..1000 {
             let batch = (0..3).fold(BatchBuilder::new(Codec::None.into()), |batch, _| {

@@ -28,9 +28,9 @@ pub(crate) fn run(options: &Disk) -> Result<Report> {
     let (mut memory, mut random) = (vec![0_u8; 3 * HUGE_PAGE_BYTES], DefaultHasher::new());
     let start = memory.as_ptr().align_offset(HUGE_PAGE_BYTES);
     let block = memory.get_mut(start..start + WRITE_BYTES).context("no aligned memory")?;
-    for word in block.chunks_exact_mut(8) {
+    for word in block.as_chunks_mut().0 {
         random.write_u8(0);
-        word.copy_from_slice(&random.finish().to_le_bytes());
+        *word = random.finish().to_le_bytes();
     }
     let (block, writes) = (&*block, options.bytes.div_ceil(FILES * WRITE_BYTES));
     let files = (0..FILES).map(|number| create(options, number)).collect::<Result<Vec<_>>>()?;

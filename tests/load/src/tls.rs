@@ -22,6 +22,7 @@ pub(crate) fn trusting(authorities: &Path) -> Result<Arc<ClientConfig>> {
         roots.add(certificate?)?;
     }
     ensure!(!roots.is_empty(), "the file has no certificate");
+    #[expect(deprecated, reason = "ring lacks only post-quantum key exchange")]
     let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     Ok(builder
         .with_safe_default_protocol_versions()?

@@ -3,7 +3,12 @@
 //! is a whole simulation.
 // `cargo test --lib` would compile it again, for no test.
 #![cfg(not(test))]
-#![allow(clippy::all, clippy::too_many_lines, reason = "the copy is linted where it comes from")]
+#![allow(
+    clippy::all,
+    clippy::too_many_lines,
+    unfulfilled_lint_expectations,
+    reason = "the copy is linted where it comes from"
+)]
 #![allow(unreachable_patterns, reason = "an enum of a copied crate is exhaustive here")]
 
 pub mod planted;

@@ -143,7 +143,7 @@ class Comparison(unittest.TestCase):
         self.assertEqual(main.SETTINGS["gains"], {})
 
     def test_an_unknown_format_is_an_error(self) -> None:
-        with tempfile.TemporaryDirectory() as directory, self.assertRaisesRegex(ApiError, "JSON format 1, .*Rust 1.95"):
+        with tempfile.TemporaryDirectory() as directory, self.assertRaisesRegex(ApiError, "JSON format 1, .*Rust 1.100"):
             Path(directory, "old.json").write_text('{"format_version": 1}')
             Crates([Path(directory, "old.json")])
 

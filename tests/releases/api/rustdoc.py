@@ -9,7 +9,7 @@ from typing import Any
 Json = Any
 
 # The schema is that of the crate rustdoc-types. A version is added when the tests pass with its toolchain.
-FORMATS = {57: "1.95"}
+FORMATS = {61: "1.100"}
 WRAPPER = Path(__file__).resolve().with_name("rustdoc.sh")
 FLAGS = ["--output-format", "json", "--cap-lints", "allow"]
 

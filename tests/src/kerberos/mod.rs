@@ -1,5 +1,4 @@
 //! MIT's KDC on loopback, with the keytabs and client files of its realm. No program looks for a KDC in the DNS.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 pub mod verdicts;
 pub mod wire;

@@ -1,5 +1,4 @@
 //! The two clusters of a migration, as its operator and its applications reach them.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 mod applications;
 

@@ -1,5 +1,4 @@
 //! An S3 server on loopback: SeaweedFS, which `tests/install.sh seaweedfs` installs.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 mod proxy;
 

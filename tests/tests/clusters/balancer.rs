@@ -1,5 +1,4 @@
 //! The automatic repair and balance, under a checked load.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{fs, time::Duration};
 

@@ -1,5 +1,4 @@
 //! Kafka's clients and tools on clusters of three nodes with each backend.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{process::Command, time::Duration};
 

@@ -1,5 +1,4 @@
 //! Log compaction on real processes: what Kafka's clients and tools read from cleaned logs, compared with Apache Kafka.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{fs, time::Duration};
 

@@ -1,5 +1,4 @@
 //! The commands `backup`, `switch`, `cancel` and `finalize`: their files, their permissions, and the loss of their broker.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     fs,

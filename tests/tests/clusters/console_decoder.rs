@@ -1,5 +1,4 @@
 //! The child process in which the console decodes.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::fs;
 

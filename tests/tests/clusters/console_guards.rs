@@ -1,5 +1,4 @@
 //! The console's guards, limits and logins, over plain HTTP.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},

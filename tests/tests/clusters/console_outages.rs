@@ -1,5 +1,4 @@
 //! The pages of the console while a broker or the controller hangs, and the history in its charts.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::thread;
 

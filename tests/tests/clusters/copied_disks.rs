@@ -1,5 +1,4 @@
 //! A copy of a cluster's disks that starts beside its original, with controllers that are no brokers.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{fs, process::Command, time::Duration};
 

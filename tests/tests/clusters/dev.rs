@@ -1,5 +1,4 @@
 //! `quorate dev` starts and stops its private etcd, and restarts after a switch of the backend.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     fs::{self, File},

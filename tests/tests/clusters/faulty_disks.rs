@@ -1,5 +1,4 @@
 //! The replacement of the replicas on disks that fail or stay slow.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     fs,

@@ -1,5 +1,4 @@
 //! Consumer groups with Kafka's clients and tools.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 use std::{
     io::{Read as _, Write as _},

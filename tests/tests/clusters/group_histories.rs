@@ -1,7 +1,6 @@
 //! A consumer group whose members are killed, paused, stopped and started, while brokers are. Every acknowledged record must
 //! be delivered, none again after its offset was committed, and none to two members of a generation.
 #![expect(clippy::disallowed_methods, reason = "real processes run on real time")]
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 use std::{
     collections::BTreeSet,

@@ -1,5 +1,4 @@
 //! Groups of franz-go consumers whose members are replaced while one node after the other is restarted.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     io::{BufRead as _, BufReader, Lines, Write as _},

@@ -1,7 +1,6 @@
 //! Produces with acks=all while partition leaders and controllers are killed, paused and restarted. Every acknowledged record
 //! must be in the log once, in order and at its offset.
 #![expect(clippy::disallowed_methods, reason = "real processes run on real time")]
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     collections::BTreeMap,

@@ -1,7 +1,6 @@
 //! The offered interface only grows. `tests/releases/interface/VERSION.txt` lists what that version has added to it.
 //!
 //! With `UPDATE_DOCS=1` the test adds new names to the list of the binary's version. It never removes one.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     collections::BTreeSet,

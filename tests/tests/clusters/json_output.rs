@@ -1,5 +1,4 @@
 //! `--json`: the values of each command, and their fields in `docs/json.md`.
-#![expect(clippy::indexing_slicing, reason = "a missing field is null, and fails its assertion")]
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -1,5 +1,4 @@
 //! Nodes start with the keys of the files that Kafka ships, and with the environment of its container image.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     fs::{self, File},

@@ -1,5 +1,4 @@
 //! The metadata images that a node writes some time after it has applied their entries.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{path::PathBuf, time::Duration};
 

@@ -1,6 +1,5 @@
 //! Without an active controller, records can be produced and consumed while the in-sync replicas run. Requests that change the
 //! metadata fail with a retriable error. The cluster recovers without an operator.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{fs::File, path::Path, time::Duration};
 

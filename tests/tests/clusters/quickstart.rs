@@ -1,5 +1,4 @@
 //! Runs the commands of `docs/quickstart.md`, and compares their output with the page.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     fs::{self, File},

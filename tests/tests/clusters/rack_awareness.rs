@@ -1,5 +1,4 @@
 //! Consumers with `client.rack` (KIP-392).
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{process::Command, time::Duration};
 

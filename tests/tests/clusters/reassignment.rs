@@ -1,5 +1,4 @@
 //! Reassignments with Kafka's tools and with the commands of `quorate`.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     fs,

@@ -1,5 +1,4 @@
 //! `quorate consume`, `quorate produce` and `quorate dump-log`: selections, formats and the input of whole records.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 use std::{fs, path::Path, process::Command, thread, time::Duration};
 

@@ -1,5 +1,4 @@
 //! The start of a cluster, in every order of nodes and with any node missing, and its stop.
-#![expect(clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 use std::{fs, net::TcpListener, time::Duration};
 

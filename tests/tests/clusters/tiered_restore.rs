@@ -1,5 +1,4 @@
 //! A cluster loses all its disks, and returns from a directory as its bucket.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{collections::BTreeMap, fs, path::Path};
 

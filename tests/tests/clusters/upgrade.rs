@@ -1,5 +1,4 @@
 //! Upgrades in place, from the data of earlier releases in `tests/releases`. `record.py` there writes it.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 use std::{
     fs,

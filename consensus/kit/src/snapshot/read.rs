@@ -73,7 +73,6 @@ impl SnapshotFile {
     }
 
     /// Returns the chunks. The stream ends after an error; without one all checksums were valid.
-    #[must_use]
     pub fn chunks(self: Arc<Self>) -> BoxStream<'static, Result<Bytes, SnapshotError>> {
         let start = Some((HEADER_BYTES as u64 + self.header.membership.len() as u64, 0_u64));
         Box::pin(stream::unfold((self, start), |(file, state)| async move {

@@ -333,7 +333,7 @@ impl Inner {
         let inbound = self.inbound.lock();
         let own = inbound.get(&node).filter(|peer| peer.is_from(&member));
         let own = own.and_then(|peer| peer.endpoint.clone());
-        let ordered = [Some(member.endpoint).filter(|_| !is_replaced), configured, own];
+        let ordered = [(!is_replaced).then_some(member.endpoint), configured, own];
         let mut endpoints: Vec<String> = Vec::new();
         for endpoint in ordered.into_iter().flatten() {
             if !endpoints.contains(&endpoint) {

@@ -14,6 +14,7 @@ pub(crate) fn build(folder: &TempDir, defines: &[&str]) -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let library = folder.path().join("libfixture.so");
     let mut cc = Command::new("cc");
+    // Backends in C11 must compile with the header.
     cc.args(["-std=gnu11", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-pthread"]).args(defines);
     if let Some(checks) = std::env::var_os("SANITIZE") {
         cc.arg(format!("-fsanitize={}", checks.display())).env_remove("LD_PRELOAD");

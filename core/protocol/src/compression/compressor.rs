@@ -114,7 +114,9 @@ impl<'a> Compressor<'a> {
                 encoder.finish()?;
             }
             Self::Snappy(mut writer) => writer.flush_block()?,
-            Self::Lz4(encoder) => {
+            Self::Lz4(mut encoder) => {
+                // Without this, a frame of one block gets a content size, which Kafka does not write.
+                encoder.flush()?;
                 encoder.finish().map_err(io::Error::from)?;
             }
             Self::Zstd(encoder) => {

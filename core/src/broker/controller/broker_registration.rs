@@ -227,5 +227,5 @@ fn decode_partitions(bytes: &[u8]) -> Vec<PartitionId> {
         topic: TopicId(Uuid::from_u128(bytes.get_u128())),
         index: bytes.get_i32(),
     };
-    bytes.chunks_exact(PARTITION_BYTES).map(partition).collect()
+    bytes.as_chunks::<PARTITION_BYTES>().0.iter().map(|bytes| partition(bytes)).collect()
 }

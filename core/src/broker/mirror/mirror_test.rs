@@ -78,7 +78,7 @@ impl Network for Path {
                 let at =
                     bytes.get(..400).unwrap_or(&bytes).windows(7).position(|seen| seen == FRAGILE.as_bytes());
                 if let Some(at) =
-                    at.filter(|_| damages.fetch_update(Relaxed, Relaxed, |n| n.checked_sub(1)).is_ok())
+                    at.filter(|_| damages.try_update(Relaxed, Relaxed, |n| n.checked_sub(1)).is_ok())
                 {
                     bytes[at] = 0;
                 }

@@ -151,7 +151,7 @@ impl BucketReader {
     pub(super) fn read(&self, records: &RemoteRecords, request: ReadRequest, waiter: &Waiter) -> Outcome {
         let (partition, now) = (records.partition, self.clock.now());
         // A partition for which the response has no room only prepares its turn.
-        let waiter = Some(waiter).filter(|_| request.at_least_one || request.max_bytes > 0);
+        let waiter = (request.at_least_one || request.max_bytes > 0).then_some(waiter);
         let mut caches = self.caches.lock();
         let mut cursor = caches.cursors.take(partition, request.from, request.max_bytes as usize, now);
         let found = caches.find(records, request, waiter, now);

@@ -72,7 +72,7 @@ mod tests {
         let cluster = SimulatedCluster::with_orders().await;
         cluster.write("first").await;
         let (node, leader) = cluster.leader().await;
-        let mut stale = crate::partition::settings::Settings::clone(&leader.settings());
+        let mut stale = *leader.settings();
         stale.durability = crate::metadata::image::DurabilityLevel::Replicated;
         leader.reconfigure(stale, crate::ids::PartitionEpoch(0));
         let follower = &cluster.disks[&(node % 3 + 1)];

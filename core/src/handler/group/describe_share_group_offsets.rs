@@ -82,7 +82,7 @@ fn begin(
         let lagging = summaries.filter(|(_, summary)| request.version >= LAG && has_lag(summary));
         let lagging = lagging.map(|(id, _)| *id).collect();
         let ends = handlers.broker.latest_offsets(lagging).await;
-        let ends = Some(&ends).filter(|_| request.version >= LAG);
+        let ends = (request.version >= LAG).then_some(&ends);
         let groups = found.into_iter().map(|(id, found)| describe(id, found, ends));
         request.respond(&DescribeShareGroupOffsetsResponse::default().with_groups(groups.collect()))
     }))

@@ -44,7 +44,6 @@ use crate::{
 /// Sets the principal of a new connection, and reads no byte beyond the login. After false, the connection must be closed.
 ///
 /// Without SASL, the principal is the one that the caller has set from a certificate, or else ANONYMOUS.
-#[must_use]
 pub fn login<'a>(
     handlers: &'a Arc<Handlers>,
     connection: &'a mut Connection,

@@ -217,7 +217,7 @@ impl<'a> Producer<'a> {
         encoded: EncodedRecords,
     ) -> Result<bool, Error> {
         // Before the first batch, the description may be older than the producer id, or lack the leaders of a new topic.
-        let mut described = Some(topic).filter(|_| !self.written.is_empty());
+        let mut described = (!self.written.is_empty()).then_some(topic);
         // The next batch is the last element.
         let (mut batches, mut written) = (vec![encoded], 0);
         while let Some(EncodedRecords { mut records, batch }) = batches.pop() {

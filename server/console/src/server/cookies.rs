@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     fn request(host: &str, cookies: &str) -> Request {
-        let request = axum::http::Request::get("/").header("host", host).header("cookie", cookies);
+        let request = axum::http::Request::get("/").header("host", host).header("cookie", cookies.as_bytes());
         Request::new(request.body(Body::empty()).unwrap())
     }
 

@@ -297,8 +297,7 @@ impl<'a> Encoder<'a> {
         self.budget.spend(datum.text_bytes())?;
         let expected = |what| Mismatch::expected(what, datum);
         // Of all strings only the names of the numbers that JSON lacks are floats.
-        let float =
-            Some(datum).filter(|_| matches!(datum.as_str(), None | Some("NaN" | "Infinity" | "-Infinity")));
+        let float = matches!(datum.as_str(), None | Some("NaN" | "Infinity" | "-Infinity")).then_some(datum);
         match (&node.kind, datum) {
             (Type::Null, Datum::Null) => {}
             (Type::Boolean, Datum::Bool(value)) => self.output.0.push(u8::from(*value)),

@@ -45,7 +45,7 @@ impl Login {
             (basic, bearer) => basic.or(bearer),
         };
         let headers = HEADERS.into_iter().filter_map(|(key, name)| {
-            let value = HeaderValue::from_str(keys::get(properties, key)?);
+            let value = HeaderValue::from_bytes(keys::get(properties, key)?.as_bytes());
             Some(value.map(|value| (name, value)).map_err(|_| format!("{key}: invalid character")))
         });
         Ok(Self { credentials, headers: headers.collect::<Result<_, _>>()? })

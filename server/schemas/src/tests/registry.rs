@@ -209,7 +209,7 @@ async fn each_login_is_sent_and_never_shown() {
         (url, "schema.registry.basic.auth.user.info=a@b:hush+/", basic),
         (url, "basic.auth.credentials.source=SASL_INHERIT sasl.username=a@b sasl.password=hush+/", basic),
         (url, "bearer.auth.token=hush", "authorization: Bearer hush"),
-        (url, "bearer.auth.token=hush bearer.auth.logical.cluster=lsrc-1", "target-sr-cluster: lsrc-1"),
+        (url, "bearer.auth.token=hush bearer.auth.logical.cluster=lsrc-ä", "target-sr-cluster: lsrc-ä"),
         (url, &oauth, "authorization: Bearer issued"),
     ] {
         let schemas = connect(url, file);

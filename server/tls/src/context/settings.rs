@@ -55,8 +55,10 @@ impl Settings {
             let reason = format!("no suite fits {}; add one", SSL_ENABLED_PROTOCOLS.name);
             return Err(properties.invalid(SSL_CIPHER_SUITES.name, reason));
         }
+        #[expect(deprecated, reason = "ring lacks only post-quantum key exchange")]
+        let provider = CryptoProvider { cipher_suites, ..ring::default_provider() };
         Ok(Self {
-            provider: Arc::new(CryptoProvider { cipher_suites, ..ring::default_provider() }),
+            provider: Arc::new(provider),
             versions,
             checks_host: checks_host(properties)?,
             allows_subject_change: flag(properties, keys::SSL_ALLOW_DN_CHANGES)?,

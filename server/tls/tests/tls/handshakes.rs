@@ -223,6 +223,7 @@ async fn a_certificate_in_the_trust_store_needs_its_host_but_no_ca_and_no_validi
 #[tokio::test]
 async fn a_certificate_without_its_key_is_refused() {
     let fixture = Fixture::new();
+    #[expect(deprecated, reason = "ring lacks only post-quantum key exchange")]
     let provider = Arc::new(ring::default_provider());
     let key =
         provider.key_provider.load_private_key(PrivateKeyDer::from_pem_file(fixture.path("ca.key")).unwrap());

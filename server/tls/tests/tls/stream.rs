@@ -30,6 +30,7 @@ async fn pair(settings: &str) -> (Connection, Connection) {
 async fn open_pair() -> (TlsStream<TcpStream>, Connection) {
     let (fixture, mut roots) = (Fixture::new(), rustls::RootCertStore::empty());
     roots.add(CertificateDer::from_pem_file(fixture.path("ca.crt")).unwrap()).unwrap();
+    #[expect(deprecated, reason = "ring is the only provider in the build")]
     let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
     let ((client, server), acceptor) = (sockets().await, fixture.acceptor(""));
     let client = TlsConnector::from(Arc::new(config)).connect("localhost".try_into().unwrap(), client);

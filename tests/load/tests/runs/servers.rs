@@ -81,10 +81,9 @@ pub(crate) fn self_signed(file: &Path) -> Result<Arc<ServerConfig>> {
     let generated = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
     fs::write(file, generated.cert.pem())?;
     let key = PrivatePkcs8KeyDer::from(generated.signing_key.serialize_der()).into();
-    Ok(ServerConfig::builder()
-        .with_no_client_auth()
-        .with_single_cert(vec![generated.cert.into()], key)?
-        .into())
+    #[expect(deprecated, reason = "ring is the only provider in the build")]
+    let builder = ServerConfig::builder();
+    Ok(builder.with_no_client_auth().with_single_cert(vec![generated.cert.into()], key)?.into())
 }
 
 #[derive(Clone, Copy)]

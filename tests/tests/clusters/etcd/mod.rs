@@ -1,5 +1,4 @@
 //! The etcd backend with real etcd servers.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 mod brokers;
 mod common;

@@ -1,7 +1,6 @@
 //! Every feature with every client, each client on its own cluster of three nodes.
 //!
 //! `CLIENTS` has the names of the clients, or `all`. Without it, the test takes those that `make deps` installs.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 mod expiration;
 mod failover;

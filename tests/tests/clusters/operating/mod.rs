@@ -1,5 +1,4 @@
 //! The commands of the runbooks: configs, deletions, tokens and profiles on one secured node, and replicas on three brokers.
-#![expect(clippy::indexing_slicing, clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 mod configs;
 mod deletions;

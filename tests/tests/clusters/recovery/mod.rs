@@ -1,5 +1,4 @@
 //! The runbooks of `docs/recovery.md`, and mistakes in them.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 mod adoption;
 mod backups;

@@ -1,5 +1,4 @@
 //! The clusters and client files of `quorate secure`, `quorate certificate` and `quorate dev --secure`.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     fs::{self, File},

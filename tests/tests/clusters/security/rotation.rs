@@ -1,5 +1,4 @@
 //! Replaces each kind of credential of the nodes under load, as `docs/authentication.md` and `docs/tls.md` describe.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{fs, path::PathBuf, time::Duration};
 

@@ -1,5 +1,4 @@
 //! Plants a mark in every kind of secret, and searches for it in all that a node and a command write.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{fs, net::TcpListener};
 

@@ -1,5 +1,4 @@
 //! Switches of the consensus backend on running clusters.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 mod bad_input;
 mod chain;

@@ -1,5 +1,4 @@
 //! The clients of a job that copies a topic in transactions, and the check of its output.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     collections::{BTreeMap, BTreeSet},

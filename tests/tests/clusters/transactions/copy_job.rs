@@ -1,7 +1,6 @@
 //! A job copies a topic in transactions while its workers, partition leaders, coordinators and controllers are killed and
 //! paused. Each record must be copied once, and no transaction may remain open.
 #![expect(clippy::disallowed_methods, reason = "real processes run on real time")]
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 use std::time::{Duration, Instant};
 

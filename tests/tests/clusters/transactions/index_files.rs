@@ -1,5 +1,4 @@
 //! The files of a partition with transactions: Kafka's tool reads them, and a node rebuilds them.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{fs, path::Path, time::Duration};
 

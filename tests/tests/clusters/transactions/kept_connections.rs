@@ -1,5 +1,4 @@
 //! A producer before transaction version 2 whose connections outlast a leadership of its coordinator, as those of kafkajs do.
-#![expect(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::{
     io::{Read as _, Write as _},

@@ -1,5 +1,4 @@
 //! A group coordinator loads the offsets of transactions from a compacted log.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 use std::{fs, path::Path, time::Duration};
 

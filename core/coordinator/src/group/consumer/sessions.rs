@@ -37,7 +37,7 @@ impl GroupUpdate<'_, '_> {
         let must_revoke = member.current.state == MemberState::UnrevokedPartitions;
         if metadata.classic.is_none() {
             let timeout = metadata.rebalance_timeout.max(REVOCATION_TIMEOUT_MIN);
-            self.limit_step(id, Some(timeout).filter(|_| must_revoke));
+            self.limit_step(id, must_revoke.then_some(timeout));
         }
     }
 

@@ -116,7 +116,7 @@ impl Node {
                 node: self.id,
                 broker_epoch: self.image.broker_epoch(self.id),
                 log_start: position.log_start,
-                synced_end: Some(position.synced_end).filter(|_| self.replica.is_topic_synced()),
+                synced_end: self.replica.is_topic_synced().then_some(position.synced_end),
                 is_disk_full: false,
                 cleaned_end: position.cleaned_end,
                 committed_end: position.committed_end,

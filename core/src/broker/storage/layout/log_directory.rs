@@ -156,7 +156,7 @@ impl LogDirectory {
     /// Lowers `available_bytes` until the next measurement.
     pub(crate) fn reserve(&self, bytes: u64) {
         let lower = |available: u64| Some(available.saturating_sub(bytes));
-        let _ = self.available_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, lower);
+        let _ = self.available_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, lower);
     }
 
     /// Records a sync that acknowledgements have waited for.

@@ -164,7 +164,7 @@ impl PartitionDirs {
     /// As [`PartitionDirs::unplace`], for any partition of a log directory.
     pub(crate) fn unplace_from(directory: &LogDirectory) {
         let decrement = |count: usize| count.checked_sub(1);
-        let _ = directory.partitions.fetch_update(Ordering::Relaxed, Ordering::Relaxed, decrement);
+        let _ = directory.partitions.try_update(Ordering::Relaxed, Ordering::Relaxed, decrement);
     }
 
     /// Looks up the directory of a partition.

@@ -221,7 +221,7 @@ impl Group {
             committed.get(partition).map(|found| found.1).filter(|epoch| *epoch >= 0)
         };
         let lag = |partition: &TopicPartition| Some(ends.get(partition)?.saturating_sub(offset(partition)?));
-        let of_owner = |member: &Member, text: &str| cell(Some(text).filter(|_| !member.id.is_empty()));
+        let of_owner = |member: &Member, text: &str| cell((!member.id.is_empty()).then_some(text));
         let columns: [Column<'_, (&TopicPartition, &Member)>; _] = [
             ("GROUP", 15, true, &|_| self.name.clone()),
             ("TOPIC", 15, true, &|((topic, _), _)| topic.clone()),

@@ -86,7 +86,7 @@ impl Writer {
             self.client.pause().await;
             let is_due = self.site.sites.lock().deletes_key;
             if let Some(leader) = self.leader(&EXPIRING, 0).await {
-                let value = Some(topics::value_suffix(leader.0.topic)).filter(|_| !is_due);
+                let value = (!is_due).then_some(topics::value_suffix(leader.0.topic));
                 let batch = BatchBuilder::new(Codec::None.into()).simple(
                     self.client.clock.wall_ms(),
                     Some(DOOMED_KEY.as_bytes()),
