@@ -175,8 +175,6 @@ sanitize: ## the plugin interface in Rust, and libraries in C, correct and hosti
 	SANITIZE=address,undefined $(CHECK) -p quorate-consensus-plugin --test blocked_entries --test hostile
 	SANITIZE=address,undefined $(CHECK) -p quorate-tests --test in_process shared_folder_in_c
 
-# tests/install.sh puts Node.js there if that of the system is too old.
-clients migration: export PATH := $(CURDIR)/.deps/conda/nodejs/bin:$(PATH)
 clients: ## every feature with thirteen clients (CLIENTS="kcat sarama" selects some); writes docs/clients.md
 	tests/install.sh clients
 	CLIENTS="$(or $(CLIENTS),all)" UPDATE_DOCS=1 $(TEST) --test cli --test clusters matrix:: -- --nocapture

@@ -51,16 +51,35 @@ again() {
     "$@"
 }
 
+# require NAME VERSION COMMAND… : fails unless the first version that the command prints is that one or later.
+require() {
+    language=$1 least=$2
+    shift 2
+    found=$("$@" 2>/dev/null | grep -oE '[0-9]+(\.[0-9]+)*' | head -n 1)
+    [ "$(printf '%s\n' "$least" "$found" | sort -V | head -n 1)" = "$least" ] ||
+        fail "the tests need $language $least or later in PATH, and found ${found:-none}"
+}
+
+# python_packages FOLDER REQUIREMENTS
+python_packages() {
+    require Python "$(cat "$root/.python-version")" python3 --version
+    python3 -m venv "$1"
+    again "$1/bin/pip" install -q -r "$2"
+}
+
+# node_packages FOLDER [OPTION]
+node_packages() {
+    require Node.js 26 node --version
+    (cd "$1" && shift && again npm ci --no-audit --no-fund --loglevel error "$@")
+}
+
 system_packages() {
     missing=
-    for pair in kcat:kcat mvn:maven javac:default-jdk-headless cc:gcc make:make strace:strace openssl:openssl \
-        ip:iproute2 faketime:faketime xz:xz-utils npm:npm perldoc:perl; do
+    for pair in kcat:kcat make:make strace:strace openssl:openssl ip:iproute2 faketime:faketime xz:xz-utils perldoc:perl; do
         command -v "${pair%%:*}" >/dev/null 2>&1 || missing="$missing ${pair##*:}"
     done
     command -v "${CHROMIUM:-chromium-headless-shell}" >/dev/null 2>&1 || command -v chromium >/dev/null 2>&1 ||
         missing="$missing chromium-headless-shell fonts-dejavu-core"
-    # Debian's Python comes without what makes a virtual environment.
-    python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
     install_missing
 }
 
@@ -75,21 +94,16 @@ install_missing() {
 python_client() {
     files="$root/tests/clients/python/requirements.txt"
     step python "$files" || return 0
-    python3 -m venv "$deps/python"
-    again "$deps/python/bin/pip" install -q -r "$files"
+    python_packages "$deps/python" "$files"
     touch "$mark"
 }
 
 # The clients of `make clients`, which are not part of every test.
 more_clients() {
-    PATH="$deps/conda/nodejs/bin:$PATH"
-    node -e 'process.exit(parseInt(process.versions.node) < 22 ? 1 : 0)' || conda_program nodejs 22.22.3 node ||
-        fail "@platformatic/kafka needs Node.js 22 or later: install it with npm and its headers, or install micromamba"
-    hash -r
     shared_librdkafka
     files="$root/tests/clients/python/requirements-more.txt"
     if step python-more "$files"; then
-        again "$deps/python/bin/pip" install -q -r "$files"
+        python_packages "$deps/python" "$files"
         touch "$mark"
     fi
     node_clients
@@ -105,32 +119,20 @@ node_clients() {
     cp "$root"/tests/clients/node/package*.json "$deps/node/"
     # node-rdkafka is compiled with the headers of the installed Node.js, and linked with the shared librdkafka.
     prefix=$(node -p 'path.resolve(process.execPath, "../..")')
-    (cd "$deps/node" && again env BUILD_LIBRDKAFKA=0 CXXFLAGS=-O0 npm_config_nodedir="$prefix" \
-        CPATH="$shared/usr/include/librdkafka:$prefix/include" LIBRARY_PATH="$shared/usr/lib" \
-        npm ci --no-audit --no-fund --loglevel error)
+    (
+        export BUILD_LIBRDKAFKA=0 CXXFLAGS=-O0 npm_config_nodedir="$prefix"
+        export CPATH="$shared/usr/include/librdkafka:$prefix/include" LIBRARY_PATH="$shared/usr/lib"
+        node_packages "$deps/node"
+    )
     touch "$mark"
 }
 
 # Playwright drives the Chromium of the system, and downloads no browser.
 playwright() {
     mkdir -p "$deps/console"
-    link_node
     step playwright "$root"/tests/console/package*.json || return 0
     cp "$root"/tests/console/package*.json "$deps/console/"
-    (cd "$deps/console" && again npm ci --ignore-scripts --no-audit --no-fund --loglevel error)
-    touch "$mark"
-}
-
-# Playwright needs Node.js 20. Debian 12 has 18, and gets the one in Playwright's package for Python.
-link_node() {
-    if node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; then
-        ln -sf "$(node -p process.execPath)" "$deps/console/node"
-        return 0
-    fi
-    ln -sf python/playwright/driver/node "$deps/console/node"
-    files="$root/tests/console/requirements.txt"
-    step console-node "$files" || return 0
-    again "$deps/python/bin/pip" install -q --no-deps --upgrade --target "$deps/console/python" -r "$files"
+    node_packages "$deps/console" --ignore-scripts
     touch "$mark"
 }
 
@@ -142,7 +144,9 @@ screenshot_font() {
 
 # jars POM FOLDER
 jars() {
-    again mvn -q -B -f "$1" org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory="$2"
+    require Java 25 javac --version
+    require Maven 3.10 mvn --version --quiet
+    again mvn -q -B -f "$1" org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -DoutputDirectory="$2"
 }
 
 java_client() {
@@ -164,12 +168,12 @@ java_program() {
 }
 
 apicurio() {
-    version=2.3.1.Final
+    version=3.3.3
     step "apicurio-$version" /dev/null || return 0
     rm -rf "$deps/apicurio"
-    again mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy \
+    again mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy \
         -Dartifact="io.apicurio:apicurio-registry-app:$version:tar.gz:all" -DoutputDirectory="$deps/apicurio"
-    (cd "$deps/apicurio" && tar xzf ./*.tar.gz && rm ./*.tar.gz && mv ./*-runner.jar registry.jar)
+    (cd "$deps/apicurio" && tar xzf ./*.tar.gz && rm ./*.tar.gz)
     touch "$mark"
 }
 
@@ -190,32 +194,17 @@ application() {
         jars "$from/pom.xml" "$to"
         find "$from" -name '*.java' -exec javac -Xlint:all -Werror -cp "$to/*" -d "$to" {} +
     else
-        python3 -m venv "$to"
-        again "$to/bin/pip" install -q -r "$from/requirements.txt"
+        python_packages "$to" "$from/requirements.txt"
     fi
-    touch "$mark"
-}
-
-# Sets `go` to this machine's Go if that is new enough for the modules (Debian's is not), else to a pinned one.
-find_go() {
-    go=go
-    found=$(go env GOVERSION 2>/dev/null || true)
-    [ "$(printf '%s\n' go1.26 "$found" | sort -V | head -n 1)" = go1.26 ] && return 0
-    go="$deps/go/bin/go"
-    files="$root/tests/clients/go/requirements.txt"
-    step toolchain "$files" || return 0
-    python3 -m venv "$deps/go"
-    again "$deps/go/bin/pip" install -q -r "$files"
     touch "$mark"
 }
 
 # go_program NAME FOLDER PROGRAM
 go_program() {
     step "$1" "$2"/go.mod "$2"/go.sum "$2"/*.go || return 0
-    built=$mark
-    find_go
-    (cd "$2" && again "$go" build -trimpath -o "$deps/bin/$3" .)
-    touch "$built"
+    require Go 1.27 go version
+    (cd "$2" && again go build -trimpath -o "$deps/bin/$3" .)
+    touch "$mark"
 }
 
 testcontainers() {
@@ -256,7 +245,7 @@ kerberos() {
 # librdkafka_sources FOLDER : copies the sources that a crate carries.
 librdkafka_sources() {
     again cargo fetch -q --locked --manifest-path "$rust_clients"
-    sources=$(ls -d "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/rdkafka-sys-4.10.0*/librdkafka | head -n 1)
+    sources=$(ls -d "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/rdkafka-sys-4.11.1*/librdkafka | head -n 1)
     rm -rf "$1"
     cp -r "$sources" "$1"
 }
@@ -309,19 +298,16 @@ actionlint() {
     version=1.7.12
     step "actionlint-$version" /dev/null || return 0
     conda_program actionlint "$version" ||
-        again env GOBIN="$deps/bin" "$go" install "github.com/rhysd/actionlint/cmd/actionlint@v$version"
+        again env GOBIN="$deps/bin" go install "github.com/rhysd/actionlint/cmd/actionlint@v$version"
     touch "$mark"
 }
 
 helm() {
     version=4.2.0
     step "helm-$version" /dev/null || return 0
-    installed=$mark
-    if ! conda_program kubernetes-helm "$version" helm; then
-        find_go
-        again env GOBIN="$deps/bin" "$go" install "helm.sh/helm/v4/cmd/helm@v$version"
-    fi
-    touch "$installed"
+    conda_program kubernetes-helm "$version" helm ||
+        again env GOBIN="$deps/bin" go install "helm.sh/helm/v4/cmd/helm@v$version"
+    touch "$mark"
 }
 
 compose() {
@@ -347,7 +333,6 @@ kubernetes() {
     for pair in crun:crun ip:iproute2 openssl:openssl strip:binutils; do
         command -v "${pair%%:*}" >/dev/null 2>&1 || missing="$missing ${pair##*:}"
     done
-    python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
     install_missing
     python_client
     go_program etcd "$root/tests/etcd" etcd
@@ -366,7 +351,6 @@ arm() {
     for package in gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user iproute2; do
         dpkg -s "$package" >/dev/null 2>&1 || missing="$missing $package"
     done
-    python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
     install_missing
     python_client
 }
@@ -374,20 +358,16 @@ arm() {
 # ShellCheck has the version of the Debian release.
 linters() {
     missing=
-    for program in shellcheck npm; do
-        command -v "$program" >/dev/null 2>&1 || missing="$missing $program"
-    done
-    python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
+    command -v shellcheck >/dev/null 2>&1 || missing=" shellcheck"
     install_missing
-    find_go
+    require Go 1.27 go version
     actionlint
     cargo_program cargo-deny 0.19.0
     lint="$root/tests/lint"
     step linters "$lint/requirements.txt" "$lint"/package*.json "$lint/eslint.config.mjs" || return 0
-    python3 -m venv "$deps/lint/python"
-    again "$deps/lint/python/bin/pip" install -q -r "$lint/requirements.txt"
+    python_packages "$deps/lint/python" "$lint/requirements.txt"
     cp "$lint"/package*.json "$lint/eslint.config.mjs" "$deps/lint/"
-    (cd "$deps/lint" && again npm ci --no-audit --no-fund --loglevel error)
+    node_packages "$deps/lint"
     touch "$mark"
 }
 

@@ -55,7 +55,7 @@ find_files() {
 vet() {
     local directory findings result=0
     while read -r directory; do
-        findings=$(cd "$directory" && PATH="$OLDPWD/.deps/go/bin:$PATH" go vet -trimpath . 2>&1) && continue
+        findings=$(cd "$directory" && go vet -trimpath . 2>&1) && continue
         if grep -vE '^(#|go: downloading)' <<<"$findings" | sed -E "s|^(\./)?|$directory/|" |
             grep -vFf <(sed 's/$/:/' "$excluded"); then
             result=1

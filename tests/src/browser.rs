@@ -15,7 +15,7 @@ pub fn node_js() -> Command {
     if rustix::process::geteuid().is_root() {
         node.args(["--bounding-set=-sys_nice", "--inh-caps=-sys_nice"]);
     }
-    node.arg(installed("console/node"));
+    node.arg("node");
     node.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("console"));
     node.env("NODE_PATH", installed("console/node_modules"));
     node

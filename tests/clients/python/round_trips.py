@@ -87,7 +87,7 @@ def same(one, other):
     if isinstance(one, dict) and isinstance(other, dict):
         return same(list(one.items()), list(other.items()))
     if isinstance(one, list | tuple) and isinstance(other, list | tuple):
-        return len(one) == len(other) and all(map(same, one, other))
+        return len(one) == len(other) and all(map(same, one, other, strict=True))
     return one == other or (isinstance(other, float) and Decimal(str(other)) == one)
 
 
