@@ -26,6 +26,8 @@ use crate::{
 pub struct Openraft {
     config: OpenraftConfig,
     monitor: VoterMonitor,
+    /// Shared with the handle, and set by the engine.
+    pub(crate) node: Arc<OnceLock<Arc<Node>>>,
 }
 
 impl Openraft {
@@ -35,7 +37,7 @@ impl Openraft {
     /// [`StartError::Config`], which names the key.
     pub fn new(config: OpenraftConfig) -> Result<Self, StartError> {
         config.check()?;
-        Ok(Self { config, monitor: VoterMonitor::default() })
+        Ok(Self { config, monitor: VoterMonitor::default(), node: Arc::default() })
     }
 
     /// Returns the source of this voter's metrics.
@@ -50,7 +52,7 @@ impl Consensus for Openraft {
     async fn start(self: Box<Self>, resume: Resume) -> Result<Arc<dyn ConsensusHandle>, StartError> {
         let (voter, context) = start_voter("openraft", self.config, resume)?;
         self.monitor.attach(&voter.shared);
-        let node = Arc::new(OnceLock::new());
+        let node = self.node;
         let started = node.clone();
         let engine = |context, recovered| async move {
             let engine = Engine::start(context, recovered).await?;

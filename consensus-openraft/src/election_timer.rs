@@ -1,7 +1,7 @@
 //! The election timer, as a pure function of time.
 //!
-//! openraft draws the election timeout once in a process, and campaigns without Pre-Vote, so that the terms of all nodes rise
-//! even if no node votes. This timer draws a new timeout after each contact with a leader. When it expires, the node requests pre-votes first.
+//! It replaces openraft's timer, whose campaigns would begin without the pre-votes of `engine::campaign`. It draws a new timeout
+//! after each contact with a leader, and expires early if the leader's process has ended.
 
 use std::time::Duration;
 

@@ -1,28 +1,26 @@
 //! Implements openraft's network: sends its requests, and validates the responses.
 
-use std::{
-    io,
-    sync::{Arc, atomic::Ordering},
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use openraft::{
-    OptionalSend, RaftNetwork, RaftNetworkFactory, Vote,
-    error::{Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable},
+    OptionalSend, RaftNetworkFactory, RaftNetworkV2,
+    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption},
-    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
+    raft::{AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
 };
 use quorate_consensus::ids::{Epoch, LogIndex, NodeId};
-use quorate_consensus_kit::membership::Member;
+use quorate_consensus_kit::{membership::Member, snapshot::SnapshotFile};
 use tokio::sync::oneshot;
 
 use crate::{
     peers::Peers,
-    transport::{Message, Request, Response, encode_vote},
-    types::{Snapshot, TypeConfig, index_or_zero, node_of},
+    transport::{AppendEntries, AppendEntriesResponse, Message, Request, Response, encode_vote},
+    types::{EntryId, Snapshot, TypeConfig, index_of, index_or_zero, node_of},
+    vote::Vote,
     write_buffer::WriteBuffer,
 };
 
-type RequestError = RPCError<u64, Member, RaftError<u64>>;
+type RequestError = RPCError<TypeConfig>;
 
 pub(crate) struct Network {
     pub(crate) peers: Arc<Peers>,
@@ -70,21 +68,59 @@ impl PeerClient {
             && last.is_some_and(|(epoch, last)| epoch.0 == term && last >= index)
     }
 
-    fn unreachable(&self, problem: &str) -> Unreachable {
-        Unreachable::new(&io::Error::other(format!("node {}: {problem}", self.node)))
+    /// Converts a conflict at `previous`. openraft requires that a follower keeps the entries that it has acknowledged. One that has
+    /// lost some receives a report instead, and fails.
+    fn conflict(
+        &self,
+        term: u64,
+        previous: Option<EntryId>,
+    ) -> Result<AppendError<TypeConfig>, RequestError> {
+        let log_id = previous.ok_or_else(|| self.malformed())?;
+        let index = index_of(&log_id);
+        if self.has_acknowledged(term, index) {
+            // A lost report is repeated with the next request.
+            let _lost =
+                self.peers.send(self.node, 0, &Message::Request(Request::ReportLostEntry { term, index }));
+            return Err(self.unreachable("it has lost entries that it had acknowledged").into());
+        }
+        Ok(AppendError::Conflict { log_id, hint: None })
     }
 
-    fn malformed(&self) -> NetworkError {
-        NetworkError::new(&io::Error::other(format!("node {}: its response is malformed", self.node)))
+    /// Returns the vote of the peer, after a heartbeat of the leader with `vote`.
+    ///
+    /// openraft counts the response to a snapshot into the quorum of a read index. But a peer that has committed the entries of a
+    /// snapshot reports it as installed even if it follows a later leader.
+    async fn confirm_leadership(&self, vote: Vote) -> Result<Vote, Unreachable<TypeConfig>> {
+        let heartbeat = AppendEntries { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+        let timeout = self.peers.shared.timings.election_max;
+        match self.peers.request(self.node, Request::AppendEntries(heartbeat), timeout).await {
+            Some(Response::AppendEntries(AppendEntriesResponse::Success)) => Ok(vote),
+            Some(Response::AppendEntries(AppendEntriesResponse::HigherVote(higher)))
+                if higher.leader_id.term > vote.leader_id.term =>
+            {
+                Ok(higher)
+            }
+            _ => Err(self.unreachable("no response after the snapshot")),
+        }
+    }
+
+    fn unreachable(&self, problem: &str) -> Unreachable<TypeConfig> {
+        Unreachable::from_string(format!("node {}: {problem}", self.node))
+    }
+
+    fn malformed(&self) -> NetworkError<TypeConfig> {
+        NetworkError::from_string(format!("node {}: its response is malformed", self.node))
     }
 }
 
-impl RaftNetwork<TypeConfig> for PeerClient {
+impl RaftNetworkV2<TypeConfig> for PeerClient {
+    type SnapshotData = Arc<SnapshotFile>;
+
     async fn append_entries(
         &mut self,
-        request: AppendEntriesRequest<TypeConfig>,
+        request: AppendEntries,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, RequestError> {
+    ) -> Result<AppendResult<TypeConfig>, RequestError> {
         if self.peers.is_replication_paused.load(Ordering::Relaxed) {
             return Err(self
                 .unreachable("replication is paused, because this leader has lost its quorum")
@@ -94,44 +130,36 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let synced = self.buffer.synced(index_or_zero(request.leader_commit.as_ref())).await;
         synced.map_err(|error| Unreachable::new(&error))?;
         let term = request.vote.leader_id.term;
-        let previous = index_or_zero(request.prev_log_id.as_ref());
-        let last = request.entries.last().map_or(previous, |last| index_or_zero(Some(&last.log_id)));
+        let (previous, last) = (request.prev_log_id, request.last_log_id());
         let Response::AppendEntries(response) =
             self.request(Request::AppendEntries(request), &option).await?
         else {
             return Err(self.malformed().into());
         };
-        match &response {
-            AppendEntriesResponse::Success => self.record_acknowledged(term, last),
+        let matching = match response {
+            AppendEntriesResponse::Success => last,
             AppendEntriesResponse::PartialSuccess(matching) => {
-                let matching = index_or_zero(matching.as_ref());
-                if matching < previous || matching > last {
+                let sent = index_or_zero(previous.as_ref())..=index_or_zero(last.as_ref());
+                if !sent.contains(&index_or_zero(matching.as_ref())) {
                     return Err(self.malformed().into());
                 }
-                self.record_acknowledged(term, matching);
+                matching
             }
-            // openraft would panic if a follower has lost an acknowledged entry. The follower receives a report instead, and fails.
-            AppendEntriesResponse::Conflict if self.has_acknowledged(term, previous) => {
-                let report = Request::ReportLostEntry { term, index: previous };
-                // A lost report is repeated with the next request.
-                let _lost = self.peers.send(self.node, 0, &Message::Request(report));
-                return Err(self.unreachable("it has lost entries that it had acknowledged").into());
+            AppendEntriesResponse::Conflict => return self.conflict(term, previous).map(Err),
+            AppendEntriesResponse::HigherVote(vote) if vote.leader_id.term > term => {
+                return Ok(Err(AppendError::HigherVote(vote)));
             }
-            AppendEntriesResponse::Conflict if previous == LogIndex(0) => {
-                return Err(self.malformed().into());
-            }
-            AppendEntriesResponse::Conflict => {}
-            AppendEntriesResponse::HigherVote(vote) if vote.leader_id.term > term => {}
             AppendEntriesResponse::HigherVote(_) => return Err(self.malformed().into()),
-        }
-        Ok(response)
+        };
+        self.record_acknowledged(term, index_or_zero(matching.as_ref()));
+        Ok(Ok(matching))
     }
 
     async fn vote(
         &mut self,
-        request: VoteRequest<u64>,
+        request: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<VoteResponse<u64>, RequestError> {
+    ) -> Result<VoteResponse<TypeConfig>, RequestError> {
         match self.request(Request::Vote(request), &option).await? {
             Response::Vote(response) => Ok(response),
             _ => Err(self.malformed().into()),
@@ -142,13 +170,12 @@ impl RaftNetwork<TypeConfig> for PeerClient {
     /// the same peer is started, so that its result cannot be taken for that of another one.
     async fn full_snapshot(
         &mut self,
-        vote: Vote<u64>,
+        vote: Vote,
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let index = index_or_zero(snapshot.meta.last_log_id.as_ref());
-        let file = snapshot.snapshot.ok_or_else(|| self.unreachable("there is no snapshot to send"))?;
         let (done, installed) = oneshot::channel();
         {
             let mut sent = self.peers.snapshots_sent.lock();
@@ -157,12 +184,12 @@ impl RaftNetwork<TypeConfig> for PeerClient {
             }
             sent.insert(self.node, done);
         }
-        self.peers.shared.transport.send_snapshot(self.node, encode_vote(&vote), file);
+        self.peers.shared.transport.send_snapshot(self.node, encode_vote(&vote), snapshot.snapshot);
         tokio::select! { biased;
             installed = installed => match installed {
                 Ok(true) => {
                     self.record_acknowledged(vote.leader_id.term, index);
-                    Ok(SnapshotResponse::new(vote))
+                    Ok(SnapshotResponse::new(self.confirm_leadership(vote).await?))
                 }
                 _ => Err(self.unreachable("it has not installed the snapshot").into()),
             },
@@ -170,7 +197,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         }
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(self.peers.shared.timings.heartbeat))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(self.peers.shared.timings.heartbeat)))
     }
 }

@@ -8,8 +8,9 @@ use std::{
 
 use bytes::Bytes;
 use openraft::{
-    LeaderId, RaftMetrics, ServerState, Vote,
-    raft::{AppendEntriesResponse, VoteRequest, VoteResponse},
+    Instant as _, RaftMetrics, ReadPolicy, ServerState,
+    async_runtime::WatchReceiver as _,
+    raft::{AppendError, VoteRequest, VoteResponse},
 };
 use parking_lot::Mutex;
 use quorate_consensus::{
@@ -18,28 +19,29 @@ use quorate_consensus::{
     runtime::TaskScope,
 };
 use quorate_consensus_kit::{
-    config::REPLACE_DISK_AND_VOTER,
-    membership::{Member, Membership},
-    snapshot::StagedSnapshot,
-    transport::Event,
+    config::REPLACE_DISK_AND_VOTER, membership::Membership, snapshot::StagedSnapshot, transport::Event,
 };
 use tokio::sync::Semaphore;
 
 use crate::{
-    config::{Raft, Shared, VoterStorage},
+    config::{Shared, VoterStorage},
     election_timer::ElectionTimer,
     peers::Peers,
+    state_machine::StateMachine,
     storage::CODEC,
-    transport::{Message, Request, Response, decode, decode_vote},
+    transport::{AppendEntriesResponse, Message, Request, Response, decode, decode_vote},
     types::{
-        EntryId, Snapshot, SnapshotMeta, entry_id_at, index_of, index_or_zero, node_of, raft_id,
-        snapshot_meta, to_kit_membership,
+        EntryId, Snapshot, TypeConfig, entry_id_at, index_of, node_of, raft_id, snapshot_meta,
+        to_kit_membership,
     },
+    vote::{LeaderId, Vote},
     write_buffer::WriteBuffer,
 };
 
 /// Requests of peers in progress. Further ones are discarded, and repeated by the peer.
 const REQUESTS_MAX: usize = 128;
+
+pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 pub(crate) struct Node {
     pub(crate) shared: Arc<Shared>,
@@ -72,15 +74,22 @@ pub(crate) struct RaftStatus {
 }
 
 impl RaftStatus {
-    pub(crate) fn of(metrics: &RaftMetrics<u64, Member>) -> Self {
+    pub(crate) fn of(metrics: &RaftMetrics<TypeConfig>) -> Self {
         let matched = metrics.replication.iter().flatten();
         let matched = matched.filter_map(|(id, entry)| Some((node_of(*id)?, index_of(entry.as_ref()?))));
+        let is_leader = metrics.state == ServerState::Leader;
+        // The only voter is its own quorum, and receives no responses.
+        let quorum_contact_age = if is_leader && metrics.membership_config.voter_ids().eq([metrics.id]) {
+            Some(Duration::ZERO)
+        } else {
+            metrics.last_quorum_acked.map(|sent| sent.elapsed())
+        };
         Self {
             term: metrics.current_term,
-            is_leader: metrics.state == ServerState::Leader,
+            is_leader,
             leader: metrics.current_leader.and_then(node_of),
             last: LogIndex(metrics.last_log_index.map_or(0, |index| index.saturating_add(1))),
-            quorum_contact_age: metrics.millis_since_quorum_ack.map(Duration::from_millis),
+            quorum_contact_age,
             matched: matched.collect(),
             failure: metrics.running_state.as_ref().err().map(ToString::to_string),
         }
@@ -112,7 +121,7 @@ impl Node {
 
     /// Copies the current metrics, because openraft cannot update them while they are borrowed.
     fn status(&self) -> RaftStatus {
-        RaftStatus::of(&self.raft.metrics().borrow())
+        RaftStatus::of(&self.raft.metrics().borrow_watched())
     }
 
     pub(crate) fn membership(&self) -> Membership {
@@ -207,7 +216,11 @@ impl Node {
     async fn respond(&self, from: NodeId, request: Request) -> Option<Response> {
         match request {
             Request::AppendEntries(request) => {
-                let response = self.raft.append_entries(request).await.ok()?;
+                let response = match self.raft.append_entries(request).await.ok()? {
+                    Ok(_) => AppendEntriesResponse::Success,
+                    Err(AppendError::Conflict { .. }) => AppendEntriesResponse::Conflict,
+                    Err(AppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
+                };
                 if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
                     self.record_contact();
                 }
@@ -227,7 +240,7 @@ impl Node {
         }
     }
 
-    async fn vote(&self, request: VoteRequest<u64>) -> Option<VoteResponse<u64>> {
+    async fn vote(&self, request: VoteRequest<TypeConfig>) -> Option<VoteResponse<TypeConfig>> {
         let (term, status) = (request.vote.leader_id.term, self.status());
         let has_leader_ended = self.election_timer.lock().has_leader_ended(self.shared.clock.now());
         // openraft rejects every candidate during the lease of a leader, unless its term ends.
@@ -262,8 +275,9 @@ impl Node {
 
     /// Returns a commit index that a quorum has confirmed (ReadIndex). Only the leader can.
     pub(crate) async fn read_index(&self) -> Result<LogIndex, String> {
-        let (index, _) = self.raft.get_read_log_id().await.map_err(|error| error.to_string())?;
-        let index = index_or_zero(index.as_ref());
+        let read = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await;
+        let (entry, _applied) = read.map_err(|error| error.to_string())?;
+        let index = index_of(entry.log_id());
         self.buffer.synced(index).await.map_err(|error| error.to_string())?;
         Ok(index)
     }
@@ -276,7 +290,7 @@ impl Node {
             return None;
         }
         if campaign {
-            self.raft.trigger().elect().await.ok()?;
+            self.raft.trigger().elect(false).await.ok()?;
             self.election_timer.lock().draw_timeout(self.shared.clock.now());
         } else {
             self.end_term(term).await?;
@@ -286,13 +300,19 @@ impl Node {
     }
 
     /// Ends a term: openraft receives a vote of the next term for no candidate. A leader steps down, and a follower may vote for
-    /// another node at once. The vote is sent with an empty snapshot, which openraft does not install: this request has the
-    /// fewest side effects of those that contain a vote.
+    /// another node at once.
     pub(crate) async fn end_term(&self, term: u64) -> Option<()> {
-        let leader_id = LeaderId { term: term.saturating_add(1), voted_for: None };
-        let vote = Vote { leader_id, committed: false };
-        let empty = Snapshot { meta: SnapshotMeta::default(), snapshot: Box::new(None) };
-        self.raft.install_full_snapshot(vote, empty).await.ok().map(|_| ())
+        let vote = Vote { leader_id: LeaderId::of(term.saturating_add(1), None), committed: false };
+        // This request elects no leader, so it may pass the comparison of the logs with any entry.
+        let mut request = VoteRequest::new(vote, Some(EntryId::new(Epoch(u64::MAX), u64::MAX - 1)));
+        loop {
+            let current = self.raft.vote(request.clone()).await.ok()?.vote;
+            if current >= vote {
+                return Some(());
+            }
+            // During a lease, openraft grants only a request that names the leader, as in a transfer of leadership.
+            request.leadership_transfer_from = Some(current);
+        }
     }
 
     /// Fails if the log does not contain an entry that the leader reports as acknowledged by this node.
@@ -318,6 +338,10 @@ impl Node {
     ) -> Result<(), String> {
         let vote = decode_vote(body, from).ok_or("its sender is not a leader")?;
         let position = staged.meta();
+        // openraft would panic.
+        if position.epoch.0 > vote.leader_id.term {
+            return Err("it ends in a later term than that of its sender".to_owned());
+        }
         let meta = snapshot_meta(&position, membership).ok_or("it contains no valid membership")?;
         let _one_at_a_time = self.saving_snapshot.lock().await;
         if position.index <= self.shared.progress.borrow().committed {
@@ -330,7 +354,7 @@ impl Node {
             self.shared.fail(error.to_string());
             error.to_string()
         })?;
-        let snapshot = Snapshot { meta, snapshot: Box::new(Some(file)) };
+        let snapshot = Snapshot { meta, snapshot: file };
         let response = self.raft.install_full_snapshot(vote, snapshot).await;
         let response = response.map_err(|error| error.to_string())?;
         self.record_contact();

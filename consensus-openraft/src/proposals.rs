@@ -1,19 +1,22 @@
 //! Appends proposals, and waits until they are committed.
 
-use std::sync::atomic::Ordering;
+use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
-use openraft::error::ClientWriteError;
+use openraft::{
+    errors::{ClientWriteError, ForwardReason},
+    impls::OneshotResponder,
+};
 use quorate_consensus::{
     ProposeError,
     ids::{Epoch, LogIndex},
 };
 use quorate_consensus_kit::proposal_limit::ProposalPermit;
+use tokio::task::coop::unconstrained;
 
 use crate::{
     node::Node,
-    proposal_state::{Proposal, ProposalState},
-    types::{epoch_of, index_of, node_of},
+    types::{Proposal, index_of, node_of},
 };
 
 /// Timeouts without leadership after which the outcome of a proposal is unknown.
@@ -31,11 +34,15 @@ impl Node {
         if self.is_transferring.load(Ordering::Relaxed) {
             return Err(ProposeError::Busy);
         }
-        let state = ProposalState::new(epoch, permit);
-        let proposal = Proposal { data, state: state.clone() };
-        let Ok(mut response) = self.raft.client_write_ff(proposal).await else {
+        let permit = Arc::new(permit);
+        let (responder, mut response) = OneshotResponder::new_pair();
+        let proposal = Proposal { data, permit: Some(permit.clone()) };
+        // A new epoch may begin while the proposal is queued. openraft then rejects it, so it is committed in its own epoch or never.
+        let write = self.raft.write(proposal).with_leader(epoch).responder(responder);
+        // Proposals are ordered by their first poll, so tokio must not make this task yield before it has queued this one.
+        if unconstrained(write.into_future()).await.is_err() {
             return Err(if self.is_stopped() { ProposeError::Stopped } else { ProposeError::Unknown });
-        };
+        }
         let clock = &self.shared.clock;
         let timeout = self.shared.timings.election_max;
         let deadline = clock.now().plus(timeout * 10);
@@ -56,40 +63,15 @@ impl Node {
             }
         };
         match result {
-            Ok(written) if epoch_of(&written.log_id) == epoch => Ok(index_of(&written.log_id)),
-            // It was appended in another epoch, as a blank entry.
-            Ok(_) => Err(ProposeError::NotLeader { hint: self.other_leader() }),
-            // Another leader's entry has replaced it on this node, but a later leader may still have it.
-            Err(_) if state.is_appended() => Err(ProposeError::Unknown),
-            Err(ClientWriteError::ForwardToLeader(to)) => {
-                Err(ProposeError::NotLeader { hint: to.leader_id.and_then(node_of) })
+            Ok(written) => Ok(index_of(&written.log_id)),
+            Err(ClientWriteError::ForwardToLeader(to)) if to.reason == ForwardReason::NotLeader => {
+                let hint = to.leader_id.and_then(node_of).filter(|leader| *leader != self.shared.me);
+                Err(ProposeError::NotLeader { hint })
             }
-            Err(ClientWriteError::ChangeMembershipError(_)) => Err(ProposeError::Unknown),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use openraft::{
-        RaftLogId as _,
-        entry::{FromAppData as _, RaftPayload as _},
-    };
-    use quorate_consensus_kit::proposal_limit::ProposalLimit;
-
-    use super::*;
-    use crate::types::{Entry, entry_id};
-
-    #[test]
-    fn a_proposal_that_is_appended_in_another_epoch_becomes_a_blank_entry() {
-        let data = Bytes::from_static(b"x");
-        for (epoch, is_blank) in [(5, false), (6, true)] {
-            let state = ProposalState::new(Epoch(5), ProposalLimit::default().acquire(&data).unwrap());
-            let mut entry = Entry::from_app_data(Proposal { data: data.clone(), state: state.clone() });
-            assert!(!state.is_appended());
-            entry.set_log_id(&entry_id(Epoch(epoch), LogIndex(2)).unwrap());
-            assert!(state.is_appended());
-            assert_eq!(entry.is_blank(), is_blank);
+            // It was not appended, but this node still leads the epoch: its lease has expired, or it is about to step down.
+            Err(ClientWriteError::ForwardToLeader(_)) => Err(ProposeError::Busy),
+            // Another leader's entry or snapshot has replaced it on this node, but a later leader may still have it.
+            Err(_) => Err(ProposeError::Unknown),
         }
     }
 }

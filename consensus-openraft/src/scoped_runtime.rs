@@ -14,7 +14,8 @@ use std::{
 };
 
 use futures_util::FutureExt as _;
-use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
+use openraft::{AsyncRuntime, OptionalSend};
+use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch};
 use quorate_consensus::runtime::TaskScope;
 use tokio::sync::oneshot;
 
@@ -28,8 +29,8 @@ pub(crate) async fn run_in<T>(scope: &TaskScope, work: impl Future<Output = T>) 
 }
 
 /// Tokio's runtime, with tasks that end with a [`TaskScope`].
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct ScopedRuntime;
+#[derive(Debug)]
+pub(crate) struct ScopedRuntime(TokioRuntime);
 
 /// The reason why a task has no result.
 #[derive(Debug)]
@@ -67,13 +68,14 @@ impl AsyncRuntime for ScopedRuntime {
     type JoinError = TaskError;
     type JoinHandle<T: OptionalSend + 'static> = JoinHandle<T>;
     type Sleep = tokio::time::Sleep;
-    type Instant = tokio::time::Instant;
+    type Instant = TokioInstant;
     type TimeoutError = tokio::time::error::Elapsed;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
     type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
-    type OneshotSender<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotSender<T>;
-    type OneshotReceiverError = <TokioRuntime as AsyncRuntime>::OneshotReceiverError;
-    type OneshotReceiver<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotReceiver<T>;
+    type Mpsc = TokioMpsc;
+    type Watch = TokioWatch;
+    type Oneshot = TokioOneshot;
+    type Mutex<T: OptionalSend + 'static> = TokioMutex<T>;
 
     fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
     where
@@ -92,28 +94,26 @@ impl AsyncRuntime for ScopedRuntime {
         JoinHandle(result)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "as runtime::Clock, which runs on tokio's timer")]
     fn sleep(duration: Duration) -> Self::Sleep {
-        tokio::time::sleep(duration)
+        TokioRuntime::sleep(duration)
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        tokio::time::sleep_until(deadline)
+        TokioRuntime::sleep_until(deadline)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "as runtime::Clock, which runs on tokio's timer")]
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        tokio::time::timeout(duration, future)
+        TokioRuntime::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
         deadline: Self::Instant,
         future: F,
     ) -> Self::Timeout<R, F> {
-        tokio::time::timeout_at(deadline, future)
+        TokioRuntime::timeout_at(deadline, future)
     }
 
     fn is_panic(error: &Self::JoinError) -> bool {
@@ -125,11 +125,13 @@ impl AsyncRuntime for ScopedRuntime {
         TokioRuntime::thread_rng()
     }
 
-    fn oneshot<T>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>)
-    where
-        T: OptionalSend,
-    {
-        TokioRuntime::oneshot()
+    /// openraft does not call this: the backend runs on the runtime of its caller.
+    fn new(threads: usize) -> Self {
+        Self(TokioRuntime::new(threads))
+    }
+
+    fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
+        self.0.block_on(future)
     }
 }
 

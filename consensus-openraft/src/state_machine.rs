@@ -1,18 +1,22 @@
 //! openraft's state machine. It keeps only the position of the last applied entry: the broker reads the entries from the log.
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
-use openraft::{AnyError, OptionalSend, RaftSnapshotBuilder, StorageIOError, storage::RaftStateMachine};
+use futures_util::{Stream, TryStreamExt as _};
+use openraft::{
+    OptionalSend, RaftSnapshotBuilder,
+    storage::{EntryResponder, RaftLogStorage as _, RaftStateMachine},
+};
 use parking_lot::Mutex;
 use quorate_consensus::ids::{Epoch, LogIndex};
 use quorate_consensus_kit::snapshot::SnapshotFile;
-use tokio::sync::watch;
 
 use crate::{
     config::{MembershipHistory, Shared, VoterStorage},
+    storage::Store,
     types::{
-        Entry, EntryId, Payload, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
-        epoch_of, index_of, index_or_zero, snapshot_meta, to_kit_membership,
+        Entry, EntryId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, epoch_of, index_of,
+        index_or_zero, snapshot_meta, to_kit_membership,
     },
     write_buffer::WriteBuffer,
 };
@@ -26,19 +30,19 @@ pub(crate) struct StateMachine {
     buffer: Arc<WriteBuffer>,
     applied: Option<EntryId>,
     epoch_start: EpochStart,
-    log_base: watch::Receiver<LogIndex>,
+    store: Store,
 }
 
 impl StateMachine {
-    /// A state machine that continues after `applied`. `log_base` is the index before the first entry of the log.
+    /// A state machine that continues after `applied`.
     pub(crate) fn new(
         shared: Arc<Shared>,
         storage: VoterStorage,
         buffer: Arc<WriteBuffer>,
         applied: Option<EntryId>,
-        log_base: watch::Receiver<LogIndex>,
     ) -> Self {
-        Self { shared, storage, buffer, applied, epoch_start: EpochStart::default(), log_base }
+        let store = Store::new(shared.clone(), storage.clone(), buffer.clone());
+        Self { shared, storage, buffer, applied, epoch_start: EpochStart::default(), store }
     }
 
     pub(crate) fn epoch_start(&self) -> EpochStart {
@@ -60,46 +64,40 @@ impl StateMachine {
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = Arc<SnapshotFile>;
     type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(&mut self) -> Result<(Option<EntryId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<EntryId>, StoredMembership)> {
         // Before the first entry openraft expects no members.
         let (_, membership) = self.applied.map(|_| self.storage.membership()).unwrap_or_default();
         Ok((self.applied, membership))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<()>, StorageError>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let entries: Vec<Entry> = entries.into_iter().collect();
+        let (entries, responders): (Vec<Entry>, Vec<_>) = entries.try_collect().await?;
         let synced = self.buffer.synced(index_or_zero(entries.last().map(|last| &last.log_id))).await;
-        synced.map_err(|error| StorageIOError::write_logs(AnyError::error(error)))?;
-        let responses = entries.into_iter().map(|entry| self.apply_entry(entry)).collect();
+        synced.map_err(io::Error::other)?;
+        entries.into_iter().for_each(|entry| self.apply_entry(entry));
         self.shared.publish(index_or_zero(self.applied.as_ref()));
-        Ok(responses)
+        // An entry is readable by the time that it is acknowledged.
+        responders.into_iter().flatten().for_each(|responder| responder.send(()));
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder(self.storage.clone())
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Option<Arc<SnapshotFile>>>, StorageError> {
-        Ok(Box::new(None))
-    }
-
-    /// Applies a snapshot that is durable already. openraft resets the log in its next step (`Store::purge`). Until then readers would
-    /// find the old entries; therefore this waits for the reset.
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        _file: Box<Option<Arc<SnapshotFile>>>,
-    ) -> Result<(), StorageError> {
-        let index = index_or_zero(meta.last_log_id.as_ref());
-        let reset = self.log_base.wait_for(|base| *base >= index).await.map(|_| ());
-        reset.map_err(|error| StorageIOError::write_snapshot(None, AnyError::error(error)))?;
-        self.applied = meta.last_log_id;
+    /// Applies a snapshot that is durable already. The entries that it replaces are deleted first, so that readers do not find
+    /// them. openraft would delete them only after this call, and does not write to the log in the meantime.
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, _file: Arc<SnapshotFile>) -> io::Result<()> {
+        let Some(last) = meta.last_log_id else { return Ok(()) };
+        self.store.purge(last).await?;
+        let index = index_of(&last);
+        self.applied = Some(last);
         let membership = meta.last_membership.clone();
         self.shared.transport.set_members(&to_kit_membership(&membership), index);
         *self.storage.membership.lock() = MembershipHistory::new(index, membership);
@@ -107,7 +105,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         newest_snapshot(&self.storage)
     }
 }
@@ -116,19 +114,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 pub(crate) struct SnapshotBuilder(VoterStorage);
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
-        let missing = || StorageIOError::read_snapshot(None, AnyError::error("there is no snapshot")).into();
-        newest_snapshot(&self.0)?.ok_or_else(missing)
+    type SnapshotData = Arc<SnapshotFile>;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        newest_snapshot(&self.0)?.ok_or_else(|| io::Error::other("there is no snapshot"))
     }
 }
 
-#[expect(clippy::result_large_err, reason = "the error is openraft's")]
-fn newest_snapshot(storage: &VoterStorage) -> Result<Option<Snapshot>, StorageError> {
+fn newest_snapshot(storage: &VoterStorage) -> io::Result<Option<Snapshot>> {
     let Some(file) = storage.snapshots.newest() else { return Ok(None) };
-    let malformed = || {
-        let reason = "the newest snapshot contains no valid membership";
-        StorageError::from(StorageIOError::read_snapshot(None, AnyError::error(reason)))
-    };
+    let malformed = || io::Error::other("the newest snapshot contains no valid membership");
     let meta = snapshot_meta(&file.meta(), file.membership()).ok_or_else(malformed)?;
-    Ok(Some(Snapshot { meta, snapshot: Box::new(Some(file)) }))
+    Ok(Some(Snapshot { meta, snapshot: file }))
 }

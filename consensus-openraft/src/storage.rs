@@ -5,15 +5,16 @@
 
 use std::{
     collections::BTreeMap,
+    io,
     ops::{Bound, RangeBounds},
     sync::Arc,
 };
 
 use openraft::{
-    AnyError, LeaderId, LogState, OptionalSend, RaftLogReader, StorageIOError, Vote,
-    storage::{LogFlushed, RaftLogStorage},
+    LogState, OptionalSend, RaftLogReader,
+    storage::{IOFlushed, RaftLogStorage},
 };
-use quorate_consensus::ids::{LogIndex, NodeId};
+use quorate_consensus::ids::{Epoch, LogIndex, NodeId};
 use quorate_consensus_kit::{
     config::MESSAGE_ENTRIES_BYTES,
     log::{HardState, Log, LogError, LogWrite},
@@ -21,14 +22,15 @@ use quorate_consensus_kit::{
     snapshot::position,
     storage::MembershipCodec,
 };
-use tokio::sync::watch;
 
 use crate::{
     config::{Shared, VoterStorage},
     types::{
-        Entry, EntryId, Payload, StorageError, StoredMembership, TypeConfig, decode_membership,
-        encode_membership, entry_id_at, index_of, index_or_zero, initial_membership, node_of, raft_id,
+        Entry, EntryId, Payload, StoredMembership, TypeConfig, decode_membership, encode_membership,
+        entry_id_at, from_kit_entry, index_of, index_or_zero, initial_membership, is_own_proposal, node_of,
+        raft_id, to_kit_entry,
     },
+    vote::{LeaderId, Vote},
     write_buffer::WriteBuffer,
 };
 
@@ -40,7 +42,7 @@ pub(crate) const CODEC: MembershipCodec<StoredMembership> = MembershipCodec {
     initial: |cluster| StoredMembership::new(None, initial_membership(&cluster.voters)),
     encode: encode_membership,
     decode: decode_membership,
-    apply: |_, entry| match Entry::from_kit(entry)? {
+    apply: |_, entry| match from_kit_entry(entry)? {
         Entry { log_id, payload: Payload::Membership(membership) } => {
             Some(StoredMembership::new(Some(log_id), membership))
         }
@@ -54,8 +56,8 @@ pub(crate) const CODEC: MembershipCodec<StoredMembership> = MembershipCodec {
 /// election, the others could never form a cluster.
 pub(crate) async fn write_first_entry(log: &Log, voters: &BTreeMap<NodeId, Member>) -> Result<(), LogError> {
     let payload = Payload::Membership(initial_membership(voters));
-    let entry = Entry { log_id: EntryId::default(), payload };
-    log.write(LogWrite { entries: vec![entry.to_kit()], ..LogWrite::default() }).await
+    let entry = Entry { log_id: EntryId::new(Epoch(0), 0), payload };
+    log.write(LogWrite { entries: vec![to_kit_entry(&entry)], ..LogWrite::default() }).await
 }
 
 /// Votes and entries. Clones are the same log.
@@ -64,46 +66,38 @@ pub(crate) struct Store {
     shared: Arc<Shared>,
     storage: VoterStorage,
     buffer: Arc<WriteBuffer>,
-    /// The index before the first entry of the log.
-    base: Arc<watch::Sender<LogIndex>>,
 }
 
 impl Store {
     pub(crate) fn new(shared: Arc<Shared>, storage: VoterStorage, buffer: Arc<WriteBuffer>) -> Self {
-        let base = Arc::new(watch::Sender::new(storage.log.base().index));
-        Self { shared, storage, buffer, base }
-    }
-
-    pub(crate) fn base(&self) -> watch::Receiver<LogIndex> {
-        self.base.subscribe()
+        Self { shared, storage, buffer }
     }
 
     /// Converts an error, which ends openraft, and records it as the failure of the backend.
-    fn failed(&self, error: &LogError) -> StorageError {
+    fn failed(&self, error: &LogError) -> io::Error {
         if *error != LogError::Closed {
             self.shared.fail(error.to_string());
         }
-        StorageIOError::write_logs(AnyError::error(error)).into()
+        io::Error::other(error.clone())
     }
 
-    async fn flush(&self) -> Result<(), StorageError> {
+    async fn flush(&self) -> io::Result<()> {
         self.buffer.flush().await.map_err(|error| self.failed(&error))
     }
 
     /// Writes and syncs a change after the buffered entries.
-    async fn write(&self, write: LogWrite) -> Result<(), StorageError> {
+    async fn write(&self, write: LogWrite) -> io::Result<()> {
         self.flush().await?;
         self.storage.log.write(write).await.map_err(|error| self.failed(&error))
     }
 
-    #[expect(clippy::result_large_err, reason = "the error is openraft's")]
-    fn entries(&self, from: LogIndex, to: LogIndex, max_bytes: u64) -> Result<Vec<Entry>, StorageError> {
+    fn entries(&self, from: LogIndex, to: LogIndex, max_bytes: u64) -> io::Result<Vec<Entry>> {
         let entries = self.buffer.entries(from, to, max_bytes).map_err(|error| self.failed(&error))?;
         let convert = |entry: quorate_consensus_kit::log::Entry| {
             let index = entry.index;
             let unknown =
                 || LogError::Damaged(format!("entry {index} has a kind that this build does not support"));
-            Entry::from_kit(entry).ok_or_else(|| self.failed(&unknown()))
+            from_kit_entry(entry).ok_or_else(|| self.failed(&unknown()))
         };
         entries.into_iter().map(convert).collect()
     }
@@ -124,7 +118,7 @@ impl RaftLogReader<TypeConfig> for Store {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + std::fmt::Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> Result<Vec<Entry>, StorageError> {
+    ) -> io::Result<Vec<Entry>> {
         let start = match range.start_bound() {
             Bound::Included(start) => *start,
             Bound::Excluded(before) => before.saturating_add(1),
@@ -148,18 +142,24 @@ impl RaftLogReader<TypeConfig> for Store {
         Ok(entries)
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         if start >= end {
             return Ok(Vec::new());
         }
         self.entries(LogIndex(start).next(), LogIndex(end), MESSAGE_ENTRIES_BYTES)
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        let HardState { term, voted_for, .. } = self.storage.log.hard_state();
+        let vote = Vote { leader_id: LeaderId::of(term, voted_for.map(raft_id)), committed: false };
+        Ok((term > 0 || voted_for.is_some()).then_some(vote))
     }
 }
 
 impl RaftLogStorage<TypeConfig> for Store {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let log = &self.storage.log;
         Ok(LogState { last_purged_log_id: entry_id_at(log.base()), last_log_id: entry_id_at(log.last()) })
     }
@@ -170,38 +170,32 @@ impl RaftLogStorage<TypeConfig> for Store {
 
     /// Writes the vote without openraft's mark that a quorum has granted it: a leader that restarts does not lead its epoch any
     /// more.
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError> {
-        let LeaderId { term, voted_for } = vote.leader_id;
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        let (term, voted_for) = (vote.leader_id.term, vote.leader_id.voted_for());
         let state = HardState { term, voted_for: voted_for.and_then(node_of), ..self.buffer.hard_state() };
         self.write(LogWrite { hard_state: Some(state), ..LogWrite::default() }).await
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError> {
-        let HardState { term, voted_for, .. } = self.storage.log.hard_state();
-        let leader_id = LeaderId { term, voted_for: voted_for.map(raft_id) };
-        Ok((leader_id != LeaderId::default()).then_some(Vote { leader_id, committed: false }))
-    }
-
-    async fn save_committed(&mut self, committed: Option<EntryId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<EntryId>) -> io::Result<()> {
         self.buffer.record_commit(index_or_zero(committed.as_ref()));
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<EntryId>, StorageError> {
+    async fn read_committed(&mut self) -> io::Result<Option<EntryId>> {
         let committed = self.buffer.hard_state().commit;
         Ok(self.storage.log.position(committed).and_then(entry_id_at))
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        if entries.iter().all(Entry::is_own_proposal) {
+        if entries.iter().all(is_own_proposal) {
             self.buffer.append(entries);
         } else {
-            let entries = entries.iter().map(Entry::to_kit).collect();
+            let entries = entries.iter().map(to_kit_entry).collect();
             self.write(LogWrite {
                 truncate_after: None,
                 entries,
@@ -209,18 +203,18 @@ impl RaftLogStorage<TypeConfig> for Store {
             })
             .await?;
         }
-        callback.log_io_completed(Ok(()));
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, since: EntryId) -> Result<(), StorageError> {
-        let after = LogIndex(since.index);
+    async fn truncate_after(&mut self, last: Option<EntryId>) -> io::Result<()> {
+        let after = index_or_zero(last.as_ref());
         self.write(LogWrite { truncate_after: Some(after), ..LogWrite::default() }).await
     }
 
     /// Deletes entries that a durable snapshot contains. If the log does not reach the end of a received snapshot, it is reset to
     /// that snapshot.
-    async fn purge(&mut self, last: EntryId) -> Result<(), StorageError> {
+    async fn purge(&mut self, last: EntryId) -> io::Result<()> {
         self.flush().await?;
         let log = &self.storage.log;
         let index = index_of(&last);
@@ -231,8 +225,6 @@ impl RaftLogStorage<TypeConfig> for Store {
         } else {
             self.reset(&last).await
         };
-        purged.map_err(|error| self.failed(&error))?;
-        self.base.send_replace(log.base().index);
-        Ok(())
+        purged.map_err(|error| self.failed(&error))
     }
 }

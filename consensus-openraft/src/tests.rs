@@ -1,13 +1,14 @@
 //! Tests of the backend with a simulated clock, network and disk.
 //!
-//! Their runs cannot be replayed from the seed: openraft uses `select!` of tokio, which chooses among ready branches at random.
+//! Their runs cannot be replayed from the seed: openraft's tasks share `watch` channels, whose receivers tokio wakes in random order.
 
 mod failover;
 mod group_commit;
+mod protocol;
 mod storage_suite;
 
 use bytes::Bytes;
-use openraft::{Vote, raft::VoteRequest};
+use openraft::raft::VoteRequest;
 use quorate_consensus::ids::{Epoch, LogIndex, NodeId};
 use quorate_consensus_kit::test_cluster::{Backend, SECOND, TestCluster};
 
@@ -15,6 +16,7 @@ use crate::{
     Openraft,
     transport::{Message, Request, Response, decode, encode},
     types::{entry_id, raft_id},
+    vote::Vote,
 };
 
 const BACKEND: Backend = Backend {
@@ -26,7 +28,7 @@ const BACKEND: Backend = Backend {
 
 fn encode_vote_request(from: NodeId, term: u64) -> Bytes {
     let last_log_id = entry_id(Epoch(term - 1), LogIndex(99));
-    let request = VoteRequest { vote: Vote::new(term, raft_id(from)), last_log_id };
+    let request = VoteRequest::new(Vote::new(term, raft_id(from)), last_log_id);
     encode(term, &Message::Request(Request::Vote(request)))
 }
 
@@ -41,7 +43,10 @@ quorate_consensus_kit::cluster_tests!(BACKEND);
 
 /// Starts a cluster, and waits until its nodes are connected and idle. Returns its leader and epoch too.
 async fn settled(seed: u64, voters: &[i32]) -> (TestCluster, i32, Epoch) {
-    let mut cluster = TestCluster::new(BACKEND, seed, voters);
+    settle(TestCluster::new(BACKEND, seed, voters)).await
+}
+
+async fn settle(mut cluster: TestCluster) -> (TestCluster, i32, Epoch) {
     cluster.start_all().await;
     cluster.commit("before").await;
     cluster.clock.sleep(SECOND).await;

@@ -1,24 +1,25 @@
 //! The messages between the nodes. Each received message is validated, because openraft relies on much of it.
 
 use bytes::Bytes;
-use openraft::{
-    LeaderId, Vote,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse},
-};
+use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use prost::{Message as _, Oneof};
 use quorate_consensus::ids::{Epoch, LogIndex, NodeId};
 use quorate_consensus_kit::log::Entry as KitEntry;
 
 use crate::{
     config::MAX_ENTRY_BYTES,
-    types::{Entry, EntryId, TypeConfig, entry_id, epoch_of, index_of, index_or_zero, node_of, raft_id},
+    types::{
+        Entry, EntryId, TypeConfig, entry_id, epoch_of, from_kit_entry, index_of, index_or_zero, node_of,
+        raft_id, to_kit_entry,
+    },
+    vote::{LeaderId, Vote},
 };
 
 pub(crate) type AppendEntries = AppendEntriesRequest<TypeConfig>;
 
 pub(crate) enum Request {
     AppendEntries(AppendEntries),
-    Vote(VoteRequest<u64>),
+    Vote(VoteRequest<TypeConfig>),
     /// Requests a pre-vote for the sender, whose last entry this is.
     PreVote(Option<EntryId>),
     /// A commit index that a quorum has confirmed, from the leader.
@@ -36,11 +37,22 @@ pub(crate) enum Request {
 }
 
 pub(crate) enum Response {
-    AppendEntries(AppendEntriesResponse<u64>),
-    Vote(VoteResponse<u64>),
+    AppendEntries(AppendEntriesResponse),
+    Vote(VoteResponse<TypeConfig>),
     PreVote(bool),
     ReadIndex(Result<LogIndex, String>),
     TermEnded,
+}
+
+/// The result of AppendEntries. Unlike openraft's, it does not repeat the entry ids of the request.
+#[derive(Debug)]
+pub(crate) enum AppendEntriesResponse {
+    Success,
+    /// The log matches the leader's up to this entry, which may be before the last one of the request.
+    PartialSuccess(Option<EntryId>),
+    /// The log does not contain the entry before those of the request.
+    Conflict,
+    HigherVote(Vote),
 }
 
 pub(crate) enum Message {
@@ -168,14 +180,13 @@ enum WireContent {
 }
 
 impl WireVote {
-    fn of(vote: &Vote<u64>) -> Self {
-        let LeaderId { term, voted_for } = vote.leader_id;
-        Self { term, voted_for, committed: vote.committed }
+    fn of(vote: &Vote) -> Self {
+        Self { term: vote.leader_id.term, voted_for: vote.leader_id.voted_for(), committed: vote.committed }
     }
 
-    fn read(self) -> Option<Vote<u64>> {
+    fn read(self) -> Option<Vote> {
         let is_valid = self.voted_for.is_none_or(|voted_for| node_of(voted_for).is_some());
-        let leader_id = LeaderId { term: self.term, voted_for: self.voted_for };
+        let leader_id = LeaderId::of(self.term, self.voted_for);
         is_valid.then_some(Vote { leader_id, committed: self.committed })
     }
 }
@@ -192,14 +203,14 @@ impl WireEntryId {
 
 impl WireEntry {
     fn of(entry: &Entry) -> Self {
-        let KitEntry { index, epoch, kind, data } = entry.to_kit();
+        let KitEntry { index, epoch, kind, data } = to_kit_entry(entry);
         Self { epoch: epoch.0, index: index.0, kind: u32::from(kind), data }
     }
 
     fn read(self) -> Option<Entry> {
         let kind = u8::try_from(self.kind).ok()?;
         let entry = KitEntry { index: LogIndex(self.index), epoch: Epoch(self.epoch), kind, data: self.data };
-        Entry::from_kit(entry).filter(|entry| entry.to_kit().data.len() <= MAX_ENTRY_BYTES)
+        from_kit_entry(entry).filter(|entry| to_kit_entry(entry).data.len() <= MAX_ENTRY_BYTES)
     }
 }
 
@@ -283,7 +294,7 @@ fn read_request(content: WireContent, from: NodeId) -> Option<Request> {
         WireContent::AppendRequest(append) => Request::AppendEntries(read_append_request(append, from)?),
         WireContent::VoteRequest(WireVoteMessage { vote, last, .. }) => {
             let vote = vote?.read().filter(|vote| !vote.committed && is_candidate(from, vote))?;
-            Request::Vote(VoteRequest { vote, last_log_id: last?.read() })
+            Request::Vote(VoteRequest::new(vote, last?.read()))
         }
         WireContent::PreVoteRequest(last) => Request::PreVote(last.read()),
         WireContent::ReadIndexRequest(_) => Request::ReadIndex,
@@ -312,8 +323,8 @@ fn read_response(content: WireContent) -> Option<Response> {
     })
 }
 
-fn is_candidate(node: NodeId, vote: &Vote<u64>) -> bool {
-    vote.leader_id.term > 0 && vote.leader_id.voted_for == Some(raft_id(node))
+fn is_candidate(node: NodeId, vote: &Vote) -> bool {
+    vote.leader_id.term > 0 && vote.leader_id.voted_for() == Some(raft_id(node))
 }
 
 /// Returns `None` unless the entries are consecutive, their epochs never decrease, and the sender is the leader of the term.
@@ -333,7 +344,7 @@ fn read_append_request(wire: WireAppendRequest, from: NodeId) -> Option<AppendEn
     Some(AppendEntries { vote, prev_log_id, entries, leader_commit: wire.committed?.read() })
 }
 
-fn read_append_response(wire: WireAppendResponse) -> Option<AppendEntriesResponse<u64>> {
+fn read_append_response(wire: WireAppendResponse) -> Option<AppendEntriesResponse> {
     match wire.kind {
         1 => Some(AppendEntriesResponse::Success),
         2 => Some(AppendEntriesResponse::PartialSuccess(wire.matching?.read())),
@@ -344,12 +355,12 @@ fn read_append_response(wire: WireAppendResponse) -> Option<AppendEntriesRespons
 }
 
 /// Encodes the vote of a leader, which accompanies a snapshot.
-pub(crate) fn encode_vote(vote: &Vote<u64>) -> Bytes {
+pub(crate) fn encode_vote(vote: &Vote) -> Bytes {
     WireVote::of(vote).encode_to_vec().into()
 }
 
 /// Returns `None` if the vote is malformed, or does not make `from` the leader.
-pub(crate) fn decode_vote(body: Bytes, from: NodeId) -> Option<Vote<u64>> {
+pub(crate) fn decode_vote(body: Bytes, from: NodeId) -> Option<Vote> {
     WireVote::decode(body).ok()?.read().filter(|vote| vote.committed && is_candidate(from, vote))
 }
 
@@ -363,7 +374,7 @@ mod tests {
         entry_id(Epoch(epoch), LogIndex(index))
     }
 
-    fn append(vote: Vote<u64>, previous: Option<EntryId>, entries: &[(u64, u64)]) -> AppendEntries {
+    fn append(vote: Vote, previous: Option<EntryId>, entries: &[(u64, u64)]) -> AppendEntries {
         let entries =
             entries.iter().map(|(epoch, index)| Entry::new_blank(id(*epoch, *index).unwrap())).collect();
         AppendEntries { vote, prev_log_id: previous, entries, leader_commit: id(1, 2) }
@@ -390,7 +401,7 @@ mod tests {
 
     #[test]
     fn votes_and_responses_are_decoded_as_they_were_encoded() {
-        let vote = VoteRequest { vote: Vote::new(5, 3), last_log_id: id(2, 7) };
+        let vote = VoteRequest::new(Vote::new(5, 3), id(2, 7));
         let Some((9, Message::Request(Request::Vote(decoded)))) =
             decode(encode(9, &Message::Request(Request::Vote(vote.clone()))), NodeId(3))
         else {
@@ -411,7 +422,7 @@ mod tests {
             };
             assert_eq!(format!("{decoded:?}"), text);
         }
-        let no_candidate = Vote { leader_id: LeaderId { term: 4, voted_for: None }, committed: false };
+        let no_candidate = Vote { leader_id: LeaderId::of(4, None), committed: false };
         assert_eq!(WireVote::of(&no_candidate).read(), Some(no_candidate));
         assert_eq!(decode_vote(encode_vote(&Vote::new_committed(5, 3)), NodeId(2)), None);
     }

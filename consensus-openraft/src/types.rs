@@ -10,9 +10,8 @@ use std::{
 
 use bytes::Bytes;
 use openraft::{
-    CommittedLeaderId, LogId, RaftLogId, RaftTypeConfig,
-    entry::{FromAppData, RaftEntry, RaftPayload},
-    impls::OneshotResponder,
+    ChangeMembers, EntryPayload, LogId, RaftTypeConfig,
+    impls::{BoxedErrorSource, InlineBatch, OneshotResponder},
 };
 use prost::Message;
 use quorate_consensus::{
@@ -22,12 +21,13 @@ use quorate_consensus::{
 use quorate_consensus_kit::{
     log::{Entry as KitEntry, LogPosition},
     membership::{Member, Membership, WireMember},
+    proposal_limit::ProposalPermit,
     snapshot::SnapshotFile,
 };
 
 use crate::{
-    proposal_state::{Proposal, ProposalState},
     scoped_runtime::ScopedRuntime,
+    vote::{LeaderId, Vote},
 };
 
 /// Marks an entry of the kit that contains a membership.
@@ -43,134 +43,80 @@ impl RaftTypeConfig for TypeConfig {
     type R = ();
     type NodeId = u64;
     type Node = Member;
+    type Term = u64;
+    type LeaderId = LeaderId;
+    type Vote = Vote;
+    type Membership = JointMembership;
+    type MembershipEdit = ChangeMembers<u64, Member>;
+    type Payload = Payload;
     type Entry = Entry;
-    /// `None` before the snapshot has arrived.
-    type SnapshotData = Option<Arc<SnapshotFile>>;
     type AsyncRuntime = ScopedRuntime;
-    type Responder = OneshotResponder<Self>;
+    type Responder<T: Send + 'static> = OneshotResponder<Self, T>;
+    type Batch<T: Send + 'static> = InlineBatch<T>;
+    type ErrorSource = BoxedErrorSource;
 }
 
 /// The term and the index of an entry. openraft's name for it, `LogId`, is that of a whole log in the port.
-pub(crate) type EntryId = LogId<u64>;
+pub(crate) type EntryId = LogId<Epoch>;
+/// An entry of openraft's log.
+pub(crate) type Entry = openraft::Entry<Epoch, Payload>;
+/// A proposal, a membership, or nothing in the first entry of an epoch.
+pub(crate) type Payload = EntryPayload<Proposal, JointMembership>;
 /// The members and the voters among them. While the voters change there are two sets of them (joint consensus).
 pub(crate) type JointMembership = openraft::Membership<u64, Member>;
 /// A membership and the id of the entry that contains it.
-pub(crate) type StoredMembership = openraft::StoredMembership<u64, Member>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, Member>;
-pub(crate) type Snapshot = openraft::Snapshot<TypeConfig>;
-pub(crate) type StorageError = openraft::StorageError<u64>;
+pub(crate) type StoredMembership = openraft::StoredMembership<Epoch, JointMembership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<Epoch, JointMembership>;
+pub(crate) type Snapshot = openraft::Snapshot<Epoch, JointMembership, Arc<SnapshotFile>>;
 
-/// An entry of openraft's log.
-#[derive(Clone)]
-pub(crate) struct Entry {
-    pub(crate) log_id: EntryId,
-    pub(crate) payload: Payload,
+pub(crate) struct Proposal {
+    pub(crate) data: Bytes,
+    /// Held on the node where the entry was proposed, until the entry is synced or rejected. The caller holds it too.
+    pub(crate) permit: Option<Arc<ProposalPermit>>,
 }
 
-#[derive(Clone)]
-pub(crate) enum Payload {
-    /// The first entry of an epoch.
-    Blank,
-    /// A proposal, with its state on the node where it was proposed.
-    Proposal(Bytes, Option<Arc<ProposalState>>),
-    Membership(JointMembership),
-}
-
-impl fmt::Display for Entry {
+/// Omits the data, which may contain credentials.
+impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kind = match &self.payload {
-            Payload::Blank => "blank",
-            Payload::Proposal(..) => "proposal",
-            Payload::Membership(_) => "membership",
-        };
-        write!(f, "{kind} {}", self.log_id)
+        write!(f, "proposal of {} bytes", self.data.len())
     }
 }
 
-impl fmt::Debug for Entry {
+impl fmt::Debug for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-impl RaftPayload<u64, Member> for Entry {
-    fn is_blank(&self) -> bool {
-        matches!(self.payload, Payload::Blank)
-    }
-
-    fn get_membership(&self) -> Option<&JointMembership> {
-        match &self.payload {
-            Payload::Membership(membership) => Some(membership),
-            _ => None,
-        }
-    }
+/// Returns whether this node appends the entry as leader, for a caller of `propose`.
+pub(crate) fn is_own_proposal(entry: &Entry) -> bool {
+    matches!(entry.payload, Payload::Normal(Proposal { permit: Some(_), .. }))
 }
 
-impl RaftLogId<u64> for Entry {
-    fn get_log_id(&self) -> &EntryId {
-        &self.log_id
-    }
-
-    /// openraft calls this when a leader appends the entry. A new epoch may have begun since the entry was proposed. Then it
-    /// becomes a blank one, so that a proposal is committed in its own epoch or never.
-    fn set_log_id(&mut self, log_id: &EntryId) {
-        self.log_id = *log_id;
-        if let Payload::Proposal(_, Some(state)) = &self.payload
-            && !state.append_in(epoch_of(log_id))
-        {
-            self.payload = Payload::Blank;
-        }
-    }
+pub(crate) fn to_kit_entry(entry: &Entry) -> KitEntry {
+    let (kind, data) = match &entry.payload {
+        Payload::Blank => (0, Bytes::new()),
+        Payload::Normal(proposal) => (0, proposal.data.clone()),
+        Payload::Membership(membership) => (MEMBERSHIP, to_wire(membership, None).encode_to_vec().into()),
+    };
+    KitEntry { index: index_of(&entry.log_id), epoch: epoch_of(&entry.log_id), kind, data }
 }
 
-impl RaftEntry<u64, Member> for Entry {
-    fn new_blank(log_id: EntryId) -> Self {
-        Self { log_id, payload: Payload::Blank }
-    }
-
-    fn new_membership(log_id: EntryId, membership: JointMembership) -> Self {
-        Self { log_id, payload: Payload::Membership(membership) }
-    }
-}
-
-impl FromAppData<Proposal> for Entry {
-    fn from_app_data(proposal: Proposal) -> Self {
-        let Proposal { data, state } = proposal;
-        Self { log_id: EntryId::default(), payload: Payload::Proposal(data, Some(state)) }
-    }
-}
-
-impl Entry {
-    /// Returns whether this node appends the entry as leader, for a caller of `propose`.
-    pub(crate) fn is_own_proposal(&self) -> bool {
-        matches!(self.payload, Payload::Proposal(_, Some(_)))
-    }
-
-    pub(crate) fn to_kit(&self) -> KitEntry {
-        let (kind, data) = match &self.payload {
-            Payload::Blank => (0, Bytes::new()),
-            Payload::Proposal(data, _) => (0, data.clone()),
-            Payload::Membership(membership) => (MEMBERSHIP, to_wire(membership, None).encode_to_vec().into()),
-        };
-        KitEntry { index: index_of(&self.log_id), epoch: epoch_of(&self.log_id), kind, data }
-    }
-
-    /// Returns `None` if the entry is of an unknown kind or malformed.
-    pub(crate) fn from_kit(entry: KitEntry) -> Option<Self> {
-        let log_id = entry_id(entry.epoch, entry.index)?;
-        let payload = match entry.kind {
-            0 if entry.data.is_empty() => Payload::Blank,
-            0 => Payload::Proposal(entry.data, None),
-            MEMBERSHIP => Payload::Membership(from_wire(WireMembership::decode(entry.data).ok()?)?),
-            _ => return None,
-        };
-        Some(Self { log_id, payload })
-    }
+/// Returns `None` if the entry is of an unknown kind or malformed.
+pub(crate) fn from_kit_entry(entry: KitEntry) -> Option<Entry> {
+    let log_id = entry_id(entry.epoch, entry.index)?;
+    let payload = match entry.kind {
+        0 if entry.data.is_empty() => Payload::Blank,
+        0 => Payload::Normal(Proposal { data: entry.data, permit: None }),
+        MEMBERSHIP => Payload::Membership(from_wire(WireMembership::decode(entry.data).ok()?)?),
+        _ => return None,
+    };
+    Some(Entry { log_id, payload })
 }
 
 /// Returns `None` for the index 0, which is before the first entry.
 pub(crate) fn entry_id(epoch: Epoch, index: LogIndex) -> Option<EntryId> {
-    Some(LogId::new(CommittedLeaderId::new(epoch.0, 0), index.0.checked_sub(1)?))
+    Some(LogId::new(epoch, index.0.checked_sub(1)?))
 }
 
 pub(crate) fn entry_id_at(position: LogPosition) -> Option<EntryId> {
@@ -186,7 +132,7 @@ pub(crate) fn index_or_zero(id: Option<&EntryId>) -> LogIndex {
 }
 
 pub(crate) fn epoch_of(id: &EntryId) -> Epoch {
-    Epoch(id.leader_id.term)
+    id.leader_id
 }
 
 pub(crate) fn raft_id(node: NodeId) -> u64 {
@@ -220,7 +166,6 @@ pub(crate) fn snapshot_meta(meta: &KitSnapshotMeta, membership: &[u8]) -> Option
     Some(SnapshotMeta {
         last_log_id: entry_id(meta.epoch, meta.index),
         last_membership: decode_membership(membership)?,
-        snapshot_id: format!("{}-{}", meta.epoch, meta.index),
     })
 }
 
@@ -272,12 +217,13 @@ fn from_wire(wire: WireMembership) -> Option<JointMembership> {
     let members: BTreeMap<u64, Member> = wire.members.into_iter().map(member).collect::<Option<_>>()?;
     let joint_voters: Vec<BTreeSet<u64>> =
         wire.joint_voters.into_iter().map(|voters| voters.voters.into_iter().collect()).collect();
-    let are_members = joint_voters.iter().flatten().all(|voter| members.contains_key(voter));
-    are_members.then(|| JointMembership::new(joint_voters, members))
+    // Fails if a voter is not a member.
+    JointMembership::new(joint_voters, members).ok()
 }
 
 #[cfg(test)]
 mod tests {
+    use openraft::entry::RaftEntry as _;
     use quorate_consensus::ids::DirectoryId;
     use uuid::Uuid;
 
@@ -295,14 +241,15 @@ mod tests {
             joint_voters.iter().map(|voters| voters.iter().copied().collect()).collect(),
             members,
         )
+        .unwrap()
     }
 
     #[test]
     fn a_joint_membership_is_decoded_as_it_was_encoded() {
         let joint = membership(&[&[0, 1], &[0, 1, 2]], &[0, 1, 2, 7]);
         let entry = Entry::new_membership(entry_id(Epoch(3), LogIndex(9)).unwrap(), joint.clone());
-        let decoded = Entry::from_kit(entry.to_kit()).unwrap();
-        assert_eq!((decoded.log_id, decoded.get_membership()), (entry.log_id, Some(&joint)));
+        let decoded = from_kit_entry(to_kit_entry(&entry)).unwrap();
+        assert_eq!((decoded.log_id, decoded.get_membership()), (entry.log_id, Some(joint.clone())));
         for stored in
             [StoredMembership::new(entry_id(Epoch(3), LogIndex(9)), joint), StoredMembership::default()]
         {

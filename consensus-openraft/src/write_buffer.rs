@@ -1,8 +1,7 @@
 //! Group commit: the proposals of a leader share a sync.
 //!
-//! openraft 0.9 appends one proposal at a time, and waits until the storage reports it as durable. `storage` therefore reports a
-//! proposal at once, and leaves it in this buffer. One task writes all buffered entries as a batch, while openraft replicates them
-//! (Raft thesis 10.2.1).
+//! `storage` reports a proposal to openraft as durable at once, and leaves it in this buffer. One task writes all buffered entries
+//! as a batch, while openraft replicates them (Raft thesis 10.2.1).
 //!
 //! openraft thus counts the leader into a quorum too early: its commit index holds only once the leader has synced up to it. Each
 //! use of that index waits for [`WriteBuffer::synced`]:
@@ -25,7 +24,7 @@ use tokio::sync::Notify;
 
 use crate::{
     config::Shared,
-    types::{Entry, index_of},
+    types::{Entry, index_of, to_kit_entry},
 };
 
 /// The end of the log that is not durable yet.
@@ -93,7 +92,7 @@ impl WriteBuffer {
         let unsynced: Vec<KitEntry> = {
             let state = self.state.lock();
             let wanted = state.entries.iter().filter(|entry| (from..=to).contains(&index_of(&entry.log_id)));
-            wanted.map(Entry::to_kit).collect()
+            wanted.map(to_kit_entry).collect()
         };
         let synced_to = unsynced.first().map_or(to, |first| LogIndex(first.index.0.saturating_sub(1)));
         let mut entries = self.log.entries(from, synced_to, max_bytes)?;
@@ -152,7 +151,7 @@ impl WriteBuffer {
                 return Ok(());
             }
             state.writing_since = Some(now);
-            (state.entries.iter().map(Entry::to_kit).collect(), state.committed)
+            (state.entries.iter().map(to_kit_entry).collect(), state.committed)
         };
         // The vote does not change while the buffer has entries.
         let hard_state = Some(self.hard_state_at(commit));

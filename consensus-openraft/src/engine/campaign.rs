@@ -1,4 +1,4 @@
-//! Campaigns with Pre-Vote (Raft thesis 9.6), which openraft lacks.
+//! Campaigns with Pre-Vote (Raft thesis 9.6), in messages that nodes with openraft 0.9 accept too.
 
 use std::{sync::Arc, time::Duration};
 
@@ -77,7 +77,7 @@ impl Engine {
         let raft = self.node.raft.clone();
         self.runtime.tasks.spawn(async move {
             // The metrics report an openraft that has ended.
-            let _ended = raft.trigger().elect().await;
+            let _ended = raft.trigger().elect(false).await;
         });
     }
 }

@@ -6,8 +6,9 @@ use std::{
 };
 
 use openraft::{
-    ChangeMembers,
-    error::{ChangeMembershipError, ClientWriteError, RaftError},
+    ChangeMembers, Precondition,
+    errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError},
+    raft::ClientWriteResponse,
 };
 use quorate_consensus::{
     ids::{LogIndex, NodeId},
@@ -22,12 +23,14 @@ use tokio::sync::oneshot;
 
 use super::Engine;
 use crate::{
-    config::Raft,
-    types::{index_of, raft_id},
+    node::Raft,
+    types::{JointMembership, Payload, TypeConfig, index_of, raft_id},
 };
 
 /// Limits the time in which a quorum commits a step. Afterwards the step may be repeated.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+
+type StepError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
 
 impl Engine {
     /// Takes the next step of a change of the voters.
@@ -131,7 +134,7 @@ impl Engine {
     }
 }
 
-/// A change of the membership by one call of openraft.
+/// A change of the membership by one entry, or by two if the voters change.
 enum Step {
     AddLearner(NodeId, Member),
     Promote(NodeId),
@@ -145,36 +148,73 @@ enum Step {
 impl Step {
     /// Appends the step as soon as the one before it is committed, and waits until it is committed too. Returns its index.
     async fn commit(&self, raft: &Raft, clock: &Clock, retry_interval: Duration) -> Result<LogIndex, String> {
-        let only = |node: &NodeId| BTreeSet::from([raft_id(*node)]);
         loop {
-            let committed = match self {
-                Self::AddLearner(node, member) => {
-                    raft.add_learner(raft_id(*node), member.clone(), false).await
-                }
-                Self::Promote(node) => {
-                    raft.change_membership(ChangeMembers::AddVoterIds(only(node)), true).await
-                }
-                Self::RemoveVoter(node) => {
-                    raft.change_membership(ChangeMembers::RemoveVoters(only(node)), false).await
-                }
-                Self::RemoveLearner(node) => {
-                    raft.change_membership(ChangeMembers::RemoveNodes(only(node)), false).await
-                }
-                Self::Move(node, member) => {
-                    let moved = BTreeMap::from([(raft_id(*node), member.clone())]);
-                    raft.change_membership(ChangeMembers::SetNodes(moved), true).await
-                }
-                Self::LeaveJointConsensus => {
-                    raft.change_membership(ChangeMembers::AddVoterIds(BTreeSet::new()), false).await
-                }
-            };
-            match committed {
+            match self.try_commit(raft).await {
                 Ok(response) => return Ok(index_of(&response.log_id)),
-                Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
-                    ChangeMembershipError::InProgress(_),
-                ))) => clock.sleep(retry_interval).await,
+                Err(error) if is_temporary(&error) => clock.sleep(retry_interval).await,
                 Err(error) => return Err(error.to_string()),
             }
         }
+    }
+
+    async fn try_commit(&self, raft: &Raft) -> Result<ClientWriteResponse<TypeConfig>, StepError> {
+        let only = |node: &NodeId| BTreeSet::from([raft_id(*node)]);
+        match self {
+            Self::AddLearner(node, member) => raft.add_learner(raft_id(*node), member.clone(), false).await,
+            Self::Promote(node) => {
+                enter_joint_consensus(raft, |voters| voters | &only(node)).await?;
+                raft.change_membership(ChangeMembers::AddVoterIds(only(node)), true).await
+            }
+            Self::RemoveVoter(node) => {
+                enter_joint_consensus(raft, |voters| voters - &only(node)).await?;
+                raft.change_membership(ChangeMembers::RemoveVoters(only(node)), false).await
+            }
+            Self::RemoveLearner(node) => {
+                raft.change_membership(ChangeMembers::RemoveNodes(only(node)), false).await
+            }
+            Self::Move(node, member) => {
+                let moved = BTreeMap::from([(raft_id(*node), member.clone())]);
+                raft.change_membership(ChangeMembers::SetNodes(moved), true).await
+            }
+            Self::LeaveJointConsensus => {
+                raft.change_membership(ChangeMembers::AddVoterIds(BTreeSet::new()), false).await
+            }
+        }
+    }
+}
+
+/// Commits a membership with both the current voters and the changed ones, unless the latter are in effect already.
+///
+/// openraft would change one voter with a single entry. A leader with openraft 0.9 always uses joint consensus, and the nodes of a
+/// cluster must follow one protocol during a rolling upgrade.
+async fn enter_joint_consensus(
+    raft: &Raft,
+    change: impl FnOnce(&BTreeSet<u64>) -> BTreeSet<u64>,
+) -> Result<(), StepError> {
+    let current = raft.with_raft_state(|state| state.membership_state.effective().clone()).await?;
+    let joint_voters = current.membership().get_joint_config();
+    let voters = joint_voters.last().cloned().unwrap_or_default();
+    let changed = change(&voters);
+    if joint_voters.contains(&changed) {
+        return Ok(());
+    }
+    let members: BTreeMap<u64, Member> =
+        current.membership().nodes().map(|(id, member)| (*id, member.clone())).collect();
+    // openraft rejects a new voter that is not a member when the caller passes the change to it.
+    let Ok(joint) = JointMembership::new(vec![voters, changed], members) else { return Ok(()) };
+    let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *current.log_id() };
+    raft.append_membership(joint, Payload::Blank, [unchanged]).await.map(|_| ())
+}
+
+/// Returns whether the leader accepts the step later: after it has committed the step before it and the first entry of its epoch,
+/// or after the next response of a quorum.
+fn is_temporary(error: &StepError) -> bool {
+    match error.api_error() {
+        Some(ClientWriteError::ChangeMembershipError(error)) => matches!(
+            error,
+            ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_)
+        ),
+        Some(ClientWriteError::ForwardToLeader(to)) => to.reason == ForwardReason::LeaseExpired,
+        _ => false,
     }
 }

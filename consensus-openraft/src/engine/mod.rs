@@ -12,33 +12,35 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::OptionFuture;
+use futures_util::{FutureExt as _, future::OptionFuture};
+use openraft::{RaftMetrics, async_runtime::WatchReceiver as _};
+use openraft_rt_tokio::TokioWatchReceiver;
 use quorate_consensus::{
     Leader, LogId,
     ids::{DirectoryId, Epoch, LogIndex, NodeId},
-    runtime::{Moment, Runtime},
+    runtime::{Clock, Moment, Runtime},
 };
-use quorate_consensus_kit::{commands::Command, membership::Member, transport::Event};
-use tokio::sync::{mpsc, oneshot, watch};
+use quorate_consensus_kit::{commands::Command, transport::Event};
+use tokio::sync::{mpsc, oneshot};
 
 use self::state::State;
 use crate::{
-    config::{EngineContext, Raft, Recovered, Shared, Timings, raft_config},
+    config::{EngineContext, Recovered, Shared, Timings, raft_config},
     election_timer::ElectionTimer,
     network::Network,
-    node::{Node, RaftStatus},
+    node::{Node, Raft, RaftStatus},
     peers::Peers,
     scoped_runtime::run_in,
     state_machine::{EpochStart, StateMachine},
     storage::{Store, write_first_entry},
-    types::{entry_id_at, raft_id, to_kit_membership},
+    types::{TypeConfig, entry_id_at, raft_id, to_kit_membership},
     write_buffer::WriteBuffer,
 };
 
 /// Events that are handled before the engine acts on them.
 const EVENTS_PER_ROUND: usize = 256;
 
-type Metrics = watch::Receiver<openraft::RaftMetrics<u64, Member>>;
+type Metrics = TokioWatchReceiver<RaftMetrics<TypeConfig>>;
 
 pub(crate) struct Engine {
     me: NodeId,
@@ -74,15 +76,15 @@ impl Engine {
             WriteBuffer::start(shared.clone(), storage.log.clone(), hard_state.commit, &runtime.tasks);
         let store = Store::new(shared.clone(), storage.clone(), buffer.clone());
         let applied = storage.log.position(hard_state.commit).and_then(entry_id_at);
-        let state_machine =
-            StateMachine::new(shared.clone(), storage.clone(), buffer.clone(), applied, store.base());
+        let state_machine = StateMachine::new(shared.clone(), storage.clone(), buffer.clone(), applied);
         let epoch_start = state_machine.epoch_start();
         let config = Arc::new(raft_config(&shared.timings, shared.catch_up_entries)?);
         let network = Network { peers: peers.clone(), buffer: buffer.clone() };
         let starting = Raft::new(raft_id(shared.me), config, network, store, state_machine);
         let raft = run_in(&runtime.tasks, starting).await.map_err(|error| error.to_string())?;
+        runtime.tasks.spawn(request_reports(raft.clone(), runtime.clock.clone(), shared.timings.heartbeat));
         let metrics = raft.metrics();
-        let status = RaftStatus::of(&metrics.borrow());
+        let status = RaftStatus::of(&metrics.borrow_watched());
         let election_timer = ElectionTimer::new(shared.timings, runtime.rng.clone(), now);
         let node = Arc::new(Node::new(raft, storage, buffer, peers, election_timer, runtime.tasks.clone()));
         Ok(Self {
@@ -157,7 +159,7 @@ impl Engine {
             self.node.handle_event(event);
         }
         let now = self.runtime.clock.now();
-        if has_changed || self.metrics.has_changed().unwrap_or(false) {
+        if has_changed || matches!(self.metrics.changed().now_or_never(), Some(Ok(()))) {
             // Copied at once: openraft cannot update the metrics while they are borrowed.
             self.state.raft = RaftStatus::of(&self.metrics.borrow_and_update());
             self.state.reported = now;
@@ -262,5 +264,13 @@ impl Engine {
         status.matched = if raft.is_leader { raft.matched.clone() } else { BTreeMap::new() };
         status.membership = membership;
         status.change = change;
+    }
+}
+
+/// Wakes openraft at intervals until it ends, because it reports its state only after an input. Without reports an idle node would
+/// look like one that waits for its disk, and would not campaign (see [`Engine::is_responsive`]).
+async fn request_reports(raft: Raft, clock: Clock, interval: Duration) {
+    while raft.with_raft_state(|_| ()).await.is_ok() {
+        clock.sleep(interval).await;
     }
 }

@@ -1,9 +1,9 @@
 //! Ends this node's leadership.
 //!
-//! openraft 0.9 can neither step down nor transfer leadership. But as in any Raft library a leader steps down when it receives a
-//! higher term, and a voter that receives one may vote for another candidate at once. The leader therefore sends to itself and to
-//! the others that the next term has begun, in which no node has voted, and then requests that the voter with the longest log
-//! campaigns in it. The votes themselves depend on logs and terms, as always.
+//! Nodes with openraft 0.9 have no message for openraft's transfer of leadership. But as in any Raft library a leader steps down
+//! when it receives a higher term, and a voter that receives one may vote for another candidate at once. The leader therefore sends
+//! to itself and to the others that the next term has begun, in which no node has voted, and then requests that the voter with the
+//! longest log campaigns in it. The votes themselves depend on logs and terms, as always.
 
 use std::{
     sync::{Arc, atomic::Ordering},

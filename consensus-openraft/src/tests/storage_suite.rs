@@ -2,16 +2,26 @@
 //!
 //! The suite does what openraft itself never does: it appends entries after a gap or before the base of the log, deletes entries that
 //! no snapshot contains, and expects the state machine to create snapshots. The wrappers here fill the gaps, and create and receive
-//! snapshots as the broker and the peers do. All other calls reach the storage unchanged.
+//! snapshots as the broker and the peers do. They also remember that a quorum has granted the vote, which the storage omits on purpose.
+//! All other calls reach the storage unchanged.
 
-use std::{fmt::Debug, ops::RangeBounds, path::Path, sync::Arc};
+use std::{
+    fmt::Debug,
+    io,
+    ops::RangeBounds,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
-use futures_util::StreamExt as _;
+use futures_util::{Stream, StreamExt as _};
 use openraft::{
-    LogState, OptionalSend, RaftLogReader, Vote,
+    LogState, OptionalSend, RaftLogReader, StorageError,
     entry::RaftEntry as _,
-    storage::{LogFlushed, RaftLogStorage, RaftStateMachine},
-    testing::{StoreBuilder, Suite},
+    storage::{EntryResponder, IOFlushed, RaftLogStorage, RaftStateMachine},
+    testing::log::{StoreBuilder, Suite},
 };
 use quorate_consensus::{
     Chain, LogId, Resume, SnapshotMeta as PortSnapshotMeta,
@@ -32,22 +42,24 @@ use crate::{
     state_machine::{SnapshotBuilder, StateMachine},
     storage::{CODEC, Store},
     types::{
-        Entry, EntryId, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
-        encode_membership, entry_id_at, epoch_of, index_of,
+        Entry, EntryId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, encode_membership, entry_id_at,
+        epoch_of, index_of,
     },
+    vote::Vote,
     write_buffer::WriteBuffer,
 };
 
 struct NewStorage;
 
+#[derive(Clone)]
 struct SuiteStore {
     store: Store,
     storage: VoterStorage,
+    is_vote_committed: Arc<AtomicBool>,
 }
 
 struct SuiteStateMachine {
     state_machine: StateMachine,
-    store: Store,
     storage: VoterStorage,
 }
 
@@ -61,7 +73,7 @@ async fn save_snapshot(storage: &VoterStorage, last: &EntryId, membership: &Stor
 }
 
 impl StoreBuilder<TypeConfig, SuiteStore, SuiteStateMachine, Handle> for NewStorage {
-    async fn build(&self) -> Result<(Handle, SuiteStore, SuiteStateMachine), StorageError> {
+    async fn build(&self) -> Result<(Handle, SuiteStore, SuiteStateMachine), StorageError<TypeConfig>> {
         let (clock, _wall) = Clock::simulated(0);
         let disk = SimulatedDisk::new(clock.clone(), Rng::seeded(1));
         disk.mount(Path::new("/data")).unwrap();
@@ -93,11 +105,9 @@ impl StoreBuilder<TypeConfig, SuiteStore, SuiteStateMachine, Handle> for NewStor
             &context.runtime.tasks,
         );
         let store = Store::new(voter.shared.clone(), storage.clone(), buffer.clone());
-        let state_machine =
-            StateMachine::new(voter.shared.clone(), storage.clone(), buffer, None, store.base());
-        let state_machine =
-            SuiteStateMachine { state_machine, store: store.clone(), storage: storage.clone() };
-        Ok((voter, SuiteStore { store, storage }, state_machine))
+        let state_machine = StateMachine::new(voter.shared.clone(), storage.clone(), buffer, None);
+        let state_machine = SuiteStateMachine { state_machine, storage: storage.clone() };
+        Ok((voter, SuiteStore { store, storage, is_vote_committed: Arc::default() }, state_machine))
     }
 }
 
@@ -105,43 +115,46 @@ impl RaftLogReader<TypeConfig> for SuiteStore {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> Result<Vec<Entry>, StorageError> {
+    ) -> io::Result<Vec<Entry>> {
         self.store.try_get_log_entries(range).await
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         self.store.limited_get_log_entries(start, end).await
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        let vote = self.store.read_vote().await?;
+        assert!(vote.is_none_or(|vote| !vote.committed), "a leader would resume its epoch after a restart");
+        Ok(vote.map(|vote| Vote { committed: self.is_vote_committed.load(Ordering::Relaxed), ..vote }))
     }
 }
 
 impl RaftLogStorage<TypeConfig> for SuiteStore {
-    type LogReader = Store;
+    type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         self.store.get_log_state().await
     }
 
-    async fn get_log_reader(&mut self) -> Store {
-        self.store.get_log_reader().await
+    async fn get_log_reader(&mut self) -> Self {
+        Self { store: self.store.get_log_reader().await, ..self.clone() }
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.is_vote_committed.store(vote.committed, Ordering::Relaxed);
         self.store.save_vote(vote).await
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError> {
-        self.store.read_vote().await
-    }
-
-    async fn save_committed(&mut self, committed: Option<EntryId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<EntryId>) -> io::Result<()> {
         self.store.save_committed(committed).await
     }
 
-    async fn read_committed(&mut self) -> Result<Option<EntryId>, StorageError> {
+    async fn read_committed(&mut self) -> io::Result<Option<EntryId>> {
         self.store.read_committed().await
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -158,11 +171,11 @@ impl RaftLogStorage<TypeConfig> for SuiteStore {
         self.store.append(dense, callback).await
     }
 
-    async fn truncate(&mut self, since: EntryId) -> Result<(), StorageError> {
-        self.store.truncate(since).await
+    async fn truncate_after(&mut self, last: Option<EntryId>) -> io::Result<()> {
+        self.store.truncate_after(last).await
     }
 
-    async fn purge(&mut self, last: EntryId) -> Result<(), StorageError> {
+    async fn purge(&mut self, last: EntryId) -> io::Result<()> {
         let log = &self.storage.log;
         let is_in_log = log.position(index_of(&last)).and_then(entry_id_at) == Some(last);
         if !is_in_log && log.base().index < index_of(&last) {
@@ -174,55 +187,45 @@ impl RaftLogStorage<TypeConfig> for SuiteStore {
 }
 
 impl RaftStateMachine<TypeConfig> for SuiteStateMachine {
+    type SnapshotData = Arc<SnapshotFile>;
     type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(&mut self) -> Result<(Option<EntryId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<EntryId>, StoredMembership)> {
         self.state_machine.applied_state().await
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<()>, StorageError>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
         self.state_machine.apply(entries).await
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         let (applied, membership) = self.state_machine.applied_state().await.unwrap();
-        // The suite deletes entries that were never applied.
-        let last = applied.or_else(|| entry_id_at(self.storage.log.base())).unwrap();
-        save_snapshot(&self.storage, &last, &membership, b"state").await;
+        save_snapshot(&self.storage, &applied.unwrap(), &membership, b"state").await;
         self.state_machine.get_snapshot_builder().await
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Option<Arc<SnapshotFile>>>, StorageError> {
-        self.state_machine.begin_receiving_snapshot().await
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        file: Box<Option<Arc<SnapshotFile>>>,
-    ) -> Result<(), StorageError> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, file: Arc<SnapshotFile>) -> io::Result<()> {
         let mut data = Vec::new();
-        let mut chunks = file.as_ref().as_ref().unwrap().clone().chunks();
+        let mut chunks = file.clone().chunks();
         while let Some(chunk) = chunks.next().await {
             data.extend_from_slice(&chunk.unwrap());
         }
         let at = meta.last_log_id.unwrap();
         save_snapshot(&self.storage, &at, &meta.last_membership, &data).await;
-        let (installed, purged) =
-            tokio::join!(self.state_machine.install_snapshot(meta, file), self.store.purge(at));
-        installed.and(purged)
+        self.state_machine.install_snapshot(meta, file).await
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         self.state_machine.get_current_snapshot().await
     }
 }
 
-#[test]
-fn the_storage_passes_the_suite_of_openraft() {
-    Suite::<TypeConfig, SuiteStore, SuiteStateMachine, NewStorage, Handle>::test_all(NewStorage).unwrap();
+#[tokio::test(start_paused = true)]
+async fn the_storage_passes_the_suite_of_openraft() {
+    Suite::<TypeConfig, SuiteStore, SuiteStateMachine, NewStorage, Handle>::test_all(NewStorage)
+        .await
+        .unwrap();
 }
