@@ -30,7 +30,7 @@ impl Certificates {
         openssl(
             directory.path(),
             "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj /CN=authority \
-             -keyout ca.key -out ca.pem",
+             -addext keyUsage=critical,keyCertSign -keyout ca.key -out ca.pem",
         );
         Self { directory }
     }
