@@ -73,6 +73,6 @@ impl Process {
 
     pub fn assert_running(&mut self) {
         let status = self.child.0.try_wait().unwrap();
-        assert_eq!(status, None, "a program has exited: see {}", self.directory.display());
+        assert_eq!(status, None, "the program in {} has exited: {}", self.directory.display(), self.stderr());
     }
 }
