@@ -167,13 +167,14 @@ java_program() {
     touch "$mark"
 }
 
+# Release 3.3.3 cannot return the Protobuf schemas that confluent-kafka has registered in the format that it requests.
 apicurio() {
-    version=3.3.3
+    version=2.3.1.Final
     step "apicurio-$version" /dev/null || return 0
     rm -rf "$deps/apicurio"
     again mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy \
         -Dartifact="io.apicurio:apicurio-registry-app:$version:tar.gz:all" -DoutputDirectory="$deps/apicurio"
-    (cd "$deps/apicurio" && tar xzf ./*.tar.gz && rm ./*.tar.gz)
+    (cd "$deps/apicurio" && tar xzf ./*.tar.gz && rm ./*.tar.gz && mv ./*-runner.jar registry.jar)
     touch "$mark"
 }
 
@@ -194,7 +195,11 @@ application() {
         jars "$from/pom.xml" "$to"
         find "$from" -name '*.java' -exec javac -Xlint:all -Werror -cp "$to/*" -d "$to" {} +
     else
-        python_packages "$to" "$from/requirements.txt"
+        # Its version of confluent-kafka has no build for a later Python.
+        command -v micromamba >/dev/null 2>&1 || fail "Python 3.13 comes from conda-forge: install micromamba, and put it in PATH"
+        again conda_program python 3.13.16 python3.13
+        "$deps/bin/python3.13" -m venv "$to"
+        again "$to/bin/pip" install -q -r "$from/requirements.txt"
     fi
     touch "$mark"
 }

@@ -12,7 +12,7 @@ use crate::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(300);
-const APICURIO_PATH: &str = "/apis/ccompat/v7";
+const APICURIO_PATH: &str = "/apis/ccompat/v6";
 const POST: &str = "import sys, urllib.request as r
 headers = {'Content-Type': 'application/vnd.schemaregistry.v1+json'}
 opener = r.build_opener(r.ProxyHandler({}))
@@ -39,10 +39,7 @@ impl SchemaRegistry {
     pub fn apicurio() -> Self {
         let (port, mut java) = (free_ports(1), program("java"));
         java.args(["-XX:TieredStopAtLevel=1", "-Dquarkus.http.host=127.0.0.1"]);
-        java.args(["-Dquarkus.management.host=127.0.0.1", "-Dquarkus.management.port=0"]);
-        java.arg(format!("-Dquarkus.http.port={port}"))
-            .arg("-jar")
-            .arg(installed("apicurio/quarkus-run.jar"));
+        java.arg(format!("-Dquarkus.http.port={port}")).arg("-jar").arg(installed("apicurio/registry.jar"));
         Self::spawn(&mut java, |_| {
             let (status, _) = http_get(port, &format!("{APICURIO_PATH}/subjects")).ok()?;
             (status == 200).then(|| format!("http://127.0.0.1:{port}{APICURIO_PATH}"))
