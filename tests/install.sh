@@ -264,8 +264,9 @@ shared_librdkafka() {
     done
     install_missing
     librdkafka_sources "$shared"
+    # GCC 15 and later reject an unused template of Debian's RapidJSON, and the cases that need it would skip themselves.
     (cd "$shared" &&
-        ./configure --prefix="$shared/usr" --disable-optimization --disable-debug-symbols \
+        CXXFLAGS=-Wno-template-body ./configure --prefix="$shared/usr" --disable-optimization --disable-debug-symbols \
             --enable-ssl --disable-gssapi --enable-curl --enable-zstd --enable-zlib &&
         make -j"$(nproc)" install-subdirs &&
         make -j"$(nproc)" -C tests build) >"$shared.log" 2>&1 || fail "building librdkafka failed, see $shared.log"

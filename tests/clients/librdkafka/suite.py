@@ -116,6 +116,8 @@ class Suite:
             "LD_LIBRARY_PATH": LIBRDKAFKA / "usr/lib",
             "RDKAFKA_TEST_CONF": self.logs / "test.conf",
             "TEST_CONSUMER_GROUP_PROTOCOL": protocol,
+            # With the option -V, the runner of librdkafka 2.16 crashes at its exit.
+            "TEST_KAFKA_VERSION": "4.4.0",
             "BROKERS": bootstrap,
             "KAFKA_PATH": HERE,
             "KAFKA_JARS": DEPS / "java/jars",
@@ -135,7 +137,7 @@ class Suite:
             environment["SUBTESTS"] = f"{subtest}:"
         elif case in SUBTEST_FILTERS:
             environment["SUBTESTS"] = SUBTEST_FILTERS[case]
-        command = [TESTS / "test-runner", "-p1", "-L", "-V", "4.4.0", "-s", self.scenario]
+        command = [TESTS / "test-runner", "-p1", "-L", "-s", self.scenario]
         # librdkafka reports another error if the broker's certificate arrives before its first read, which 0097 rejects.
         if number == "0097" and subprocess.call([*UNINTERRUPTED, "true"], stderr=subprocess.DEVNULL) == 0:
             command = [*UNINTERRUPTED, *command]
