@@ -1,5 +1,4 @@
 //! Test clusters, clients and benchmarks for the tests of real processes.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic here is a failed test")]
 
 pub mod backend;
 pub mod browser;

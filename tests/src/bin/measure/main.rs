@@ -3,7 +3,6 @@
 //!
 //! Clients and brokers share the cores of a small machine, so the ratios are meaningful, and the absolute numbers are not.
 #![expect(clippy::disallowed_methods, reason = "benchmarks measure real time")]
-#![allow(clippy::indexing_slicing, reason = "a panic here is a failed measurement")]
 
 mod built_in_client;
 mod compaction;
