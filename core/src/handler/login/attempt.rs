@@ -189,7 +189,8 @@ impl<'a> Attempt<'a> {
             }
             Err(Refusal { failure, is_retriable, .. }) => {
                 self.fail_slowly(failure).await;
-                self.send(responses::failure(request.filter(|_| !is_retriable), GSSAPI)).await?;
+                self.send(responses::failure(request.filter(|_| !is_retriable), GSSAPI, self.context))
+                    .await?;
                 Err(Ended)
             }
         }
@@ -301,7 +302,7 @@ impl<'a> Attempt<'a> {
             self.send(responses::message(request, oauth::ERROR_CHALLENGE, None)).await?;
             (request, _) = self.receive_message().await?;
         }
-        self.send(responses::failure(request, mechanism.name())).await
+        self.send(responses::failure(request, mechanism.name(), self.context)).await
     }
 }
 

@@ -10,7 +10,7 @@ use quorate_protocol::{
 };
 
 use crate::{
-    handler::request::{Request, Response},
+    handler::request::{ConnectionContext, Request, Response},
     security::sasl::{Mechanism, oauth},
 };
 
@@ -46,13 +46,14 @@ pub(super) fn message(
 }
 
 /// The same response for every cause. Applications match Kafka's texts.
-pub(super) fn failure(request: Option<Request>, mechanism: &str) -> Response {
+pub(super) fn failure(request: Option<Request>, mechanism: &str, context: &ConnectionContext) -> Response {
+    let phase = if context.first_session.get().is_some() { "re-authentication" } else { "authentication" };
     let message = match mechanism.parse() {
         Ok(Mechanism::Plain) => "Authentication failed: Invalid username or password".to_owned(),
         Ok(Mechanism::OAuthBearer) => oauth::ERROR_CHALLENGE.to_owned(),
         _ => {
             format!(
-                "Authentication failed during authentication due to invalid credentials with SASL mechanism {mechanism}"
+                "Authentication failed during {phase} due to invalid credentials with SASL mechanism {mechanism}"
             )
         }
     };

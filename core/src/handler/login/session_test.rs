@@ -64,6 +64,17 @@ async fn a_reauthentication_needs_the_same_principal_and_mechanism_and_a_valid_p
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_failed_reauthentication_is_named_in_the_error() {
+    let node = Node::joined(LIMITED);
+    let (new, mut served) = (node.connect(), node.connect());
+    served.scram("alice", "swordfish", false).await.unwrap();
+    for (mut peer, phase) in [(new, "authentication"), (served, "re-authentication")] {
+        let message = peer.scram("alice", "wrong", false).await.unwrap().error_message.unwrap();
+        assert!(message.starts_with(&format!("Authentication failed during {phase} due to")), "{message}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_session_of_a_node_outlasts_its_lifetime_and_its_password_but_not_its_user() {
     let node = Node::joined(LIMITED);
     let (mut peer, mut hello) = (Peer::connect(&node.handlers, "INTERNAL"), BytesMut::new());
