@@ -28,7 +28,10 @@ TIMEOUT_MULTIPLIER = 3
 # These run after the others, one at a time. 0055 limits latencies, 0103 expects records to be queued before the first is
 # sent, and 0118 expects its first consumer to join first.
 ALONE = ("0055", "0103", "0118")
-UNINTERRUPTED = ["chrt", "--fifo", "1"]
+# These fail on any broker if their thread is preempted while a response arrives. 0097 gets another error if the broker's
+# certificate precedes its first read, and 0115 if the topic's metadata precedes the end of its first produce().
+UNINTERRUPTED = ("0097", "0115")
+REAL_TIME = ["chrt", "--fifo", "1"]
 
 # The cases that need a secured cluster, which run only in these scenarios.
 SECURED = {
@@ -47,9 +50,11 @@ SECURED = {
         "0142/do_test_consumer",
         "0142/do_test_producer",
         "0142/do_test_reauth_failure",
+        "0142/do_test_share_consumer",
+        "0142/do_test_share_reauth_failure",
         "0142/do_test_txn_producer",
     ],
-    "oidc": ["0126", "0142/do_test_oauthbearer"],
+    "oidc": ["0126", "0142/do_test_oauthbearer", "0142/do_test_share_oauthbearer"],
 }
 # The other parts of 0126 test the client with further token services, such as Azure's.
 SUBTEST_FILTERS = {"0126": "oidc configuration: client_credentials"}
@@ -138,9 +143,8 @@ class Suite:
         elif case in SUBTEST_FILTERS:
             environment["SUBTESTS"] = SUBTEST_FILTERS[case]
         command = [TESTS / "test-runner", "-p1", "-L", "-s", self.scenario]
-        # librdkafka reports another error if the broker's certificate arrives before its first read, which 0097 rejects.
-        if number == "0097" and subprocess.call([*UNINTERRUPTED, "true"], stderr=subprocess.DEVNULL) == 0:
-            command = [*UNINTERRUPTED, *command]
+        if number in UNINTERRUPTED and subprocess.call([*REAL_TIME, "true"], stderr=subprocess.DEVNULL) == 0:
+            command = [*REAL_TIME, *command]
         with log.open("w") as output:
             return subprocess.call(command, cwd=TESTS, env=environment, stdout=output, stderr=output) == 0
 

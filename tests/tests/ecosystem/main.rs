@@ -26,6 +26,7 @@ use quorate_tests::{
 /// The configuration of the brokers that librdkafka's suite expects, besides their racks.
 const LIBRDKAFKA_CONFIGS: &str = "num.partitions=4\n\
                                   group.min.session.timeout.ms=1000\n\
+                                  group.share.min.record.lock.duration.ms=1000\n\
                                   replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector\n";
 const GROUP_PROTOCOLS: [&str; 2] = ["classic", "consumer"];
 const EXPORT_CONFIGS: &str = "transaction.state.log.num.partitions=3\n";
