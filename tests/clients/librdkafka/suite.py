@@ -28,7 +28,7 @@ TIMEOUT_MULTIPLIER = 3
 # These run after the others, one at a time. 0055 limits latencies, 0103 expects records to be queued before the first is
 # sent, and 0118 expects its first consumer to join first.
 ALONE = ("0055", "0103", "0118")
-# These fail on any broker if their thread is preempted while a response arrives. 0097 gets another error if the broker's
+# These can fail if their thread is preempted while a response arrives. 0097 gets another error if the broker's
 # certificate precedes its first read, and 0115 if the topic's metadata precedes the end of its first produce().
 UNINTERRUPTED = ("0097", "0115")
 REAL_TIME = ["chrt", "--fifo", "1"]
