@@ -55,7 +55,10 @@ library_dependencies() (
     mkdir "$staging/debian"
     cd "$staging"
     echo "Source: quorate" >debian/control
-    variable=$(dpkg-shlibdeps ${CROSS_MACHINE:+"-l/usr/$machine-linux-gnu/lib"} -O "$1")
+    # The loader may prefer libraries that belong to no package, such as those of a GCC in /opt.
+    directory=/usr/lib/$machine-linux-gnu
+    [ -z "${CROSS_MACHINE:-}" ] || directory=/usr/$machine-linux-gnu/lib
+    variable=$(dpkg-shlibdeps "-l$directory" -O "$1")
     # The libraries of a cross compiler have names such as libc6:arm64 and libgcc-s1-arm64-cross.
     echo "${variable#shlibs:Depends=}" | sed -E 's/:(arm64|amd64)|-(arm64|amd64)-cross//g'
 )
