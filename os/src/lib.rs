@@ -1,5 +1,7 @@
 //! Safe wrappers of the calls to the kernel and the C library that no crate provides.
 
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod heap;
 #[cfg(target_os = "linux")]
 mod page_cache;
 #[cfg(target_os = "linux")]
@@ -34,15 +36,17 @@ pub fn start_write_back(file: std::os::fd::BorrowedFd<'_>, len: std::num::NonZer
     let _ = (file, len);
 }
 
-/// Returns the free pages of the heap to the kernel. glibc keeps those that lie between allocations; with another C
-/// library this does nothing. Allocations of other threads wait for it, about a millisecond for 10 MB.
+/// Limits glibc's arenas to those that [`trim_heap`] reaches. It has to be called before the first threads start.
+pub fn limit_arenas() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    heap::limit_arenas();
+}
+
+/// Returns the free pages of the heap to the kernel, which glibc keeps; with another C library this does nothing.
+/// Allocations of other threads wait for it, about a millisecond for 10 MB.
 pub fn trim_heap() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    // SAFETY: the function is thread-safe, and affects only memory that is not allocated.
-    #[expect(unsafe_code, reason = "libc has no safe wrapper")]
-    unsafe {
-        libc::malloc_trim(0);
-    }
+    heap::trim();
 }
 
 /// Returns a new descriptor for the socket that has the number `descriptor` at present; `None` if there is none. Its owner may

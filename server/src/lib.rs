@@ -24,12 +24,14 @@ use std::process::ExitCode;
 use quorate_client::{config::jaas_file, terminal::output};
 use quorate_sasl::kerberos;
 
-use process::exit;
+use process::{exit, heap};
 
 /// Runs the command in the arguments of the process.
 pub fn run() -> ExitCode {
     // Before the first thread starts.
-    kerberos::configure(&jaas_file::kerberos_options(&config::environment()));
+    let environment = config::environment();
+    kerberos::configure(&jaas_file::kerberos_options(&environment));
+    heap::limit_arenas(&environment);
     let outcome = commands::run();
     logging::stop();
     let code = exit::report(outcome.and_then(|()| output::check().map_err(exit::Failure::Failed)));

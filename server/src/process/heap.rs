@@ -9,6 +9,16 @@ use quorate_core::protocol::frame_buffers;
 /// Long enough that a busy node spends no measurable time on the page faults that follow.
 const TRIM_INTERVAL: Duration = Duration::from_secs(15);
 
+/// Prepares the heap for trimming, unless the environment has glibc's own limit.
+pub(crate) fn limit_arenas(environment: &[(String, String)]) {
+    let is_limit = |(name, value): &(String, String)| {
+        name == "MALLOC_ARENA_MAX" || (name == "GLIBC_TUNABLES" && value.contains("glibc.malloc.arena_max="))
+    };
+    if !environment.iter().any(is_limit) {
+        quorate_os::limit_arenas();
+    }
+}
+
 /// Trims the heap periodically until `scope` stops.
 pub(crate) fn spawn_trimming(scope: &TaskScope) {
     let tasks = scope.clone();
