@@ -19,11 +19,12 @@ cd "$scratch"
 # Cargo assumes that no file in its git checkouts changes, so it would install the crates that it has built for another commit.
 commit=$(git -C "$root" rev-parse HEAD)
 build=$root/target/installed/build
-if [ -d "$build" ] && ! grep -qsx "$commit" "$build/commit"; then
+if [ -d "$build" ] && ! grep -qsx "$commit" "$build.commit"; then
     "${CARGO:-cargo}" clean --manifest-path "$root/Cargo.toml" --target-dir "$build" --workspace --release
 fi
-mkdir -p "$build"
-echo "$commit" >"$build/commit"
+# Cargo cleans only a directory that it has created itself.
+mkdir -p "$root/target/installed"
+echo "$commit" >"$build.commit"
 
 # Hides a protoc that this machine may have.
 mkdir path
