@@ -27,6 +27,8 @@ use crate::{
 };
 
 const DURATION: Duration = Duration::from_hours(1);
+/// The slowest counts. A virtual disk may start with twice the speed that it sustains, and half of that would saturate it.
+const PROBES: usize = 5;
 const SAMPLE_SECONDS: f64 = 10.0;
 const DISK_BYTES_MAX: u64 = 10_000_000_000;
 /// A broker frees deleted segments in steps, for up to four minutes.
@@ -103,20 +105,23 @@ pub(crate) struct Trend {
 }
 
 pub(crate) fn run(options: &Options) -> Soak {
-    let (duration, probe_seconds) =
-        if options.is_smoke { (Duration::from_secs(30), 1) } else { (DURATION, 40) };
+    let (duration, probes, probe_seconds) =
+        if options.is_smoke { (Duration::from_secs(30), 1, 1) } else { (DURATION, PROBES, 40) };
     let seconds = options.time.unwrap_or(duration).as_secs_f64();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (_bucket, configs) = features::start_bucket(directory.path());
     let mut cluster = Cluster::start_with(3, &Backend::Raftrs, &(configs + CONFIGS));
     cluster.wait_ready();
     let mut features = FeatureLoad::start(&cluster);
-    // Retention starts after 2 GB. Most of the probe must follow, because deletions slow the disk.
+    // Retention starts after 2 GB. Most of a probe must follow, because deletions slow the disk.
     let probe = format!("produce {TOPIC_ARGS} --seconds {probe_seconds} --max-bytes 6000000000");
-    let maximum = generator::figures(&output(&mut generator::command(&probe, &cluster.bootstrap())))[RECORDS];
+    let measure =
+        |_| generator::figures(&output(&mut generator::command(&probe, &cluster.bootstrap())))[RECORDS];
+    let rates = Vec::from_iter((0..probes).map(measure));
+    let maximum = rates.iter().copied().fold(f64::INFINITY, f64::min);
     let mut soak =
         Soak { machine: machine::describe(), records_per_second: (maximum / 2.0).round(), ..Soak::default() };
-    println!("soak: {seconds} s at half of {maximum:.0} records/s");
+    println!("soak: {seconds} s at half of {maximum:.0} records/s, the lowest of {rates:.0?}");
     soak.failure =
         soak.sample(&mut cluster, &mut features, seconds).and_then(|()| features.finish(&mut cluster)).err();
     if soak.failure.is_some() {
