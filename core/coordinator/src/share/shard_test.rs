@@ -208,6 +208,18 @@ fn a_repeated_or_overtaken_write_lowers_nothing() {
 }
 
 #[test]
+fn the_summary_counts_a_write_that_its_leader_took_for_failed() {
+    let mut coordinator = Coordinator::new();
+    let timed_out = update(0, (5, 2), &[batch(5, 6, Acknowledged, 1)]);
+    let next = update(0, (5, 1), &[batch(7, 7, DeliveryState::Archived, 1), batch(8, 9, Available, 1)]);
+    assert_eq!((coordinator.write(timed_out), coordinator.write(next)), (DONE, DONE));
+    for _ in 0..2 {
+        assert_eq!(coordinator.summary(), StateSummary::new(1, LeaderEpoch(0), 5, 3, Some(LeaderEpoch(0))));
+        coordinator.fail_over();
+    }
+}
+
+#[test]
 fn a_reset_fences_the_old_state_and_a_late_initialization_changes_nothing() {
     let (mut coordinator, id) = (Coordinator::new(), id("g", "t"));
     coordinator.read(2).unwrap();

@@ -93,14 +93,21 @@ impl State {
     }
 
     pub(super) fn summary(&self) -> StateSummary {
-        let Progress { start_offset, delivery_complete_count } = self.progress;
         StateSummary::new(
             self.state_epoch,
             // Kafka reports 0 before the first read.
             self.leader_epoch.max(LeaderEpoch(0)),
-            start_offset,
-            delivery_complete_count,
+            self.progress.start_offset,
+            self.complete_count(),
             self.written_epoch,
         )
+    }
+
+    /// A leader's count lacks the records of a write that has timed out, although that may be stored.
+    fn complete_count(&self) -> i32 {
+        let written = self.progress.delivery_complete_count;
+        let complete = self.ranges.iter().filter(|range| range.state.is_complete());
+        let stored: i64 = complete.map(|range| range.last_offset - range.first_offset + 1).sum();
+        if written < 0 { written } else { written.max(i32::try_from(stored).unwrap_or(i32::MAX)) }
     }
 }
