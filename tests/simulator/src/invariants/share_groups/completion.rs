@@ -100,7 +100,8 @@ fn check_partition(
     let is_added = initial.is_some_and(|count| id.index.unsigned_abs() as usize >= *count);
     let first = if group.is_latest && !is_added { deliveries.latest.unwrap_or(i64::MAX) } else { 0 };
     let start = deliveries.reset.unwrap_or(first).max(observed.log_starts.get(&id).copied().unwrap_or(0));
-    for id in deliverable(&scan, group).into_iter().filter(|(offset, _)| *offset >= start) {
+    let is_due = |id: &RecordId| id.0 >= start && !deliveries.was_replaced(*id);
+    for id in deliverable(&scan, group).into_iter().filter(is_due) {
         let record = deliveries.records.get(&id);
         ensure!(64, record.is_some(), "{name} has started at {start} or before, and has skipped {id:?}");
         let Some(record) = record else { continue };

@@ -118,6 +118,12 @@ impl Deliveries {
         }
     }
 
+    /// Returns whether the group has read a later leader's log that lacked the record. An unclean election may bring it back, but
+    /// the new leader cannot know where an epoch began that its own log lacks.
+    pub(super) fn was_replaced(&self, (offset, epoch): RecordId) -> bool {
+        self.records.range(..(offset + 1, LeaderEpoch::NONE)).any(|((_, other), _)| *other > epoch)
+    }
+
     /// Returns whether a member may have ended a record, or its deliveries may have reached the limit.
     pub(super) fn may_be_finished(&self, record: &Record) -> bool {
         let (count, since) = record.count;
