@@ -306,6 +306,26 @@ async fn a_restart_keeps_a_log_start_offset_above_the_uploaded_records() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_manifest_does_not_undo_a_deletion_of_a_leader_without_its_checkpoint() {
+    for restarts in [false, true] {
+        let mut tiered = Tiered::with_two_epochs().await;
+        tiered.elect(NODES[0]);
+        tiered.restart(NODES[0], |disk| disk.remove_file(CHECKPOINT.as_ref()).unwrap());
+        tiered.replicate(&NODES).await;
+        let within_bucket = tiered.leader().delete_records(Some(Offset(3))).unwrap_err();
+        assert_eq!(within_bucket.error_code(), ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        tiered.leader().delete_records(Some(Offset(4))).unwrap();
+        tiered.leader().tiering().store_offsets().unwrap();
+        if restarts {
+            tiered.restart(NODES[0], |_| {});
+        }
+        tiered.attach().unwrap();
+        tiered.replicate(&NODES).await;
+        assert_eq!(NODES.map(|node| tiered.offsets(node)), [[4, 4, 4]; 3], "{restarts}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_busy_leader_reports_the_log_start_offset_that_the_manifest_has_lowered() {
     let mut tiered = Tiered::with_two_epochs().await;
     tiered.elect(NODES[0]);

@@ -59,6 +59,14 @@ impl Replica {
             return Err(DeleteRecordsError::OutOfRange { requested: before, high_watermark });
         }
         let start = guard.log.log_start();
+        // The manifest lowers the start of a log that is not confirmed. A deletion up to the local start confirms it, because no
+        // record remains that only the bucket has.
+        if guard.log.is_tiered() && guard.log.tiered().end().is_none() {
+            if before < guard.log.local_start() {
+                return Err(NotServed::NotLeader.into());
+            }
+            guard.log.tiered_mut().confirm(before, before);
+        }
         guard.log.raise_log_start(before);
         self.advance_and_notify(guard, self.clock.now());
         if before > start {
