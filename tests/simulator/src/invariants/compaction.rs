@@ -7,7 +7,7 @@ use quorate_consensus::{
     ids::{Offset, PartitionId, ProducerId},
     runtime::Moment,
 };
-use quorate_core::metadata::image::Partition;
+use quorate_core::metadata::{image::Partition, mirror::MirrorState};
 
 use super::{
     Violation, ensure,
@@ -96,7 +96,11 @@ pub(super) fn check(
         // A follower drops the source's producers only before it would use them: with its first later batch, or when it leads.
         let promotion = cluster.expected.newest().mirrors.partition(id).and_then(|one| one.promotion);
         let last_epoch = scan.batches.last().map(|batch| batch.leader_epoch.0);
-        if scan.progress.leads || promotion.is_none_or(|at| last_epoch >= Some(at.leader_epoch)) {
+        let has_dropped =
+            scan.progress.leads || promotion.is_none_or(|at| last_epoch >= Some(at.leader_epoch));
+        // After a resync, a snapshot can restore the producers that the promotion has dropped. None of them can write to a copy.
+        let is_copy = cluster.expected.newest().mirrors.state(id.topic).is_some_and(MirrorState::is_copy);
+        if has_dropped && !is_copy {
             check_producers(id, *node, scan, lost, &granted)?;
         }
     }
