@@ -10,9 +10,10 @@
 //! is the offset in `log-start-offset-checkpoint`. Recovery, repairs and moves handle only the records from there on. For a
 //! read between the two, the replica returns `Located::Remote`.
 //!
-//! A log is *confirmed* once it has a tiered end offset, from the manifest or from a leader that is confirmed. Until then it
-//! has no checkpoint, and takes over the log start offset of the bucket even if that is lower than its own. So a lost
-//! checkpoint or lost metadata does not raise the log start offset, which would delete the records in the bucket.
+//! A log is *confirmed* once it has a tiered end offset, from the manifest, from a leader that is confirmed, or from a
+//! DeleteRecords that reaches its local start. Until then it has no checkpoint, and takes over the log start offset of the bucket
+//! even if that is lower than its own. So a lost checkpoint or lost metadata does not raise the log start offset, which would
+//! delete the records in the bucket.
 
 mod checkpoint;
 mod offsets;
