@@ -93,16 +93,24 @@ impl Bench {
         (begun.elapsed().as_secs_f64(), resident(process.0.id()).1)
     }
 
-    /// Returns the seconds of a search that no record matches, because 50 matches would end it.
+    /// Returns the seconds of a search that no record matches, because 50 matches would end it. It is continued
+    /// whenever it has used its budget.
     fn console(&mut self, topic: &str, count: usize) -> f64 {
         let filter = FILTER.replace("Oslo", "Bergen").replace('&', "%26").replace('\'', "%27");
-        let path = format!("/records/search?topic={topic}&from=oldest&filter={filter}");
-        let begun = Instant::now();
-        let (_, events) = http_get(self.cluster.node(1).http_port(), &path).expect("a response");
-        let seconds = begun.elapsed().as_secs_f64();
-        let end = events.split_once("event: end").map_or("", |(_, end)| end).replace(',', "");
-        let is_complete = end.contains(&format!("{count} of {count} offsets"));
-        assert!(is_complete && end.contains("No matching records"), "{events}");
-        seconds
+        let (begun, mut cursor, mut read) = (Instant::now(), String::new(), 0);
+        loop {
+            let path = format!("/records/search?topic={topic}&from=oldest&filter={filter}{cursor}");
+            let (_, events) = http_get(self.cluster.node(1).http_port(), &path).expect("a response");
+            let end = events.split_once("event: end").expect(&events).1.replace(',', "");
+            let status = end.split_once(" offsets ").and_then(|(status, _)| status.rsplit_once('>'));
+            let offsets = status.and_then(|(_, status)| status.split(' ').next()?.parse::<usize>().ok());
+            read += offsets.filter(|offsets| *offsets > 0).expect(&end);
+            if !end.contains("has used its budget") {
+                assert!(read == count && end.contains("No matching records"), "after {read} offsets: {end}");
+                return begun.elapsed().as_secs_f64();
+            }
+            let link = end.split_once("cursor=").and_then(|(_, rest)| rest.split(['&', '\\']).next());
+            cursor = format!("&cursor={}", link.expect(&end));
+        }
     }
 }
