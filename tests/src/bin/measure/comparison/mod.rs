@@ -47,7 +47,7 @@ pub(crate) fn run(options: &Options, mut save: impl FnMut(&Workload, Measurement
         let failed = contenders.iter().filter(|(_, rounds)| rounds.failure.is_some());
         incomplete.extend(failed.map(|(contender, _)| format!("{name}: {} failed", contender.name())));
         save(workload, Measurement { machine: machine.clone(), command: workload.job.command(), contenders });
-        if workloads[at + 1..].iter().all(|later| later.setup != workload.setup) {
+        if !needs_kafka(&workloads[at + 1..], workload.setup) {
             schedule.kafka.remove(&workload.setup);
         }
         for mut runner in runners {
@@ -58,6 +58,11 @@ pub(crate) fn run(options: &Options, mut save: impl FnMut(&Workload, Measurement
         }
     }
     if incomplete.is_empty() { Ok(()) } else { Err(format!("incomplete rows:\n{}", incomplete.join("\n"))) }
+}
+
+fn needs_kafka(workloads: &[Workload], setup: Setup) -> bool {
+    let on_setup = workloads.iter().filter(|workload| workload.setup == setup);
+    on_setup.flat_map(Workload::contenders).any(Contender::is_kafka)
 }
 
 /// The workloads of the command line, with the sizes and contenders that its options select.
@@ -210,6 +215,15 @@ mod tests {
         assert_eq!(contenders("produce --baseline=/bin/sh"), [[Synced, Baseline]]);
         assert_eq!(contenders("produce --baseline=/bin/sh --unsynced"), [[Replicated, Baseline]]);
         assert_eq!(contenders("gzip --baseline=/bin/sh"), [[Replicated, Baseline]]);
+    }
+
+    /// That cluster has Kafka's default delay of deletions, so it could not clean up in time.
+    #[test]
+    fn kafka_is_not_kept_after_its_failover() {
+        let all = workloads::all();
+        let at = all.iter().position(|workload| workload.step == "leader-failover").unwrap();
+        assert!(needs_kafka(&all[at..], Setup::Failover));
+        assert!(!needs_kafka(&all[at + 1..], Setup::Failover));
     }
 
     #[test]
