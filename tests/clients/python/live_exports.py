@@ -34,9 +34,10 @@ def write(name):
 
 
 def export(*flags):
-    """Counts the committed records by their value. Returns None after a warning."""
-    done = subprocess.run([binary, "consume", topic, "--json", "-b", bootstrap, *flags], capture_output=True, check=True)
-    return None if done.stderr else committed(done.stdout)
+    """Counts the committed records by their value. Returns None if the command fails because of the transactions."""
+    done = subprocess.run([binary, "consume", topic, "--json", "-b", bootstrap, *flags], capture_output=True, check=False)
+    assert done.returncode == 0 or b"running transactions" in done.stderr, done.stderr
+    return None if done.returncode else committed(done.stdout)
 
 
 def download(port):

@@ -1,8 +1,8 @@
-"""Runs transactions on partition 0 of a topic, and leaves the last one open unless a step ends it.
+"""Runs transactions on a topic, and leaves the last one open unless a step ends it.
 
 transact.py BOOTSTRAP TRANSACTIONAL_ID TOPIC STEP... < CONFIGS
 
-A step is `commit`, `abort`, or a record: `VALUE` or `KEY=VALUE`.
+A step is `commit`, `abort`, or a record: `VALUE` or `KEY=VALUE`. It goes to partition 0, or with the prefix `1:` to partition 1.
 """
 
 import sys
@@ -22,6 +22,6 @@ for step in steps:
         ends[step]()
         producer.begin_transaction()
     else:
-        key, _, value = step.rpartition("=")
-        producer.produce(topic, value, key or None, partition=0)
+        key, _, value = step.removeprefix("1:").rpartition("=")
+        producer.produce(topic, value, key or None, partition=int(step.startswith("1:")))
         producer.flush()

@@ -36,6 +36,7 @@ fn records_are_selected_decoded_copied_and_salvaged() {
             a_filter_counts_what_it_cannot_read_and_names_absent_fields,
             a_copy_has_only_committed_transactions,
             an_export_divides_no_running_transaction,
+            an_export_fails_if_it_stops_inside_a_committed_transaction,
         ] {
             scope.spawn(move || case(cluster));
         }
@@ -356,11 +357,8 @@ fn a_copy_has_only_committed_transactions(cluster: &Cluster) {
     succeed(cluster, "produce uncommitted --input jsonl --keep-uncommitted", &export);
     assert_prints(cluster, "consume uncommitted", "undone paid open");
 
-    assert!(
-        run(cluster, "consume payments --json --isolation read_committed", "")
-            .stderr
-            .contains("may be incomplete")
-    );
+    let stable = run(cluster, "consume payments --json --isolation read_committed", "");
+    assert!(stable.ok && stable.stderr.contains("may be incomplete"), "{stable:?}");
     let decided = String::from_iter(export.split_inclusive('\n').take(2));
     assert_eq!(succeed(cluster, "consume payments --json --group copier", ""), decided);
     // The next producer with this id aborts the open transaction.
@@ -381,4 +379,23 @@ fn an_export_divides_no_running_transaction(cluster: &Cluster) {
     command.arg(binary()).args([&cluster.bootstrap(), "ledger"]);
     let output = quorate_tests::cluster::run(&mut command, "", 3 * TIMEOUT);
     assert!(output.ok, "{output:?}");
+}
+
+fn an_export_fails_if_it_stops_inside_a_committed_transaction(cluster: &Cluster) {
+    succeed(cluster, "topic create stopped --partitions 2", "");
+    transact(cluster, "stopping", "stopped", &["open"]);
+    transact(cluster, "undone", "stopped", &["undone", "abort"]);
+    succeed(cluster, "produce stopped --partition 0", "plain\n");
+    transact(cluster, "whole", "stopped", &["1:whole", "commit"]);
+    let export = "consume stopped --json --isolation read_committed";
+    assert_eq!(succeed(cluster, export, "").lines().count(), 1);
+
+    transact(cluster, "divided", "stopped", &["credit", "1:debit", "commit"]);
+    let divided = run(cluster, export, "");
+    assert!(!divided.ok && divided.stderr.contains("only a part of a committed"), "{divided:?}");
+    assert_eq!(divided.stdout.lines().count(), 2);
+    for count in ["--max 2", "--last 2"] {
+        assert_eq!(succeed(cluster, &format!("{export} {count}"), ""), divided.stdout);
+    }
+    assert_eq!(succeed(cluster, &format!("{export} --group stopped"), ""), divided.stdout);
 }

@@ -143,6 +143,33 @@ impl Snapshot {
         }
         Ok(batches)
     }
+
+    /// Returns whether a committed transaction has records from `starts` on. Deleted records may have been such ones.
+    pub(crate) async fn has_committed_from(
+        &mut self,
+        cluster: &mut ClusterClient,
+        reader: &mut TopicReader,
+        starts: &BTreeMap<i32, i64>,
+    ) -> Result<bool, Error> {
+        for (&partition, &(mut next)) in starts {
+            while self.ends.get(&partition).is_some_and(|end| next < *end) {
+                let Some(fetched) = reader.try_read(cluster, partition, next, MAX_BYTES).await? else {
+                    return Ok(true);
+                };
+                for (batch, outcome) in self.batches(cluster, reader, partition, &fetched).await? {
+                    let attributes = batch.header().attributes;
+                    if outcome == Outcome::Committed
+                        && attributes.is_transactional()
+                        && !attributes.is_control()
+                    {
+                        return Ok(true);
+                    }
+                    next = batch.header().next_offset().0;
+                }
+            }
+        }
+        Ok(false)
+    }
 }
 
 /// Returns whether an open transaction may have a marker in another partition, or may have been committed before `first_ends`.

@@ -76,8 +76,14 @@ impl GroupConsumer {
                 }
             }
             if self.reader.is_complete() {
-                let remedy = "the next run of this group continues it";
-                return self.reader.warn_of_transactions(&mut self.cluster, remedy).await;
+                if self.reader.may_divide_transaction(&mut self.cluster).await? {
+                    errorln!(
+                        "quorate: topic '{}' has running transactions, so its last committed ones may be incomplete here: the next \
+                         run of this group continues them",
+                        self.reader.topic.name
+                    );
+                }
+                return Ok(());
             }
         }
     }

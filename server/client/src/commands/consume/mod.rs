@@ -121,6 +121,7 @@ async fn read_selected(
         let ranges = searched.iter().map(|(index, end)| (*index, *positions.get(index).unwrap_or(end)..*end));
         positions = print_last(&mut cluster, &mut reader, ranges.collect(), &ends, count as usize).await?;
     }
+    let is_blocked = reader.formatter.is_jsonl() && !args.follow && ends != high_watermarks;
     reader.assign(positions, ends);
     while !reader.is_complete() {
         reader.read(&mut cluster).await?;
@@ -128,8 +129,20 @@ async fn read_selected(
             assign_added_partitions(&mut cluster, &mut reader).await?;
         }
     }
-    let remedy = "discard the output, and repeat the command when they have ended or with --follow";
-    reader.warn_of_transactions(&mut cluster, remedy).await
+    // A number of records may end anywhere.
+    let is_counted = reader.remaining == 0 || args.last.is_some();
+    if !is_counted && reader.may_divide_transaction(&mut cluster).await? {
+        return Err(format!(
+            "topic '{}' has running transactions, so the output may have only a part of a committed one: discard it, and repeat \
+             the command when they have ended or with --follow",
+            args.topic
+        )
+        .into());
+    }
+    if is_blocked {
+        errorln!("quorate: topic '{}' has an open transaction, so the output may be incomplete", args.topic);
+    }
+    Ok(())
 }
 
 /// Lowers `ends` to the last stable offsets. An export first waits for the running transactions, as committed ones lie behind them.

@@ -76,28 +76,21 @@ impl Reader {
         self.ends = if self.follow { BTreeMap::new() } else { ends };
     }
 
-    /// Warns at the end of an export without a whole snapshot, if a printed transaction may continue beyond the ends.
-    pub(super) async fn warn_of_transactions(
-        &self,
+    /// Returns at the end of an export whether a printed transaction may continue beyond the ends.
+    pub(super) async fn may_divide_transaction(
+        &mut self,
         cluster: &mut ClusterClient,
-        remedy: &str,
-    ) -> Result<(), Error> {
-        let is_whole = self.snapshot.is_whole && self.snapshot.ends == self.ends;
-        let may_have_transactions = self.has_transactions || self.snapshot.is_whole;
-        if is_whole || !may_have_transactions || !self.formatter.is_jsonl() || self.ends.is_empty() {
-            return Ok(());
+    ) -> Result<bool, Error> {
+        if !self.has_transactions || !self.formatter.is_jsonl() || self.ends.is_empty() {
+            return Ok(false);
         }
-        let (mut topic, partitions) =
-            (TopicReader { topic: self.topic.clone() }, Vec::from_iter(self.ends.keys().copied()));
+        let mut topic = TopicReader { topic: self.topic.clone() };
+        if self.snapshot.is_whole {
+            return self.snapshot.has_committed_from(cluster, &mut topic, &self.ends).await;
+        }
+        let partitions = Vec::from_iter(self.ends.keys().copied());
         // A commit that lacks some of its markers moves no end.
-        if self.snapshot.has_timed_out || topic.try_offsets(cluster, &partitions, LATEST).await? != self.ends
-        {
-            errorln!(
-                "quorate: topic '{}' has running transactions, so its last committed ones may be incomplete here: {remedy}",
-                self.topic.name
-            );
-        }
-        Ok(())
+        Ok(self.snapshot.has_timed_out || topic.try_offsets(cluster, &partitions, LATEST).await? != self.ends)
     }
 
     /// Returns whether all records are printed, or as many as were requested.
