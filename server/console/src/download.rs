@@ -10,11 +10,13 @@ use crate::error::Error;
 /// The response begins with the first chunk, so a file that fails earlier has an error page.
 const CHUNK_BYTES: usize = 1 << 20;
 const CHUNK_INTERVAL: Duration = Duration::from_secs(5);
-/// The end of a line that a chunk leaves to the next one: the last character, and the line break. A proxy that uses HTTP/1.0 passes
-/// a closed connection on as the end of the file. If the node has stopped, that file then ends with invalid JSON.
+/// The end of a line that a chunk leaves to the next one: the last character, and the line break. So a cut file ends with invalid
+/// JSON, and only the last chunk completes an announced length.
 const WITHHELD_BYTES: usize = 2;
 
 pub(crate) enum Chunk {
+    /// The bytes of all further chunks.
+    Length(usize),
     /// More follow.
     Partial(Vec<u8>),
     Last(Vec<u8>),
@@ -28,13 +30,28 @@ pub(crate) struct Download {
     clock: Clock,
     next_chunk: Moment,
     has_begun: bool,
+    /// The discarded bytes, while the file is written only to learn its length.
+    measured: Option<usize>,
 }
 
 impl Download {
     pub(crate) fn open(clock: Clock) -> (Self, mpsc::Receiver<Chunk>) {
         let (chunks, receiver) = mpsc::channel(1);
         let next_chunk = clock.now().plus(CHUNK_INTERVAL);
-        (Self { chunks, buffer: Vec::new(), next_chunk, clock, has_begun: false }, receiver)
+        (Self { chunks, buffer: Vec::new(), next_chunk, clock, has_begun: false, measured: None }, receiver)
+    }
+
+    /// Makes the response wait for the length of the file.
+    pub(crate) fn require_length(&mut self) {
+        self.measured = Some(0);
+    }
+
+    /// Ends the file. Returns true if it has only been measured, and must be written again.
+    pub(crate) async fn needs_repetition(&mut self) -> bool {
+        let Some(discarded @ 1..) = self.measured.take() else { return false };
+        let length = discarded + mem::take(&mut self.buffer).len();
+        self.has_begun = self.chunks.send(Chunk::Length(length)).await.is_ok();
+        true
     }
 
     pub(crate) async fn write_line(&mut self, line: &str) {
@@ -45,7 +62,12 @@ impl Download {
 
     /// Must also be called while there is nothing to write, because the browser waits for the response.
     pub(crate) async fn flush_if_due(&mut self) {
-        if self.buffer.len() >= CHUNK_BYTES || self.clock.now() >= self.next_chunk {
+        if let Some(discarded) = &mut self.measured {
+            if self.buffer.len() >= CHUNK_BYTES {
+                *discarded += self.buffer.len();
+                self.buffer.clear();
+            }
+        } else if self.buffer.len() >= CHUNK_BYTES || self.clock.now() >= self.next_chunk {
             // The buffer stays whole if the wait is cancelled.
             let permit = self.chunks.reserve().await;
             let withheld = self.buffer.split_off(self.buffer.len().saturating_sub(WITHHELD_BYTES));
@@ -95,7 +117,7 @@ mod tests {
             while let Some(chunk) = receiver.recv().await {
                 chunks.push(match chunk {
                     Chunk::Partial(bytes) | Chunk::Last(bytes) => Some(bytes),
-                    Chunk::Failed(_) => None,
+                    Chunk::Length(_) | Chunk::Failed(_) => None,
                 });
             }
             chunks

@@ -18,7 +18,7 @@ pub(crate) struct File {
     pub(crate) content_type: &'static str,
     /// Includes the waits for the browser.
     pub(crate) timeout: Duration,
-    /// The future is dropped when the download is cancelled or the session ends.
+    /// The future is dropped when the download is cancelled or the session ends. It must heed [`Download::needs_repetition`].
     pub(crate) write: for<'a> fn(&'a mut Context, &'a mut Download) -> LocalBoxFuture<'a, Result<(), Error>>,
 }
 

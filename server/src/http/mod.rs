@@ -8,7 +8,7 @@ use std::{fmt, io, net::TcpListener as StdListener, sync::Arc, time::Duration};
 use axum::{
     Json, Router,
     extract::{RawQuery, Request, State},
-    http::{HeaderMap, StatusCode, Uri, header},
+    http::{HeaderMap, StatusCode, Uri, header, uri::Scheme},
     middleware,
     response::{IntoResponse, Response},
     routing::get,
@@ -158,7 +158,11 @@ impl Serve for HttpListener {
         // After the layer above, because the console has its own login.
         if let Some(console) = self.console.clone() {
             let peer = peer.address.ip();
-            router = router.fallback(move |request: Request| console.respond(request, peer));
+            let scheme = if self.handshakes.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
+            router = router.fallback(move |mut request: Request| {
+                request.extensions_mut().insert(scheme);
+                console.respond(request, peer)
+            });
         }
         let (scope, handshakes) = (self.scope.clone(), self.handshakes.clone());
         Box::pin(async move {
@@ -187,15 +191,13 @@ impl Serve for HttpListener {
 }
 
 /// A streamed response of HTTP/1.0, which nginx uses by default, ends with its connection. So only a reset distinguishes a cut
-/// download from a complete one. With this option the kernel also sends it if the process is killed.
+/// download from a complete one. With this option the kernel also sends it if the process is killed. Under TLS, the console
+/// announces a length instead.
 fn reset_on_close(connection: &Connection, is_on: bool) {
-    let socket = match connection {
-        Connection::Tcp(socket) => socket,
-        Connection::Tls(read, _) => read.socket(),
-        Connection::Memory(_) => return,
-    };
-    // This fails only on a socket that is closed already.
-    let _ = socket2::SockRef::from(socket).set_linger(is_on.then_some(Duration::ZERO));
+    if let Connection::Tcp(socket) = connection {
+        // This fails only on a socket that is closed already.
+        let _ = socket2::SockRef::from(socket).set_linger(is_on.then_some(Duration::ZERO));
+    }
 }
 
 fn router(server: Server) -> Router {

@@ -12,6 +12,7 @@ mod configs;
 mod consensus_commands;
 mod console;
 mod console_decoder;
+mod console_exports;
 mod console_guards;
 mod console_outages;
 mod controller_tools;

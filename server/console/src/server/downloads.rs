@@ -3,7 +3,11 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use axum::{body::Body, http::StatusCode, response::Response};
+use axum::{
+    body::Body,
+    http::{StatusCode, header::CONTENT_LENGTH},
+    response::Response,
+};
 use futures_util::{StreamExt as _, stream};
 use quorate_consensus::runtime::Clock;
 use tokio::{
@@ -45,6 +49,10 @@ impl Downloads {
             return documents::failure(&visit, &busy, false);
         };
         let (mut download, mut chunks) = Download::open(visit.clock.clone());
+        // Only the end of the connection ends such a body, and under TLS nginx takes even a reset for a normal end.
+        if visit.request.is_http_1_0_over_tls() {
+            download.require_length();
+        }
         let (mut context, session) = (visit.context(Mode::Complete).0, visit.session.clone());
         spawn_local(async move {
             let (_permit, clock, closed) = (permit, context.clock.clone(), download.closed());
@@ -59,18 +67,22 @@ impl Downloads {
             // A browser that still does not read gets a closed connection.
             let _ = clock.timeout(file.timeout, download.finish(result)).await;
         });
-        let body = match chunks.recv().await.unwrap_or_else(|| Chunk::Failed(Error::internal())) {
+        let clock = visit.clock.clone();
+        let (body, length) = match chunks.recv().await.unwrap_or_else(|| Chunk::Failed(Error::internal())) {
             Chunk::Failed(error) => return documents::failure(&visit, &error, false),
-            Chunk::Last(whole) => Body::from(whole),
+            Chunk::Last(whole) => (Body::from(whole), None),
+            Chunk::Length(length) => (Body::from_stream(rest(chunks, clock, Some(length))), Some(length)),
             Chunk::Partial(first) => {
-                Body::from_stream(stream::iter([Ok(first)]).chain(rest(chunks, visit.clock.clone())))
+                (Body::from_stream(stream::iter([Ok(first)]).chain(rest(chunks, clock, None))), None)
             }
         };
         let is_safe = |c: &char| c.is_ascii_alphanumeric() || "._-".contains(*c);
         let name: String = (file.name)(&visit.params).chars().filter(is_safe).collect();
         let disposition = format!("attachment; filename=\"{name}\"");
         let headers = [("content-type", file.content_type), ("content-disposition", &disposition)];
-        response::new(StatusCode::OK, &headers, body)
+        let mut response = response::new(StatusCode::OK, &headers, body);
+        response.headers_mut().extend(length.map(|length| (CONTENT_LENGTH, length.into())));
+        response
     }
 }
 
@@ -81,28 +93,67 @@ async fn end_of(session: &Session, clock: &Clock) {
 }
 
 enum State {
-    Receiving(mpsc::Receiver<Chunk>, Clock),
+    /// With the rest of an announced length.
+    Receiving(mpsc::Receiver<Chunk>, Clock, Option<usize>),
     Aborting(Clock),
     Ended,
 }
 
-fn rest(chunks: mpsc::Receiver<Chunk>, clock: Clock) -> impl stream::Stream<Item = io::Result<Vec<u8>>> {
-    stream::unfold(State::Receiving(chunks, clock), |state| async {
-        let (mut chunks, clock) = match state {
-            State::Receiving(chunks, clock) => (chunks, clock),
+/// Only a complete file reaches `length`. It may have changed since it was measured, as by compaction.
+fn rest(
+    chunks: mpsc::Receiver<Chunk>,
+    clock: Clock,
+    length: Option<usize>,
+) -> impl stream::Stream<Item = io::Result<Vec<u8>>> {
+    stream::unfold(State::Receiving(chunks, clock, length), |state| async {
+        let (mut chunks, clock, unsent) = match state {
+            State::Receiving(chunks, clock, unsent) => (chunks, clock, unsent),
             State::Aborting(clock) => {
                 clock.sleep(ABORT_DELAY).await;
                 return Some((Err(io::ErrorKind::Interrupted.into()), State::Ended));
             }
             State::Ended => return None,
         };
-        Some(match chunks.recv().await.unwrap_or_else(|| Chunk::Failed(Error::internal())) {
-            Chunk::Partial(bytes) => (Ok(bytes), State::Receiving(chunks, clock)),
-            Chunk::Last(bytes) => (Ok(bytes), State::Ended),
-            // A client may keep the received part. No reader of JSON accepts this line.
-            Chunk::Failed(error) => {
-                (Ok(format!("INCOMPLETE: {}\n", error.line()).into()), State::Aborting(clock))
+        let leaves_rest = |bytes: &[u8]| unsent.is_none_or(|unsent| bytes.len() < unsent);
+        let error = match chunks.recv().await {
+            Some(Chunk::Partial(bytes)) if leaves_rest(&bytes) => {
+                let unsent = unsent.map(|unsent| unsent - bytes.len());
+                return Some((Ok(bytes), State::Receiving(chunks, clock, unsent)));
             }
-        })
+            Some(Chunk::Last(bytes)) if unsent.is_none_or(|unsent| bytes.len() == unsent) => {
+                return Some((Ok(bytes), State::Ended));
+            }
+            Some(Chunk::Partial(_) | Chunk::Last(_)) => Error::unavailable("the file has changed: try again"),
+            Some(Chunk::Failed(error)) => error,
+            Some(Chunk::Length(_)) | None => Error::internal(),
+        };
+        // A client may keep the received part. No reader of JSON accepts this line.
+        let reason = format!("INCOMPLETE: {}\n", error.line()).into_bytes();
+        Some((Ok(if leaves_rest(&reason) { reason } else { Vec::new() }), State::Aborting(clock)))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the bytes that are sent of a file with the announced `length`, and whether its body has failed.
+    async fn send(length: usize, end: Chunk) -> (usize, bool) {
+        let (sender, chunks) = mpsc::channel(2);
+        for chunk in [Chunk::Partial(vec![0; 100]), end] {
+            assert!(sender.try_send(chunk).is_ok());
+        }
+        let parts: Vec<_> = rest(chunks, Clock::system(), Some(length)).collect().await;
+        (parts.iter().flatten().map(Vec::len).sum(), parts.iter().any(Result::is_err))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_complete_file_reaches_its_announced_length() {
+        for length in 1..200 {
+            let (sent, has_failed) = send(length, Chunk::Last(vec![0; 2])).await;
+            assert_eq!((sent < length, has_failed), (length != 102, length != 102), "{length}");
+            let (sent, has_failed) = send(length, Chunk::Failed(Error::invalid("stopped"))).await;
+            assert!(sent < length && has_failed, "{length}");
+        }
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::http::{Method, StatusCode};
+use axum::http::{Method, StatusCode, Version, uri::Scheme};
 use futures_util::StreamExt as _;
 use quorate_consensus::runtime::Clock;
 
@@ -21,6 +21,10 @@ impl Request {
     /// HEAD counts as GET: the listener omits the body.
     pub(super) fn method(&self) -> Method {
         if self.0.method() == Method::HEAD { Method::GET } else { self.0.method().clone() }
+    }
+
+    pub(super) fn is_http_1_0_over_tls(&self) -> bool {
+        self.0.version() == Version::HTTP_10 && self.0.extensions().get() == Some(&Scheme::HTTPS)
     }
 
     pub(super) fn path(&self) -> &str {

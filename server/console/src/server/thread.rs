@@ -57,6 +57,8 @@ impl Console {
     }
 
     /// Serves a request. Dropping the future, or the body of its response, ends the work.
+    ///
+    /// A request that has arrived over TLS should have `Scheme::HTTPS` among its extensions.
     pub async fn respond(self, request: Request, peer: IpAddr) -> Response {
         let (reply, replied) = oneshot::channel();
         // A failure drops `reply`, as a panic of the page does.

@@ -46,28 +46,34 @@ struct Export<'a> {
 async fn write(context: &mut Context, download: &mut Download) -> Result<(), Error> {
     let mut query = Query::parse(&context.params, context.clock.wall_ms())?;
     let mut selector = query.selector(&context.schemas).await?;
-    selector.view.is_line = true;
     let mut source = Source::open(context, &mut query).await?;
     let mut snapshot = Snapshot::take(&mut context.cluster, &mut source.reader, &source.online).await?;
     let ranges = ranges(context, &query, &mut source).await?;
     let skips_unchecked = context.params.has("skip");
-    let mut export = Export { selector, download, skips_unchecked, fetched_bytes: 0, written_bytes: 0 };
-    for (partition, mut unread) in ranges {
-        unread.end = snapshot.ends.get(&partition).map_or(unread.end, |end| unread.end.min(*end));
-        while !unread.is_empty() {
-            // The limit of downloads bounds these reads. A permit for lists would be held while the browser is slow.
-            let (cluster, reader) = (&mut context.cluster, &mut source.reader);
-            let fetched = reader.try_read(cluster, partition, unread.start, FETCH_BYTES_MAX).await?;
-            let fetched = fetched.ok_or_else(|| deleted(partition))?;
-            let batches = snapshot.batches(cluster, reader, partition, &fetched).await?;
-            if let Some(problem) = snapshot.problem(&batches) {
-                return Err(Error::unavailable(problem));
+    loop {
+        selector.view.is_line = true;
+        let mut export = Export { selector, download, skips_unchecked, fetched_bytes: 0, written_bytes: 0 };
+        for (partition, mut unread) in ranges.clone() {
+            unread.end = snapshot.ends.get(&partition).map_or(unread.end, |end| unread.end.min(*end));
+            while !unread.is_empty() {
+                // The limit of downloads bounds these reads. A permit for lists would be held while the browser is slow.
+                let (cluster, reader) = (&mut context.cluster, &mut source.reader);
+                let fetched = reader.try_read(cluster, partition, unread.start, FETCH_BYTES_MAX).await?;
+                let fetched = fetched.ok_or_else(|| deleted(partition))?;
+                let batches = snapshot.batches(cluster, reader, partition, &fetched).await?;
+                if let Some(problem) = snapshot.problem(&batches) {
+                    return Err(Error::unavailable(problem));
+                }
+                export.write_batches(partition, batches, &mut unread).await?;
+                export.download.flush_if_due().await;
             }
-            export.write_batches(partition, batches, &mut unread).await?;
-            export.download.flush_if_due().await;
         }
+        drop(export);
+        if !download.needs_repetition().await {
+            return Ok(());
+        }
+        selector = query.selector(&context.schemas).await?;
     }
-    Ok(())
 }
 
 /// The offsets of the listed records, or all that the search covers.
@@ -330,6 +336,7 @@ mod tests {
                     Chunk::Partial(bytes) | Chunk::Last(bytes) => {
                         lines += memchr::memchr_iter(b'\n', &bytes).count()
                     }
+                    Chunk::Length(_) => {}
                     Chunk::Failed(error) => return Err(error.message),
                 }
             }
