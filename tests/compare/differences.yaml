@@ -163,6 +163,13 @@
   quorate: "5"
 
 - section: Share groups
+  quote: The lag counts no record as finished
+  request: "WriteShareGroupState: the summary"
+  field: "*/deliveryCompleteCount"
+  kafka: "3"
+  quorate: "2"
+
+- section: Share groups
   quote: the id of a topic that the caller may not read
   request: "AlterShareGroupOffsets: topics as *"
   field: "*/topicId"

@@ -220,6 +220,28 @@ fn the_summary_counts_a_write_that_its_leader_took_for_failed() {
 }
 
 #[test]
+fn the_summary_counts_no_record_that_is_delivered_again() {
+    let mut coordinator = Coordinator::new();
+    let mut count_after = |count, written| {
+        assert_eq!(coordinator.write(update(0, (0, count), &[written])), DONE);
+        coordinator.fail_over();
+        coordinator.summary().delivery_complete_count
+    };
+    // The leader has also counted a concurrent write, which never arrives.
+    assert_eq!(count_after(7, batch(5, 6, Acknowledged, 1)), 2);
+    assert_eq!(count_after(2, batch(5, 5, Available, 2)), 1);
+}
+
+#[test]
+fn the_summary_counts_a_record_that_is_accepted_after_a_stored_rejection() {
+    let mut coordinator = Coordinator::new();
+    for (count, state) in [(0, DeliveryState::Archiving), (1, Acknowledged)] {
+        assert_eq!(coordinator.write(update(0, (0, count), &[batch(0, 0, state, 1)])), DONE);
+        assert_eq!(coordinator.summary().delivery_complete_count, count);
+    }
+}
+
+#[test]
 fn a_reset_fences_the_old_state_and_a_late_initialization_changes_nothing() {
     let (mut coordinator, id) = (Coordinator::new(), id("g", "t"));
     coordinator.read(2).unwrap();

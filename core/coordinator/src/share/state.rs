@@ -1,7 +1,7 @@
 //! The stored state of a share-partition, and its changes.
 
 use quorate_consensus::ids::LeaderEpoch;
-use quorate_protocol::share::{StateBatch, StateSummary, StoredState, UNRESOLVED_OFFSET};
+use quorate_protocol::share::{DeliveryState, StateBatch, StateSummary, StoredState, UNRESOLVED_OFFSET};
 
 use super::ranges;
 
@@ -103,11 +103,19 @@ impl State {
         )
     }
 
-    /// A leader's count lacks the records of a write that has timed out, although that may be stored.
+    /// The ranges limit a leader's count, which may lack a write that has timed out but is stored, or include one that has failed.
+    /// An archiving record may have been accepted after its rejection had timed out.
     fn complete_count(&self) -> i32 {
-        let written = self.progress.delivery_complete_count;
-        let complete = self.ranges.iter().filter(|range| range.state.is_complete());
-        let stored: i64 = complete.map(|range| range.last_offset - range.first_offset + 1).sum();
-        if written < 0 { written } else { written.max(i32::try_from(stored).unwrap_or(i32::MAX)) }
+        let count = |is_counted: fn(DeliveryState) -> bool| {
+            let counted = self.ranges.iter().filter(|range| is_counted(range.state));
+            let sum: i64 = counted.map(|range| range.last_offset - range.first_offset + 1).sum();
+            i32::try_from(sum).unwrap_or(i32::MAX)
+        };
+        match self.progress.delivery_complete_count {
+            unknown @ ..0 => unknown,
+            written => written
+                .max(count(DeliveryState::is_complete))
+                .min(count(|state| state != DeliveryState::Available)),
+        }
     }
 }

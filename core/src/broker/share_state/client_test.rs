@@ -183,7 +183,7 @@ async fn concurrent_writes_share_a_record_and_groups_do_not_mix() {
             client.read(id, LeaderEpoch(0)).await.unwrap().batches,
             [StateBatch::new(last - 9, last, Acknowledged, 1)]
         );
-        assert_eq!(i64::from(client.summarize(id).await.unwrap().delivery_complete_count), last);
+        assert_eq!(client.summarize(id).await.unwrap().delivery_complete_count, 10);
     }
 }
 
