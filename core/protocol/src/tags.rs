@@ -30,6 +30,6 @@ pub const TAG_BALANCER: i32 = 10_000;
 pub const TAG_OWN_APIS: i32 = 10_000;
 /// In a partition of the response to ReadShareGroupState: the leader epoch of the last write, as INT32.
 pub const TAG_WRITTEN_EPOCH: i32 = 10_000;
-/// In a partition of DeleteShareGroupState, as INT64: the creation time of the state to delete, and in the response that of a state
-/// which stays.
-pub const TAG_CREATE_TIME: i32 = 10_000;
+/// In a partition of InitializeShareGroupState and DeleteShareGroupState, as INT64: the coordinator's log end offset, since which the
+/// state must be unchanged. In the response: the change was not made, and this is the present one.
+pub const TAG_LOG_END: i32 = 10_000;

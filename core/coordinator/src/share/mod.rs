@@ -5,7 +5,8 @@
 //!
 //! - Writes are merged, so they may be repeated or overtaken. A read fences earlier leaders, and a reset fences earlier state
 //!   epochs.
-//! - A deletion names the creation time of its state, so a late one leaves the next state alone.
+//! - An initialization or a deletion names the log end that its sender has read. So a late one neither changes the next state of
+//!   a group with the same id, nor brings a deleted one back.
 //! - The log is pruned only below snapshots that are committed, and synced on the leader.
 
 mod config;

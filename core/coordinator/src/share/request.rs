@@ -40,9 +40,13 @@ pub enum Operation {
     },
     Summarize,
     Delete,
-    /// Deletes the state if it was created at this time in ms, and otherwise returns [`Response::CreatedAt`]. So a late request
-    /// leaves a later state alone, which may have the same state epoch.
-    DeleteCreatedAt(i64),
+    /// Makes an initialization or a deletion, unless the state may have been created or deleted since the log ended at `log_end`.
+    /// One that would change the state returns [`Response::LogEnd`] then. State epochs do not fence a late request, as a group that
+    /// is deleted and created again repeats them.
+    IfUnchanged {
+        log_end: Offset,
+        change: Box<Self>,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,8 +57,8 @@ pub enum Response {
     Summary(StateSummary),
     PruningOffset(Offset),
     Metrics(ShardMetrics),
-    /// The creation time of a state that was not deleted.
-    CreatedAt(i64),
+    /// The change was not made. It can be repeated with this offset.
+    LogEnd(Offset),
 }
 
 /// The present numbers of one shard.
@@ -76,7 +80,8 @@ impl Operation {
             Self::Initialize { state_epoch, .. } => (0, *state_epoch, &[][..]),
             Self::Read { leader_epoch } => (leader_epoch.0, 0, &[][..]),
             Self::Write { update, .. } => (update.leader_epoch.0, update.state_epoch, &update.batches[..]),
-            Self::Summarize | Self::Delete | Self::DeleteCreatedAt(_) => (0, 0, &[][..]),
+            Self::Summarize | Self::Delete => (0, 0, &[][..]),
+            Self::IfUnchanged { change, .. } => return change.defect(id),
         };
         let checks = [
             (id.partition.index < 0, "The partition id cannot be a negative number."),

@@ -11,7 +11,7 @@ use super::{
     record::Change,
     request::{Operation, Response},
     state::{Progress, State, UNKNOWN_COUNT, Update},
-    table::Entry,
+    table::{Entry, StateTable},
 };
 use crate::Context;
 
@@ -22,16 +22,17 @@ pub(super) const STORED_RANGES_MAX: usize = 4 * RANGES_MAX;
 /// The record that a request appends, if any, and its response.
 pub(super) type Decision = (Option<Change>, Response);
 
-/// Checks in Kafka's order. `entry` is `None` for a share-partition that is not initialized.
+/// Checks in Kafka's order.
 pub(super) fn decide(
     id: &SharePartitionId,
     operation: Operation,
-    entry: Option<&Entry>,
+    table: &StateTable,
     context: &Context<'_>,
 ) -> Result<Decision, ErrorCode> {
     if operation.defect(id).is_some() {
         return Err(ErrorCode::INVALID_REQUEST);
     }
+    let entry = table.get(id);
     let decision = match operation {
         Operation::Initialize { state_epoch, start_offset } => {
             (initialize(entry, state_epoch, start_offset, context.wall_ms)?, Response::Done)
@@ -55,9 +56,13 @@ pub(super) fn decide(
             (None, Response::Summary(entry.map_or(missing, |entry| entry.state.summary())))
         }
         Operation::Delete => (entry.map(|_| Change::Tombstone), Response::Done),
-        Operation::DeleteCreatedAt(time_ms) => match entry.map(|entry| entry.state.create_time_ms) {
-            Some(other) if other != time_ms => (None, Response::CreatedAt(other)),
-            found => (found.map(|_| Change::Tombstone), Response::Done),
+        // The tombstone fences an initialization that is still on its way.
+        Operation::IfUnchanged { change, .. } if *change == Operation::Delete && entry.is_none() => {
+            (Some(Change::Tombstone), Response::Done)
+        }
+        Operation::IfUnchanged { log_end, change } => match decide(id, *change, table, context)? {
+            (Some(_), _) if !table.is_unchanged(id, log_end) => (None, Response::LogEnd(table.end())),
+            decision => decision,
         },
     };
     context.image.partition(id.partition).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;

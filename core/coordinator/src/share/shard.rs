@@ -40,12 +40,13 @@ impl ShareShard {
         operation: Operation,
         context: &Context<'_>,
     ) -> Output<Response> {
-        let (entry, mut output) = (self.table.get(id), Output::default());
-        match rules::decide(id, operation, entry, context) {
+        let mut output = Output::default();
+        match rules::decide(id, operation, &self.table, context) {
             Ok((change, response)) => {
                 match change {
                     Some(change) => output.records.push(record::encode(id, &change)),
-                    None => output.depends_on = entry.map(|entry| entry.end),
+                    None if matches!(response, Response::LogEnd(_)) => {}
+                    None => output.depends_on = self.table.get(id).map(|entry| entry.end),
                 }
                 output.respond(request, response);
             }

@@ -257,6 +257,76 @@ fn a_reset_fences_the_old_state_and_a_late_initialization_changes_nothing() {
     assert_eq!(coordinator.read(2), Ok(StoredState::new(2, 3, vec![], None)));
 }
 
+fn initialization(state_epoch: i32, start_offset: i64) -> Operation {
+    Operation::Initialize { state_epoch, start_offset }
+}
+
+impl Coordinator {
+    /// Returns the second request of a change, after the first has read the log end.
+    fn prepare(&mut self, id: &SharePartitionId, change: Operation) -> Operation {
+        let first = Operation::IfUnchanged { log_end: Offset(-1), change: change.clone().into() };
+        let Ok(Response::LogEnd(log_end)) = self.call(id, first) else { panic!("{change:?} was made") };
+        Operation::IfUnchanged { log_end, change: change.into() }
+    }
+
+    fn change(&mut self, id: &SharePartitionId, change: Operation) {
+        let request = self.prepare(id, change);
+        assert_eq!(self.call(id, request), DONE);
+    }
+
+    fn refuses(&mut self, id: &SharePartitionId, request: Operation) -> bool {
+        let end = Offset(self.log.len() as i64);
+        self.call(id, request) == Ok(Response::LogEnd(end)) && self.shard.table.end() == end
+    }
+}
+
+#[test]
+fn a_late_change_of_a_deleted_group_leaves_the_next_state_alone() {
+    for change in [initialization(13, 50), Operation::Delete] {
+        let (mut coordinator, id) = (Coordinator::new(), id("g", "t"));
+        let late = coordinator.prepare(&id, change);
+        coordinator.change(&id, Operation::Delete);
+        coordinator.change(&id, initialization(1, 0));
+        assert_eq!(coordinator.write(update(0, (7, 0), &[])), DONE);
+        assert!(coordinator.refuses(&id, late));
+        assert_eq!(coordinator.summary().start_offset, 7);
+    }
+}
+
+#[test]
+fn a_late_initialization_creates_no_state_after_a_deletion() {
+    for id in [id("g", "t"), id("without a state", "t")] {
+        let mut coordinator = Coordinator::new();
+        let late = coordinator.prepare(&id, initialization(2, 50));
+        let log_end = coordinator.shard.table.end();
+        let deletion = Operation::IfUnchanged { log_end, change: Operation::Delete.into() };
+        assert_eq!(coordinator.call(&id, deletion), DONE);
+        assert!(coordinator.refuses(&id, late), "{id:?}");
+    }
+}
+
+#[test]
+fn a_change_succeeds_after_writes_and_other_initializations_and_may_be_repeated() {
+    let (mut coordinator, ids) = (Coordinator::new(), [id("g", "t"), id("g", "u"), id("h", "u")]);
+    let requests = ids.each_ref().map(|id| coordinator.prepare(id, initialization(2, 5)));
+    assert_eq!(coordinator.write(update(0, (7, 0), &[])), DONE);
+    for (id, request) in ids.iter().zip(requests) {
+        assert_eq!((coordinator.call(id, request.clone()), coordinator.call(id, request)), (DONE, DONE));
+        assert_eq!(coordinator.shard.table.get(id).unwrap().state.progress.start_offset, 5);
+    }
+}
+
+#[test]
+fn a_change_names_only_a_log_end_that_is_committed() {
+    let (mut coordinator, id) = (Coordinator::new(), id("g", "t"));
+    let deletion = |log_end| Operation::IfUnchanged { log_end, change: Operation::Delete.into() };
+    let first = Request::Partition(id.clone(), deletion(Offset(-1)));
+    let output = coordinator.output(|shard, context| shard.handle(RequestId(0), first, context));
+    assert_eq!((output.depends_on, output.responses.len()), (None, 1));
+    // An unclean election has shortened the log.
+    assert!(coordinator.refuses(&id, deletion(Offset(2))));
+}
+
 #[test]
 fn the_copy_of_a_deleted_state_is_fenced_although_the_new_one_has_its_epoch() {
     let (mut coordinator, id) = (Coordinator::new(), id("g", "t"));

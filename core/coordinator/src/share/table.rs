@@ -28,6 +28,8 @@ pub(super) struct StateTable {
     entries: BTreeMap<SharePartitionId, Entry>,
     /// The offset after the last record.
     end: Offset,
+    /// The offset after the last tombstone of any share-partition.
+    deleted_end: Offset,
 }
 
 impl StateTable {
@@ -53,6 +55,7 @@ impl StateTable {
             }
             Change::Tombstone => {
                 self.entries.remove(id);
+                self.deleted_end = end;
                 None
             }
         }
@@ -60,6 +63,12 @@ impl StateTable {
 
     pub(super) fn get(&self, id: &SharePartitionId) -> Option<&Entry> {
         self.entries.get(id)
+    }
+
+    /// Returns true only if the state was neither created nor deleted since the log ended at `log_end`.
+    pub(super) fn is_unchanged(&self, id: &SharePartitionId, log_end: Offset) -> bool {
+        let changed_end = self.get(id).map_or(self.deleted_end, |entry| entry.snapshot.plus(1));
+        (changed_end..=self.end).contains(&log_end)
     }
 
     /// The share-partitions above `after`, or all, in ascending order.

@@ -125,16 +125,21 @@ async fn local_and_remote_coordinators_give_the_same_results() {
         );
         assert_eq!(client.write(&id, accept(4, 8)).await, Err(ErrorCode::FENCED_LEADER_EPOCH));
         assert_eq!(client.summarize(&id).await, Ok(StateSummary::new(1, LeaderEpoch(5), 7, 0, written)));
-        let first = client.call(&id, Operation::DeleteCreatedAt(0)).await;
-        let Ok(super::Response::CreatedAt(time_ms)) = first else { panic!("{first:?}") };
+        let mut late = Vec::new();
+        for change in [Operation::Initialize { state_epoch: 13, start_offset: 90 }, Operation::Delete] {
+            let since = |log_end| Operation::IfUnchanged { log_end, change: change.clone().into() };
+            let first = client.call(&id, since(Offset(-1))).await;
+            let Ok(super::Response::LogEnd(log_end)) = first else { panic!("{first:?}") };
+            late.push(since(log_end));
+        }
         assert_eq!(client.delete(&id).await, Ok(()));
         assert_eq!(client.summarize(&id).await, Ok(StateSummary::new(0, LeaderEpoch(0), -1, -1, None)));
 
-        // A late repetition of the deletion leaves the next state.
-        client.node.runtime.clock.sleep(Duration::from_millis(2)).await;
         assert_eq!(client.initialize(&id, 1, 60).await, Ok(()));
-        client.call(&id, Operation::DeleteCreatedAt(time_ms)).await.unwrap();
-        assert_eq!(client.summarize(&id).await.unwrap().start_offset, 60);
+        for request in late {
+            client.call(&id, request).await.unwrap();
+            assert_eq!(client.summarize(&id).await.unwrap().start_offset, 60);
+        }
     }
 }
 

@@ -59,6 +59,17 @@ impl StateRequests {
     }
 }
 
+fn api_of(operation: &Operation) -> ApiKey {
+    match operation {
+        Operation::Initialize { .. } => ApiKey::INITIALIZE_SHARE_GROUP_STATE,
+        Operation::Read { .. } => ApiKey::READ_SHARE_GROUP_STATE,
+        Operation::Write { .. } => ApiKey::WRITE_SHARE_GROUP_STATE,
+        Operation::Delete => ApiKey::DELETE_SHARE_GROUP_STATE,
+        Operation::IfUnchanged { change, .. } => api_of(change),
+        _ => ApiKey::READ_SHARE_GROUP_STATE_SUMMARY,
+    }
+}
+
 impl BatchedApi for StateRequests {
     type Header = (SharePartitionId, Operation);
     type Key = PartitionId;
@@ -75,14 +86,7 @@ impl BatchedApi for StateRequests {
     }
 
     fn lane((id, operation): &Self::Header) -> Self::Lane {
-        let api = match operation {
-            Operation::Initialize { .. } => ApiKey::INITIALIZE_SHARE_GROUP_STATE,
-            Operation::Read { .. } => ApiKey::READ_SHARE_GROUP_STATE,
-            Operation::Write { .. } => ApiKey::WRITE_SHARE_GROUP_STATE,
-            Operation::Delete | Operation::DeleteCreatedAt(_) => ApiKey::DELETE_SHARE_GROUP_STATE,
-            _ => ApiKey::READ_SHARE_GROUP_STATE_SUMMARY,
-        };
-        (id.group.clone(), api)
+        (id.group.clone(), api_of(operation))
     }
 
     /// Two writes of one leader become one, with the result that the coordinator would merge them to.

@@ -29,7 +29,7 @@ use crate::{
         partition_of_share,
         request::{Operation, Response},
     },
-    ids::{LeaderEpoch, NodeId},
+    ids::{LeaderEpoch, NodeId, Offset},
     metadata::{configs::keys, internal_topics::SHARE_GROUP_STATE, version::has_share_groups},
 };
 
@@ -83,7 +83,7 @@ impl ShareStateClient {
         state_epoch: i32,
         start_offset: i64,
     ) -> Result<(), ErrorCode> {
-        self.call(id, Operation::Initialize { state_epoch, start_offset }).await.map(drop)
+        self.change(id, Operation::Initialize { state_epoch, start_offset }).await
     }
 
     /// Fences the leaders of lower epochs. Returns INVALID_REQUEST if the share-partition has no state.
@@ -114,11 +114,16 @@ impl ShareStateClient {
 
     /// Returns UNKNOWN_TOPIC_OR_PARTITION for a deleted topic, whose states the coordinators remove themselves.
     pub(crate) async fn delete(&self, id: &SharePartitionId) -> Result<(), ErrorCode> {
-        // The first request only reads the creation time. A coordinator of an earlier release deletes the state at once.
-        let Response::CreatedAt(time_ms) = self.call(id, Operation::DeleteCreatedAt(i64::MIN)).await? else {
-            return Ok(());
-        };
-        match self.call(id, Operation::DeleteCreatedAt(time_ms)).await? {
+        self.change(id, Operation::Delete).await
+    }
+
+    /// Makes an initialization or a deletion that has no effect after a later one. The caller repeats one that is refused, once it
+    /// knows that it still coordinates the group.
+    async fn change(&self, id: &SharePartitionId, change: Operation) -> Result<(), ErrorCode> {
+        let since = |log_end| Operation::IfUnchanged { log_end, change: change.clone().into() };
+        // The first request only reads the log end. A coordinator of an earlier release makes the change at once.
+        let Response::LogEnd(log_end) = self.call(id, since(Offset(-1))).await? else { return Ok(()) };
+        match self.call(id, since(log_end)).await? {
             Response::Done => Ok(()),
             _ => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
         }

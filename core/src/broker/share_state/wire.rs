@@ -1,5 +1,7 @@
 //! Translates between the operations of share coordinators and the messages of their five APIs, for both ends.
 
+use std::collections::BTreeMap;
+
 use bytes::{Buf as _, Bytes};
 use quorate_protocol::{
     bodies::{
@@ -16,12 +18,12 @@ use quorate_protocol::{
     },
     errors::ErrorCode,
     share::{DeliveryState, StateBatch, StateSummary, StateUpdate, StoredState},
-    tags::{TAG_CREATE_TIME, TAG_WRITTEN_EPOCH},
+    tags::{TAG_LOG_END, TAG_WRITTEN_EPOCH},
 };
 
 use crate::{
     coordinator::share::request::{Operation, Response},
-    ids::{LeaderEpoch, PartitionId, TopicId},
+    ids::{LeaderEpoch, Offset, PartitionId, TopicId},
 };
 
 /// The result of an operation.
@@ -142,14 +144,49 @@ state_api!(
     summary_response::ReadStateSummaryResult
 );
 
+/// The tagged fields of a partition.
+type Tags = BTreeMap<i32, Bytes>;
+
+fn log_end_tags(log_end: Offset) -> Tags {
+    [(TAG_LOG_END, Bytes::copy_from_slice(&log_end.0.to_be_bytes()))].into()
+}
+
+/// Returns an initialization or a deletion without its condition, and that as tags.
+fn split_condition(operation: Operation) -> (Operation, Tags) {
+    match operation {
+        Operation::IfUnchanged { log_end, change } => (*change, log_end_tags(log_end)),
+        change => (change, Tags::new()),
+    }
+}
+
+fn with_condition(change: Operation, mut tags: Tags, is_broker: bool) -> Option<Operation> {
+    let Some(mut tag) = tags.remove(&TAG_LOG_END).filter(|_| is_broker) else { return Some(change) };
+    Some(Operation::IfUnchanged { log_end: Offset(tag.try_get_i64().ok()?), change: change.into() })
+}
+
+fn change_tags(response: &Response) -> Tags {
+    if let Response::LogEnd(log_end) = response { log_end_tags(*log_end) } else { Tags::new() }
+}
+
+fn change_outcome(mut tags: Tags) -> Outcome {
+    let Some(mut tag) = tags.remove(&TAG_LOG_END) else { return Ok(Response::Done) };
+    tag.try_get_i64().map(Offset).map(Response::LogEnd).or(Err(ErrorCode::UNKNOWN_SERVER_ERROR))
+}
+
 impl RequestFields for initialize_request::PartitionData {
     fn of(operation: Operation) -> Self {
-        let Operation::Initialize { state_epoch, start_offset } = operation else { return Self::default() };
-        Self::default().with_state_epoch(state_epoch).with_start_offset(start_offset)
+        let (Operation::Initialize { state_epoch, start_offset }, tags) = split_condition(operation) else {
+            return Self::default();
+        };
+        Self::default()
+            .with_state_epoch(state_epoch)
+            .with_start_offset(start_offset)
+            .with_unknown_tagged_fields(tags)
     }
 
-    fn into_operation(self, _: bool) -> Option<Operation> {
-        Some(Operation::Initialize { state_epoch: self.state_epoch, start_offset: self.start_offset })
+    fn into_operation(self, is_broker: bool) -> Option<Operation> {
+        let change = Operation::Initialize { state_epoch: self.state_epoch, start_offset: self.start_offset };
+        with_condition(change, self.unknown_tagged_fields, is_broker)
     }
 }
 
@@ -203,16 +240,11 @@ impl RequestFields for write_request::PartitionData {
 
 impl RequestFields for delete_request::PartitionData {
     fn of(operation: Operation) -> Self {
-        let Operation::DeleteCreatedAt(time_ms) = operation else { return Self::default() };
-        Self::default()
-            .with_unknown_tagged_field(TAG_CREATE_TIME, Bytes::copy_from_slice(&time_ms.to_be_bytes()))
+        Self::default().with_unknown_tagged_fields(split_condition(operation).1)
     }
 
-    fn into_operation(mut self, is_broker: bool) -> Option<Operation> {
-        match self.unknown_tagged_fields.remove(&TAG_CREATE_TIME).filter(|_| is_broker) {
-            Some(mut tag) => tag.try_get_i64().ok().map(Operation::DeleteCreatedAt),
-            None => Some(Operation::Delete),
-        }
+    fn into_operation(self, is_broker: bool) -> Option<Operation> {
+        with_condition(Operation::Delete, self.unknown_tagged_fields, is_broker)
     }
 }
 
@@ -222,22 +254,25 @@ impl RequestFields for summary_request::PartitionData {
     }
 }
 
-impl ResponseFields for initialize_response::PartitionResult {}
+impl ResponseFields for initialize_response::PartitionResult {
+    fn of(response: Response, _: bool) -> Self {
+        Self::default().with_unknown_tagged_fields(change_tags(&response))
+    }
+
+    fn into_response(self) -> Outcome {
+        change_outcome(self.unknown_tagged_fields)
+    }
+}
 
 impl ResponseFields for write_response::PartitionResult {}
 
 impl ResponseFields for delete_response::PartitionResult {
     fn of(response: Response, _: bool) -> Self {
-        let Response::CreatedAt(time_ms) = response else { return Self::default() };
-        Self::default()
-            .with_unknown_tagged_field(TAG_CREATE_TIME, Bytes::copy_from_slice(&time_ms.to_be_bytes()))
+        Self::default().with_unknown_tagged_fields(change_tags(&response))
     }
 
-    fn into_response(mut self) -> Outcome {
-        let Some(mut tag) = self.unknown_tagged_fields.remove(&TAG_CREATE_TIME) else {
-            return Ok(Response::Done);
-        };
-        tag.try_get_i64().map(Response::CreatedAt).or(Err(ErrorCode::UNKNOWN_SERVER_ERROR))
+    fn into_response(self) -> Outcome {
+        change_outcome(self.unknown_tagged_fields)
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Each change is first written to the group's record, then sent to the share coordinators, and removed from the record when
 //! they have stored it. So the next group coordinator completes it. A partition is not assigned meanwhile: a repeated
-//! initialization has no progress to overwrite, and a late one has an older state epoch, or the same.
+//! initialization has no progress to overwrite, and the share coordinator refuses a late one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
