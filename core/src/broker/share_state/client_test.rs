@@ -8,7 +8,7 @@ use quorate_protocol::{
     client::Client,
     errors::ErrorCode,
     share::{
-        DeliveryState::{Acknowledged, Available},
+        DeliveryState::{Acknowledged, Archiving, Available},
         SharePartitionId, StateBatch, StateSummary, StateUpdate, StoredState,
     },
 };
@@ -190,6 +190,21 @@ async fn concurrent_writes_share_a_record_and_groups_do_not_mix() {
         );
         assert_eq!(client.summarize(id).await.unwrap().delivery_complete_count, 10);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn merged_writes_keep_the_highest_count() {
+    let cluster = SimulatedCluster::with_share_state().await;
+    let (client, id) = (cluster.state_client(3), cluster.share("g"));
+    // Only the count tells whether such records are complete.
+    let writes = [(1, 1), (2, 3), (3, 2), (4, 1)].map(|(offset, count)| {
+        let batches = vec![StateBatch::new(offset, offset, Archiving, 1)];
+        client.write(&id, StateUpdate::new(1, LeaderEpoch(0), 0, count, batches))
+    });
+    let before = cluster.state_log(1).log_end;
+    assert_eq!(join_all(writes).await, [Ok(()); 4]);
+    assert_eq!(cluster.state_log(1).log_end, before.plus(1));
+    assert_eq!(client.summarize(&id).await.unwrap().delivery_complete_count, 3);
 }
 
 #[tokio::test(start_paused = true)]
