@@ -12,7 +12,7 @@ use std::{
 
 use quorate_tests::{
     clients::kcat_produce,
-    cluster::{binary, free_ports, run},
+    cluster::{binary, free_ports, run, wait_for},
     kafka::Kafka,
     migration::{Applications, Side, TIMEOUT, configs, define_source, prepare_target, start, start_pair},
     share::ShareGroup,
@@ -182,6 +182,45 @@ fn a_resync_truncates_a_diverged_topic_unless_it_is_compacted() {
     assert_eq!(dropped, [("events", Some(1)), ("latest", None)].into());
     primary.quorate("mirror status source --wait");
     assert_eq!(["events", "latest"].map(|topic| primary.values(topic)), ["0=common 1=later"; 2]);
+}
+
+#[test]
+fn a_resync_restores_a_value_that_was_compacted_away_before_the_replicas_moved() {
+    let clusters = [3, 1].map(|nodes| start(prepare_target(nodes, "")));
+    let [primary, standby] = clusters.each_ref().map(Side::of);
+    define_source(&clusters[0], &standby);
+    define_source(&clusters[1], &primary);
+    let compacted =
+        "--config cleanup.policy=compact --config segment.ms=1 --config min.cleanable.dirty.ratio=0.01";
+    primary.quorate(&format!(
+        "topic create latest --partitions 1 --replication-factor 1 --config min.insync.replicas=1 {compacted}"
+    ));
+    primary.quorate("topic reassign latest --partition 0 --replicas 1");
+    let produce =
+        |side: &Side, key, value| side.quorate(&format!("produce latest --key {key} --value {value}"));
+    produce(&primary, "a", "replaced");
+    produce(&primary, "b", "common");
+    standby.quorate("mirror create source");
+    standby.quorate("mirror status source --wait");
+    standby.quorate("mirror failover source --yes");
+    produce(&standby, "c", "later");
+    produce(&primary, "a", "dropped");
+    wait_for("the log cleaner", TIMEOUT, || {
+        produce(&primary, "d", "dropped");
+        (!primary.values("latest").contains("replaced")).then_some(())
+    });
+    for side in [&primary, &standby] {
+        side.quorate("topic alter latest --config cleanup.policy=delete");
+    }
+    primary.quorate("topic reassign latest --partition 0 --replicas 2,3");
+
+    primary.quorate("mirror create source");
+    primary.quorate("mirror resync source --yes");
+    primary.quorate("mirror status source --wait");
+    assert_eq!(primary.values("latest"), "0=replaced 1=common 2=later");
+    primary.await_output("topic describe latest", "isr 2,3");
+    primary.quorate("topic reassign latest --partition 0 --replicas 3");
+    assert_eq!(primary.values("latest"), "0=replaced 1=common 2=later");
 }
 
 #[test]

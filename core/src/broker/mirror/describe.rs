@@ -110,7 +110,7 @@ impl Reader<'_> {
     }
 
     /// Makes a resync copy a compacted topic again. The records after a common end may have superseded earlier ones, and a
-    /// replica that has fetched a cleaned log does not know that.
+    /// replica that has fetched a cleaned log with an earlier release does not know that.
     fn with_remedies(&self, topic: &Topic, mirrored: &MirroredTopic) -> MirroredTopic {
         let (node, mut mirrored) = (&self.replication.node, mirrored.clone());
         let mut halts = mirrored.partitions.values_mut().filter_map(|one| one.halt.as_mut()).peekable();

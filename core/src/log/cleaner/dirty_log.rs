@@ -1,7 +1,7 @@
 //! Determines which part of a log is dirty, and whether it should be cleaned.
 
 use crate::{
-    ids::Offset,
+    ids::{LeaderEpoch, Offset},
     log::{CompactionConfig, DiskFailure, Log, ReadError},
 };
 
@@ -69,6 +69,21 @@ impl Log {
         }
         self.create_dir().map_err(|source| self.failure(source))?;
         self.compaction.write_removed_tombstones(&self.files, end).map_err(|source| self.failure(source))
+    }
+
+    /// The partition's leader epoch in which this log was first cleaned, or got records of a cleaned one. It outlasts a change of
+    /// `cleanup.policy`.
+    pub(crate) fn compacted_since(&self) -> Option<LeaderEpoch> {
+        self.compaction.compacted_since()
+    }
+
+    /// Changes [`Log::compacted_since`] durably.
+    pub(crate) fn set_compacted_since(&mut self, epoch: Option<LeaderEpoch>) -> Result<(), DiskFailure> {
+        if epoch == self.compacted_since() {
+            return Ok(());
+        }
+        self.create_dir().map_err(|source| self.failure(source))?;
+        self.compaction.write_compacted_since(&self.files, epoch).map_err(|source| self.failure(source))
     }
 
     /// Makes the active segment of a compacted log cleanable while the disk is full, when no append would roll it. Returns

@@ -10,36 +10,63 @@ use std::{
 };
 
 use crate::{
-    ids::Offset,
+    ids::{LeaderEpoch, Offset},
     log::{file_names::CLEANED, files::Files, offset_file},
     runtime::Open,
 };
 
 const REMOVED_TOMBSTONES: &str = "removed-tombstones-checkpoint";
+/// Has a leader epoch in the place of the offset.
+const COMPACTED_SINCE: &str = "compacted-since-checkpoint";
 
 pub(in crate::log) struct Compaction {
     /// Below, the log cleaner has removed records whose key has a newer one below.
     first_dirty: Offset,
     /// Raised only after its file.
     removed_tombstones_end: Offset,
+    /// See [`Log::compacted_since`](crate::log::Log). Changed only after its file.
+    compacted_since: Option<LeaderEpoch>,
     /// Counts replacements of segments.
     replacements: u64,
 }
 
 impl Compaction {
     pub(in crate::log) fn new(first_dirty: Offset) -> Self {
-        Self { first_dirty, removed_tombstones_end: Offset(0), replacements: 0 }
+        Self { first_dirty, removed_tombstones_end: Offset(0), compacted_since: None, replacements: 0 }
     }
 
-    /// Reads the file when the log is opened. An unreadable file counts as if all tombstones were removed: followers then
-    /// copy more than they need.
+    /// Reads the files when the log is opened. Malformed ones count as if all tombstones were removed, and the log had always been
+    /// compacted: replicas then copy more than they need.
     pub(in crate::log) fn load(&mut self, files: &Files) -> io::Result<()> {
-        self.removed_tombstones_end = match offset_file::read(&*files.disk, &path(files)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Offset(0),
-            Err(error) if error.kind() != io::ErrorKind::FileTooLarge => return Err(error),
-            end => end.ok().flatten().unwrap_or(Offset(i64::MAX)),
+        let read = |name: &str, malformed| match offset_file::read(&*files.disk, &files.dir.join(name)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) if error.kind() != io::ErrorKind::FileTooLarge => Err(error),
+            found => Ok(Some(found.ok().flatten().unwrap_or(malformed))),
         };
+        self.removed_tombstones_end = read(REMOVED_TOMBSTONES, Offset(i64::MAX))?.unwrap_or_default();
+        self.compacted_since =
+            read(COMPACTED_SINCE, Offset(0))?.map(|epoch| LeaderEpoch(epoch.0.try_into().unwrap_or(0)));
         Ok(())
+    }
+
+    pub(in crate::log) fn compacted_since(&self) -> Option<LeaderEpoch> {
+        self.compacted_since
+    }
+
+    /// Replaces or removes the file durably.
+    pub(in crate::log) fn write_compacted_since(
+        &mut self,
+        files: &Files,
+        epoch: Option<LeaderEpoch>,
+    ) -> io::Result<()> {
+        let path = files.dir.join(COMPACTED_SINCE);
+        match epoch {
+            Some(epoch) => offset_file::write(&*files.disk, &path, Offset(epoch.0.into()))?,
+            None if files.disk.exists(&path)? => files.disk.remove_file(&path)?,
+            None => {}
+        }
+        self.compacted_since = epoch;
+        if epoch.is_none() { files.disk.sync_dir(&files.dir) } else { Ok(()) }
     }
 
     pub(in crate::log) fn first_dirty(&self) -> Offset {

@@ -108,6 +108,7 @@ impl Replica {
         if state.is_stopped() || state.pending_resync().is_some() {
             return Err(CleanError::Outdated);
         }
+        state.mark_compacted()?;
         let removed_end = cleaned.removed_tombstones_end();
         if !state.log.replace_segments(cleaned)? {
             return Err(CleanError::Outdated);

@@ -177,6 +177,7 @@ impl FutureLog {
             return Err(CopyError::Incomplete { copy: self.log.end_offset(), source_end });
         }
         self.log.raise_removed_tombstones_end(removed_end)?;
+        self.log.set_compacted_since(self.source.with_log(|log, _| log.compacted_since()))?;
         self.log.write_producer_snapshot(&producers, source_end)?;
         if let Some(write) = self.source.with_log(|log, _| log.tiered().checkpoint_for(&self.log)) {
             let synced = self.log.tiered().begin_snapshot_sync(self.log.local_start()).run();

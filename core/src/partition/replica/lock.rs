@@ -1,8 +1,8 @@
 //! The lock of a replica. A truncation syncs files with the lock held, so event loops do not wait for it.
 //!
 //! Under this lock, only these steps may wait for an fsync: a truncation, the roll of a segment, and the marker files (gaps,
-//! removed tombstones) that a follower or a mirror writes for a compacted log. Appends and the creation of files hold the
-//! lock, and rely on the page cache. Moving buffered batches there waits for at most one direct write.
+//! removed tombstones, first compaction) of a compacted log. Appends and the creation of files hold the lock, and rely on the
+//! page cache. Moving buffered batches there waits for at most one direct write.
 //!
 //! A truncation in a repair may first copy the rest of a segment. The reconciler copies up to 1 MiB in this way, but all of
 //! it after an unclean election or a failed copy.

@@ -64,6 +64,11 @@ impl State {
         records: &MemoryRecords<'_>,
         buffers: Option<&Arc<DirectBuffers>>,
     ) -> Result<(), AppendError> {
+        let count: i64 = records.headers().iter().map(|header| i64::from(header.count)).sum();
+        if records.headers().last().is_some_and(|last| last.next_offset().0 - self.log.end_offset().0 > count)
+        {
+            self.mark_compacted()?;
+        }
         append_records(&mut self.log, &mut self.producers, records, buffers)
     }
 

@@ -91,7 +91,7 @@ pub enum FollowError {
 }
 
 impl Replica {
-    /// Returns the fetch position. `None` if the partition has no other leader, or the log is out of service.
+    /// Returns the fetch position. `None` if the partition has no other leader, or the log is out of service or about to be emptied.
     #[must_use]
     pub fn position(&self) -> Option<Position> {
         let state = self.state.lock();
@@ -100,6 +100,7 @@ impl Replica {
         if following.leader == NodeId::NONE
             || state.log.unusable().is_some()
             || state.tiering.suspends_fetches()
+            || state.must_be_copied_again()
         {
             return None;
         }

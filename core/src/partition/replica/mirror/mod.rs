@@ -42,6 +42,8 @@ pub(crate) struct PartitionMirror {
     /// The first leader epoch of this cluster's producers, and the log end offset before it.
     pub(super) promotion: Option<EpochEndOffset>,
     pub(super) truncate_to: Option<Offset>,
+    /// The leader epoch that began with the last truncation by a resync.
+    pub(super) resync_epoch: Option<LeaderEpoch>,
     /// See [`ReplicaMirror::unreturned`].
     pub(super) unreturned: Option<Offset>,
 }
@@ -57,6 +59,9 @@ impl PartitionMirror {
             promotion: promotion
                 .map(|at| EpochEndOffset { epoch: LeaderEpoch(at.leader_epoch), end: Offset(at.end) }),
             truncate_to: mirrored.and_then(|mirrored| mirrored.truncate_to).map(Offset),
+            resync_epoch: mirrored
+                .and_then(|mirrored| mirrored.truncated_epochs.keys().next_back())
+                .map(|epoch| LeaderEpoch(*epoch)),
         }
     }
 
@@ -71,6 +76,8 @@ pub(super) struct ReplicaMirror {
     state: Option<MirrorState>,
     /// Set while a resync has elected this replica, see [`resync`].
     truncate_to: Option<Offset>,
+    /// That of [`PartitionMirror`], while no other replica depends on this log.
+    resync_epoch: Option<LeaderEpoch>,
     /// The log start offset in the last response of the source in this leader epoch.
     source_start: Offset,
     aborted: Vec<ProducerId>,
@@ -137,6 +144,7 @@ impl Mirror<'_> {
         (state.mirror.state, state.mirror.unreturned) = (mirror.state, mirror.unreturned);
         state.mirror.truncate_to =
             mirror.truncate_to.filter(|_| wanted.recovering && wanted.leader == self.replica.node);
+        self.apply_resync_epoch(state, wanted, mirror.resync_epoch);
         let before = state.log.mirror();
         state.log.set_mirror(mirror.log_config());
         let has_passed = mirror.promotion.is_some_and(|at| state.log.latest_epoch() >= Some(at.epoch));
