@@ -7,7 +7,7 @@ use quorate_consensus::{
     ids::{Offset, PartitionId, ProducerId},
     runtime::Moment,
 };
-use quorate_core::metadata::{image::Partition, mirror::MirrorState};
+use quorate_core::metadata::mirror::MirrorState;
 
 use super::{
     Violation, ensure,
@@ -53,11 +53,11 @@ pub(super) fn observe(cluster: &mut SimulatedCluster, leader: &RunningReplica) -
     Ok(())
 }
 
-/// Checks the leader and the members of the ISR.
+/// Checks the logs of these `members` of the ISR.
 pub(super) fn check(
     cluster: &mut SimulatedCluster,
     id: PartitionId,
-    partition: &Partition,
+    members: &[NodeId],
     scans: &[(NodeId, LogScan)],
 ) -> Result<(), Violation> {
     let now = cluster.shared.clock.now();
@@ -75,7 +75,7 @@ pub(super) fn check(
     let other = cluster.shared.site.as_ref().map(|site| site.sites.history(site.side.other()));
     let histories = other.iter().chain([&cluster.history]);
     let granted = histories.flat_map(|history| history.lock().transactions.epochs.clone()).collect();
-    for (node, scan) in scans.iter().filter(|(node, _)| partition.isr.contains(node)) {
+    for (node, scan) in scans.iter().filter(|(node, _)| members.contains(node)) {
         let Some(keyed) = &scan.keyed else { continue };
         let last: BTreeMap<&String, i64> = keyed.iter().map(|record| (&record.key, record.offset)).collect();
         let newest = cluster.checker.compaction.newest.iter().filter(|((of, _), _)| *of == id);

@@ -178,12 +178,16 @@ fn check_replica(cluster: &mut SimulatedCluster, one: &RunningReplica) -> Result
     let surviving_end = cluster.expected.losses.surviving_end(id, old);
     // So does one whose log began after the surviving records.
     let starts_again = last.log_start > surviving_end && !now.leads;
-    let may_fall = new >= surviving_end || !was_usable || !one.usable || copies || starts_again;
+    // An empty copy starts again at a lower offset: that of the next leader, or of the batch around the source's log start.
+    let is_copy = cluster.expected.newest().mirrors.state(id.topic).is_some_and(|state| state.is_copy());
+    let was_empty_copy = is_copy && last.log_start == last.log_end;
+    let may_fall =
+        new >= surviving_end || !was_usable || !one.usable || copies || starts_again || was_empty_copy;
     ensure!(15, may_fall, "{name}: the high watermark decreased from {old} to {new}");
     let same = last.leads && now.leads && last.leader_epoch == now.leader_epoch;
     ensure!(
         18,
-        !same || !one.usable || now.log_end >= last.log_end,
+        !same || !one.usable || was_empty_copy || now.log_end >= last.log_end,
         "{name}: a leader truncated its log: {last:?}, {now:?}"
     );
     Ok(())
@@ -405,7 +409,11 @@ pub(super) fn scan(cluster: &mut SimulatedCluster) -> Result<(), Violation> {
         compare(cluster, *id, scans)?;
         if let Some(partition) = image.partition(*id) {
             check_isr(*id, partition, scans)?;
-            compaction::check(cluster, *id, partition, scans)?;
+            // A replica that has found its damage does not lead, and withdraws.
+            let withdraws =
+                |node| running.iter().any(|one| one.is(node, *id) && one.replica.may_lack_records());
+            let members = Vec::from_iter(partition.isr.iter().copied().filter(|node| !withdraws(*node)));
+            compaction::check(cluster, *id, &members, scans)?;
         }
     }
     for one in &running {

@@ -73,6 +73,7 @@ struct Cursor {
     progress: Progress,
     end: Offset,
     last: Option<usize>,
+    is_copy: bool,
 }
 
 /// A replica of a running process.
@@ -147,17 +148,21 @@ impl Observed {
         }
         let name = format!("{}-{} on node {}", replica.topic, id.index, subject.node);
         let last = std::mem::replace(&mut cursor.progress, now);
+        let is_copy = subject.is_copy && is_following;
+        // The topic's own retention may have run since the last check.
+        let was_copy = std::mem::replace(&mut cursor.is_copy, is_copy) || !is_same;
         let is_truncated = last.truncations != now.truncations || now.log_end < cursor.end;
         if !is_same
             || is_truncated
             || now.log_start.max(replica.with_log(|log, _| log.local_start())) >= cursor.end
         {
-            *cursor = Cursor { replica: identity, progress: now, end: now.log_start, last: None };
+            *cursor = Cursor { replica: identity, progress: now, end: now.log_start, last: None, is_copy };
         }
         let has_led = is_same && last.leads && now.leads && last.leader_epoch == now.leader_epoch;
+        let has_dropped = is_truncated && last.log_start.max(now.log_start) < last.log_end;
         ensure!(
             53,
-            !(is_following && has_led && is_truncated) || now.log_start >= last.log_end,
+            !(is_following && has_led && has_dropped),
             "{name} has dropped copied records without a resync: {last:?}, {now:?}"
         );
         let high_watermark = self.high_watermarks.entry((subject.side, id)).or_default();
@@ -196,7 +201,7 @@ impl Observed {
             cursor.last = Some(found.unwrap_or_else(|| chains.add(subject.side, &batch, cursor.last)));
             cursor.end = header.next_offset();
         }
-        content::check_log_start(&name, chains, now.log_start, subject.is_copy && is_following)
+        content::check_log_start(&name, chains, now.log_start, is_copy && was_copy)
     }
 }
 
