@@ -33,7 +33,7 @@ pub(super) fn check_caught_up(state: &mut State, pair: &Pair) -> Result<(), Viol
     let is_halted = mirrors.partition(pair.id).is_some_and(|partition| partition.halt.is_some());
     let Some(other) = pair.other.as_ref().filter(|_| is_copy && !is_halted) else { return Ok(()) };
     if is_settled(&pair.scan) && is_settled(other) && pair.scan.batches.last() == other.batches.last() {
-        compare(55, &pair.name, &pair.scan, other, &[])?;
+        compare(55, pair, other, Offset(0), &[])?;
     }
     Ok(())
 }
@@ -47,8 +47,12 @@ pub(crate) fn check_moved(state: &State, side: Side) -> Result<bool, Violation> 
         let lost = Vec::from_iter(pair.lost.iter().chain(&pair.other_lost));
         match pair.other.as_ref().filter(|other| is_settled(other)) {
             Some(other) if is_settled(&pair.scan) => {
-                compare(56, &pair.name, &pair.scan, other, &lost)?;
-                compare(55, &pair.name, &pair.scan, other, &lost)?;
+                // Deleted records come back with a leader that has crashed before its checkpoint.
+                let name = own.image.topics.get(&pair.id.topic).map(|topic| topic.name.clone());
+                let chains = name.and_then(|name| state.observed.history.chains.get(&(name, pair.id.index)));
+                let deleted_end = chains.map_or(Offset(0), |chains| chains.log_start);
+                compare(56, pair, other, deleted_end, &lost)?;
+                compare(55, pair, other, deleted_end, &lost)?;
             }
             _ if !lost.is_empty() => {}
             None if pair.scan.batches.is_empty() => {}
@@ -86,12 +90,12 @@ fn depends_on(scan: &LogScan, offset: i64, lost: &Lost) -> bool {
 
 fn compare(
     invariant: u32,
-    name: &str,
-    own: &LogScan,
+    Pair { name, scan: own, .. }: &Pair,
     other: &LogScan,
+    deleted_end: Offset,
     lost: &[&Lost],
 ) -> Result<(), Violation> {
-    let (start, scans) = (own.start.max(other.start), [own, other]);
+    let (start, scans) = (own.start.max(other.start).max(deleted_end), [own, other]);
     let is_excused = |offset| lost.iter().any(|lost| scans.iter().any(|scan| depends_on(scan, offset, lost)));
     let (own, other) = (returned(own, start), returned(other, start));
     let mut offsets = own.keys().chain(other.keys());
