@@ -205,6 +205,7 @@ fn a_resync_restores_a_value_that_was_compacted_away_before_the_replicas_moved()
     standby.quorate("mirror failover source --yes");
     produce(&standby, "c", "later");
     produce(&primary, "a", "dropped");
+    primary.commit("local", "latest", 1);
     wait_for("the log cleaner", TIMEOUT, || {
         produce(&primary, "d", "dropped");
         (!primary.values("latest").contains("replaced")).then_some(())
@@ -215,9 +216,10 @@ fn a_resync_restores_a_value_that_was_compacted_away_before_the_replicas_moved()
     primary.quorate("topic reassign latest --partition 0 --replicas 2,3");
 
     primary.quorate("mirror create source");
-    primary.quorate("mirror resync source --yes");
+    assert!(primary.quorate("mirror resync source --yes").contains("copied again from its start"));
     primary.quorate("mirror status source --wait");
     assert_eq!(primary.values("latest"), "0=replaced 1=common 2=later");
+    assert_eq!(primary.committed("local", "latest"), Some(1));
     primary.await_output("topic describe latest", "isr 2,3");
     primary.quorate("topic reassign latest --partition 0 --replicas 3");
     assert_eq!(primary.values("latest"), "0=replaced 1=common 2=later");

@@ -284,6 +284,12 @@ impl Plan {
             session
                 .operator
                 .show("The brokers keep them in directories that end with -stray, beside the partitions.");
+            if self.resumed.iter().any(|(.., common_end)| common_end.is_some()) {
+                session.operator.show(
+                    "A partition that was ever compacted is copied again from its start. Until then, a failover lacks its \
+                     earlier records too.",
+                );
+            }
             if !self.recreated.is_empty() {
                 session.operator.show(
                     "Records that are only in a bucket go with their topic: 'quorate topic restore' finds them until \
