@@ -226,6 +226,37 @@ fn a_resync_restores_a_value_that_was_compacted_away_before_the_replicas_moved()
 }
 
 #[test]
+fn a_return_ends_when_an_unclean_election_has_lost_returned_records() {
+    let mut clusters = [1, 3].map(|nodes| start(prepare_target(nodes, "")));
+    let [source, target] = clusters.each_ref().map(Side::of);
+    let cluster = &mut clusters[1];
+    define_source(cluster, &source);
+    source.quorate("topic create orders --partitions 1");
+    source.produce("orders", "common");
+    target.quorate("mirror create source");
+    target.quorate("mirror status source --wait");
+    target.quorate("mirror failover source --yes");
+    target.quorate("topic alter orders --config min.insync.replicas=1");
+    target.quorate("topic reassign orders --partition 0 --replicas 2,3");
+    cluster.node(3).terminate();
+    target.produce("orders", "lost");
+
+    thread::scope(|scope| {
+        let refusal = "cannot return at the same offsets";
+        scope.spawn(|| target.assert_refused("mirror return source --follow --yes", refusal));
+        wait_for("the return", TIMEOUT, || source.values("orders").contains("lost").then_some(()));
+        cluster.node(2).terminate();
+        cluster.node(3).start();
+        cluster.node(3).wait_ready();
+        let elect = || target.try_quorate("topic elect-leaders orders --unclean --yes", "").ok.then_some(());
+        wait_for("the election", TIMEOUT, elect);
+    });
+    target.assert_refused("mirror return source --yes", "beyond the end here, offset 1");
+    target.produce("orders", "new newer");
+    target.assert_refused("mirror return source --yes", "another record at offset 1");
+}
+
+#[test]
 fn a_new_mirror_is_compared_with_a_source_that_starts_during_the_command() {
     let (mut clusters, [primary, standby]) = start_pair(AUTHORIZER);
     primary.quorate("topic create orders --partitions 1");

@@ -176,7 +176,8 @@ pub struct ReturnRecord {
     /// The source has all records and offsets, and its applications may have continued.
     #[prost(bool, tag = "3")]
     pub is_complete: bool,
-    /// The ends up to which a run has compared or written the source's logs, as in [`PromotedGroup::offsets_checksum`].
+    /// The ends up to which a run has compared or written the source's logs, and then the leader epochs here, as in
+    /// [`PromotedGroup::offsets_checksum`].
     #[prost(fixed32, optional, tag = "4")]
     pub ends_checksum: Option<u32>,
     /// A run has found a record of another producer in the source.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_consensus::ids::Offset;
+use quorate_consensus::ids::{LeaderEpoch, Offset};
 use quorate_protocol::{
     apis::ApiKey,
     batch::Batch,
@@ -33,6 +33,8 @@ pub(crate) struct Fetch {
     /// Of all leaders together.
     pub(crate) bytes: i32,
     pub(crate) max_wait_ms: i32,
+    /// Only a leader with the described epoch returns records.
+    pub(crate) checks_epoch: bool,
 }
 
 type PendingResponse = oneshot::Receiver<Result<FetchResponse, ClientError>>;
@@ -59,7 +61,7 @@ pub struct FetchedBatches {
 
 impl Fetch {
     pub(crate) fn new(isolation: Isolation, partition_bytes: i32) -> Self {
-        Self { isolation, partition_bytes, bytes: i32::MAX, max_wait_ms: 0 }
+        Self { isolation, partition_bytes, bytes: i32::MAX, max_wait_ms: 0, checks_epoch: false }
     }
 
     /// [`Fetch::send`] and [`InFlight::receive`].
@@ -85,8 +87,12 @@ impl Fetch {
             let topic = TopicDescription::find(topics, name).ok_or_else(unknown)?;
             let leader = topic.leader(*index)?;
             let (client, led) = leaders.entry(leader).or_insert((cluster.broker(leader).await?, Vec::new()));
+            let checked = topic.partition(*index).filter(|_| self.checks_epoch);
             let topic = client.topic_ref(ApiKey::FETCH, name, topic.id);
-            led.push(FetchPartition::new(topic.clone(), *index, Offset(*offset), self.partition_bytes));
+            led.push(FetchPartition {
+                leader_epoch: checked.map_or(LeaderEpoch::NONE, |described| LeaderEpoch(described.epoch)),
+                ..FetchPartition::new(topic.clone(), *index, Offset(*offset), self.partition_bytes)
+            });
             partitions.push((topic, partition.clone()));
         }
         let max_bytes =

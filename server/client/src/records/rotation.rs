@@ -53,7 +53,7 @@ impl Rotation {
         let first = turn / count % wanted.len().max(1);
         wanted.rotate_left(first);
         let max_wait_ms = if self.empty_fetches < count { 0 } else { MAX_WAIT_MS.div_ceil(count) as i32 };
-        let fetch = Fetch { isolation, partition_bytes: MAX_BYTES, bytes: MAX_BYTES, max_wait_ms };
+        let fetch = Fetch { bytes: MAX_BYTES, max_wait_ms, ..Fetch::new(isolation, MAX_BYTES) };
         let chunks = fetch.run(cluster, topics, &wanted).await?;
         let has_records = chunks.iter().flatten().any(|chunk| !chunk.fetched.bytes.is_empty());
         self.empty_fetches = if has_records { 0 } else { self.empty_fetches.saturating_add(1) };

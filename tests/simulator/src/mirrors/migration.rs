@@ -33,7 +33,10 @@ pub(super) async fn play(mut operator: Operator, migration: Migration) -> Result
     let side = match migration {
         Migration::Planned => plan(operator).await.map(|()| West),
         Migration::Failback => fail_over(operator).await.map(|()| East),
-        Migration::Return => go_back(operator).await.map(|()| West),
+        Migration::Return => match go_back(operator).await? {
+            true => Ok(West),
+            false => return stay(operator, migration, West).await,
+        },
         Migration::UncleanElection => diverge(operator).await.map(|()| West),
         Migration::RecreatedTopic => recreate(operator).await.map(|()| West),
         Migration::Outage => outlast_retention(operator).await.map(|()| West),
@@ -48,6 +51,11 @@ pub(super) async fn play(mut operator: Operator, migration: Migration) -> Result
             .await;
     }
     promote(operator, side).await?;
+    stay(operator, migration, side).await
+}
+
+/// Runs the application in `side` until the end.
+async fn stay(operator: &mut Operator, migration: Migration, side: Side) -> Result<(), Violation> {
     run_application(operator, side).await?;
     if migration == Migration::Planned {
         // The next leader has the producer states that it has built as a follower.
@@ -148,15 +156,22 @@ async fn fail_over(operator: &mut Operator) -> Result<(), Violation> {
     resync(operator, East).await
 }
 
-/// Promotes and returns, and makes the west follow the east again.
-async fn go_back(operator: &mut Operator) -> Result<(), Violation> {
+/// Promotes and returns, and makes the west follow the east again. Returns false if an unclean election has ended the way back.
+async fn go_back(operator: &mut Operator) -> Result<bool, Violation> {
     promote(operator, West).await?;
     run_application(operator, West).await?;
     operator.sites.lock().observed.planned = None;
-    operator.perform(West, Procedure::Return).await?;
+    let has_diverged = |error: &str| {
+        error.contains("cannot return at the same offsets")
+            && !operator.sites.observe().clusters.of(West).lost.is_empty()
+    };
+    if !operator.perform_unless(West, Procedure::Return, &has_diverged).await? {
+        let has_not_begun = |error: &str| error.contains("no selected topic is returning");
+        return operator.perform_unless(West, Procedure::AbortReturn, &has_not_begun).await.map(|_| false);
+    }
     check_move(operator, West, East).await?;
     run_application(operator, East).await?;
-    resync(operator, West).await
+    resync(operator, West).await.map(|()| true)
 }
 
 async fn diverge(operator: &Operator) -> Result<(), Violation> {

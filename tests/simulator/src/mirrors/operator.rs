@@ -92,13 +92,23 @@ impl Operator {
 
     /// Repeats a procedure on the mirror in `side` until it succeeds. A resync precedes a repetition while partitions are halted.
     pub(super) async fn perform(&self, side: Side, procedure: Procedure) -> Result<(), Violation> {
+        self.perform_unless(side, procedure, &|_| false).await.map(drop)
+    }
+
+    /// As [`Operator::perform`], but returns false after an error that `is_final`.
+    pub(super) async fn perform_unless(
+        &self,
+        side: Side,
+        procedure: Procedure,
+        is_final: &dyn Fn(&str) -> bool,
+    ) -> Result<bool, Violation> {
         self.permit_faults(0, 6000);
         let (mut interruptions, mut next) = (self.rng.below(INTERRUPTIONS_MAX + 1), procedure);
         loop {
             let result = self.attempt(side, next, &mut interruptions).await;
-            if result.is_ok() && next == procedure {
+            if result.as_ref().err().is_none_or(|error| is_final(error)) && next == procedure {
                 self.permit_faults(0, 1);
-                return Ok(());
+                return Ok(result.is_ok());
             }
             self.check_timeout(&format!("{procedure:?} succeeds in the {side}"))?;
             self.sites.clock.sleep(Duration::from_millis(100 + self.rng.below(900))).await;

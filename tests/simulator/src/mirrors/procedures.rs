@@ -28,6 +28,7 @@ pub(super) enum Procedure {
     /// A resync of the topics that have a halted partition.
     ResyncHalted,
     Return,
+    AbortReturn,
     /// Requests a mirror whose name is a path, which the command would reject itself.
     OpenPath,
 }
@@ -117,6 +118,7 @@ pub(super) async fn run(shared: &Shared, site: Site, procedure: Procedure) -> Re
             options.wait_timeout = WAIT_TIMEOUT;
             Box::pin(way_back::run(session, &options)).await
         }
+        Procedure::AbortReturn => Box::pin(way_back::abort(session, &[])).await,
         Procedure::OpenPath => {
             let spec = MirrorSpec::new("../east");
             Box::pin(mirror::alter(session.cluster, "../east", MirrorAction::Put(spec))).await.map(drop)

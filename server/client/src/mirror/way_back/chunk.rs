@@ -12,7 +12,7 @@ use quorate_protocol::{
     transaction::MarkerRecord,
 };
 
-use super::producer::{RECORDS_PRODUCER, is_in_place};
+use super::producer::{RECORDS_PRODUCER, is_filler};
 use crate::records::{FetchedBatches, Outcome, records_of};
 
 /// A part of a log. Compaction or retention has removed the records of the offsets below `end` that no span has.
@@ -20,6 +20,8 @@ use crate::records::{FetchedBatches, Outcome, records_of};
 pub(super) struct Chunk {
     pub(super) spans: VecDeque<Span>,
     pub(super) end: i64,
+    /// That of the last batch.
+    pub(super) leader_epoch: Option<LeaderEpoch>,
 }
 
 #[derive(Debug)]
@@ -35,7 +37,7 @@ pub(super) enum Content {
     Records(PlainBatch),
     /// A marker, or aborted records.
     Hidden,
-    /// A marker that a return has written for this offset.
+    /// A marker that a return has written for this offset, at which it has found no batch.
     Filler,
 }
 
@@ -48,7 +50,7 @@ pub(super) struct PlainBatch {
 
 impl Chunk {
     pub(super) fn empty(end: i64) -> Self {
-        Self { spans: VecDeque::new(), end }
+        Self { spans: VecDeque::new(), end, leader_epoch: None }
     }
 
     /// Converts the records of a `read_committed` response, from the offset `from` on.
@@ -63,7 +65,7 @@ impl Chunk {
                 let spans = spans_of(&fetched.bytes, &batch, outcome == Outcome::Committed, chunk.end)
                     .map_err(invalid)?;
                 chunk.spans.extend(spans);
-                chunk.end = end;
+                (chunk.end, chunk.leader_epoch) = (end, Some(batch.header().leader_epoch));
             }
         }
         Ok(chunk)
@@ -113,7 +115,7 @@ fn spans_of(bytes: &Bytes, batch: &Batch<'_>, is_committed: bool, from: i64) -> 
         return Ok(Vec::new());
     }
     if header.attributes.is_control() || !is_committed {
-        let is_filler = MarkerRecord::read(batch).is_some_and(|marker| is_in_place(header, &marker));
+        let is_filler = MarkerRecord::read(batch).is_some_and(|marker| is_filler(header, &marker));
         return Ok(vec![span(offsets, if is_filler { Content::Filler } else { Content::Hidden })]);
     }
     let codec = header.codec().ok_or("unknown compression codec")?;

@@ -22,7 +22,7 @@ use super::{
     read::{Chunks, Read},
     selection::Selection,
     side::{Offsets, Side},
-    write,
+    validation, write,
 };
 use crate::{
     Error, FailureCause,
@@ -49,7 +49,7 @@ pub(super) struct Copier {
     pub(super) retry_timeout: Option<Duration>,
     /// Without the partitions that were added since.
     promotion_ends: Offsets,
-    /// By topic, the checksum of the ends that an earlier run has reached. Only the first proof uses them.
+    /// By topic, the [`Copier::checksums`] of the ends that an earlier run has reached. Only the first proof uses them.
     checkpoints: BTreeMap<String, u32>,
     /// The partitions that both sides have.
     cursors: BTreeMap<TopicPartition, Cursor>,
@@ -85,10 +85,20 @@ impl Copier {
         self.cursors.iter().map(|(partition, cursor)| (partition.clone(), cursor.end)).collect()
     }
 
-    /// Records the result of the proof. If the source still has these ends, the next run compares only the last batches.
+    /// By topic. They cover the leader epochs here, because a new leader may have other records below the same ends.
+    fn checksums(&self, ends: &Offsets) -> BTreeMap<String, u32> {
+        let epochs =
+            self.cursors.iter().map(|(partition, cursor)| (partition.clone(), cursor.read.leader_epoch()));
+        let epochs = Offsets::from_iter(epochs);
+        checksums(ends.iter().chain(&epochs))
+            .into_iter()
+            .map(|(topic, sum)| (topic.to_owned(), sum))
+            .collect()
+    }
+
+    /// Records the result of the proof. With the same ends and leader epochs, the next run compares only the last batches.
     pub(super) async fn checkpoint(&self, session: &mut Session<'_>, claim: &mut Claim) -> Result<(), Error> {
-        let ends = self.ends();
-        let checksums = checksums(&ends);
+        let checksums = self.checksums(&self.ends());
         let written = self
             .cursors
             .iter()
@@ -147,6 +157,8 @@ impl Copier {
         if !self.is_located || self.lacks_partitions().next().is_some() {
             self.describe_source().await?;
         }
+        let mut ours = Side::ours(session.cluster, &mut self.our_topics);
+        self.is_located &= validation::follow_leaders(&mut ours, &mut self.cursors).await?;
         let Some(claim) = claim else { return self.locate(session).await };
         claim.check(session).await?;
         self.add_partitions(session).await?;
@@ -214,8 +226,11 @@ impl Copier {
         let ends = source.log_ends(&partitions).await?;
         let mut ours = Side::ours(session.cluster, &mut self.our_topics);
         let starts = ours.offsets(&partitions, EARLIEST, Isolation::ReadUncommitted).await?;
-        let mut unchanged = checksums(&ends);
-        unchanged.retain(|topic, checksum| self.checkpoints.remove(*topic) == Some(*checksum));
+        // After those of the source, which has only committed records of this cluster.
+        let our_ends = ours.log_ends(&partitions).await?;
+        let mut unchanged = self.checksums(&ends);
+        unchanged.retain(|topic, checksum| self.checkpoints.remove(topic) == Some(*checksum));
+        let mut source = Side::source(&mut self.source, &mut self.source_topics);
         for (partition, cursor) in &mut self.cursors {
             let (end, promotion_end) = (ends.get(partition).copied().unwrap_or(0), cursor.promotion_end);
             if end < promotion_end {
@@ -226,7 +241,7 @@ impl Copier {
             if end < cursor.end {
                 cursor.end = promotion_end;
             }
-            if unchanged.contains_key(partition.0.as_str()) {
+            if unchanged.contains_key(&partition.0) {
                 cursor.end = cursor.end.max(end - 1);
             }
             // The mirror may have begun behind batches of an old format.
@@ -237,7 +252,7 @@ impl Copier {
             session.check_interrupt().map_err(AttemptError::Fatal)?;
             show_progress(session, "compare", remaining(&self.cursors, &ends), total);
             let mut ours = Side::ours(session.cluster, &mut self.our_topics);
-            prove_next(&mut ours, &mut source, &mut self.cursors, positions).await?;
+            prove_next(&mut ours, &mut source, &mut self.cursors, positions, &our_ends).await?;
         }
         for (partition, cursor) in &mut self.cursors {
             cursor.resume(producers.get(partition).map_or(&[], Vec::as_slice));
@@ -258,7 +273,10 @@ impl Copier {
             let mut ours = Side::ours(session.cluster, &mut self.our_topics);
             let mut chunks = read.finish(&mut ours).await?;
             positions.retain_mut(|(partition, position)| {
-                *position = chunks.get(partition).map_or(*position, |chunk| chunk.end);
+                if let Some((chunk, cursor)) = chunks.get(partition).zip(self.cursors.get_mut(partition)) {
+                    cursor.read.extend(chunk);
+                    *position = chunk.end;
+                }
                 targets.get(partition).is_some_and(|target| *position < *target)
             });
             read = Read::begin(&mut ours, positions.clone()).await?;
@@ -300,6 +318,7 @@ async fn prove_next(
     source: &mut Side<'_>,
     cursors: &mut BTreeMap<TopicPartition, Cursor>,
     positions: &[(TopicPartition, i64)],
+    our_ends: &Offsets,
 ) -> Result<(), Error> {
     let theirs = Read::begin(source, positions.to_vec()).await?.finish(source).await?;
     for (partition, chunk) in &theirs {
@@ -311,9 +330,17 @@ async fn prove_next(
         }
     }
     let positions = positions.iter().filter(|(partition, _)| theirs.contains_key(partition));
+    for (partition, from) in positions.clone() {
+        if let Some(end) = our_ends.get(partition).filter(|end| *end <= from) {
+            let problem =
+                format!("it extends beyond the end here, offset {end}, as after an unclean election");
+            return Err(diverged(source, partition, &problem));
+        }
+    }
     for (partition, chunk) in Read::begin(ours, positions.cloned().collect()).await?.finish(ours).await? {
         if let Some((other, cursor)) = theirs.get(&partition).zip(cursors.get_mut(&partition)) {
             proof::compare(&chunk, other).map_err(|problem| diverged(source, &partition, &problem))?;
+            cursor.read.extend(&chunk);
             cursor.end = chunk.end.min(other.end);
         }
     }

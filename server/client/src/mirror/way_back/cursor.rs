@@ -10,8 +10,9 @@ use quorate_consensus::ids::ProducerId;
 use quorate_protocol::{batch::sequence_plus, transaction::Marker};
 
 use super::{
-    chunk::{Chunk, Content},
-    producer::{RECORDS_PRODUCER, filler, marker_producer},
+    chunk::{Chunk, Content, Span},
+    producer::{RECORDS_PRODUCER, filler, marker_producer, placeholder},
+    validation::ReadPosition,
 };
 
 /// The Produce requests in flight on a connection. `join_all` polls up to 30 futures in their order.
@@ -24,6 +25,7 @@ pub(super) struct Cursor {
     pub(super) promotion_end: i64,
     /// The source is known to have the offsets below this one.
     pub(super) end: i64,
+    pub(super) read: ReadPosition,
     /// That of the next batch. `None` if the source has no state of the producer, and accepts any.
     sequence: Option<i32>,
     marker_epoch: i16,
@@ -54,9 +56,15 @@ pub(super) enum Write {
 }
 
 impl Cursor {
-    /// Begins one offset early, so that the proof includes the last batch of the common history.
     pub(super) fn new(promotion_end: i64) -> Self {
-        Self { promotion_end, end: (promotion_end - 1).max(0), marker_epoch: -1, ..Self::default() }
+        let mut cursor = Self { promotion_end, marker_epoch: -1, ..Self::default() };
+        cursor.rewind();
+        cursor
+    }
+
+    /// Discards the proof. The next one begins one offset early, so that it includes the last batch of the common history.
+    pub(super) fn rewind(&mut self) {
+        self.end = (self.promotion_end - 1).max(0);
     }
 
     /// Begins an attempt at [`Cursor::end`]. `producers` must have been read before that end: a batch that has arrived in
@@ -74,14 +82,15 @@ impl Cursor {
 
     /// Takes the next write out of `chunk`, which continues at [`Cursor::end`]. The caller advances that end.
     pub(super) fn next_write(&mut self, chunk: &mut Chunk) -> Option<Write> {
-        while chunk.spans.pop_front_if(|span| !matches!(span.content, Content::Records(_))).is_some() {}
-        let next_record = chunk.spans.front().map_or(chunk.end, |span| span.offsets.start);
+        while chunk.spans.pop_front_if(|span| span.offsets.end <= self.end).is_some() {}
+        let has_records = |span: &&Span| matches!(span.content, Content::Records(_));
+        let next_record = chunk.spans.iter().find(has_records).map_or(chunk.end, |span| span.offsets.start);
         if self.end < next_record {
             self.has_markers = true;
             // The first marker goes alone: those of a late request may arrive just before it.
             let count = if std::mem::replace(&mut self.has_fenced, true) { MARKERS_MAX } else { 1 };
             let offsets = self.end..next_record.min(self.end.saturating_add(count));
-            return Some(Write::Markers(offsets.map(|offset| self.marker(offset)).collect()));
+            return Some(Write::Markers(offsets.map(|offset| self.marker(offset, chunk)).collect()));
         }
         // Without a state, the source would accept the second batch after it has rejected the first.
         let count = if self.sequence.is_some() { BATCHES_MAX } else { 1 };
@@ -98,8 +107,12 @@ impl Cursor {
         (!batches.is_empty()).then_some(Write::Batches(batches))
     }
 
-    fn marker(&self, offset: i64) -> Marker {
-        let mut marker = filler(offset, self.marker_epoch);
+    fn marker(&self, offset: i64, chunk: &Chunk) -> Marker {
+        let next = chunk.spans.get(chunk.spans.partition_point(|span| span.offsets.end <= offset));
+        let mut marker = match next.is_some_and(|span| span.offsets.contains(&offset)) {
+            true => placeholder(offset, self.marker_epoch),
+            false => filler(offset, self.marker_epoch),
+        };
         // If some markers of a request have failed, later ones have taken their offsets.
         if let Some((_, epoch)) = self.last_marker.filter(|(producer, _)| *producer == marker.producer) {
             marker.coordinator_epoch = marker.coordinator_epoch.max(epoch);

@@ -1,7 +1,7 @@
 //! `quorate mirror return`: brings the records and commits since a promotion back to the source, at the same offsets.
 //!
 //! The source is an unmodified Kafka, whose producers cannot choose an offset. So committed records are produced in order,
-//! every other offset is filled with an abort marker, and each resulting offset is checked.
+//! every other offset is filled with a transaction marker, and each resulting offset is checked.
 //!
 //! ```text
 //!   here     a  b  [x  y] abort  [c] commit  ·  d        [ ] a transaction, · removed by compaction
@@ -24,6 +24,7 @@ mod read;
 mod selection;
 mod share_groups;
 mod side;
+mod validation;
 #[cfg(test)]
 mod way_back_test;
 mod write;

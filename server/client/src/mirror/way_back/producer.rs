@@ -34,8 +34,15 @@ pub(super) fn filler(offset: i64, producer_epoch: i16) -> Marker {
     }
 }
 
+/// As [`filler`], for the offset of a marker or an aborted record. No other replica has a committed record there, as it may have
+/// where compaction or retention has left a gap.
+pub(super) fn placeholder(offset: i64, producer_epoch: i16) -> Marker {
+    Marker { result: TransactionResult::Commit, ..filler(offset, producer_epoch) }
+}
+
 /// Returns whether a stored marker is the [`filler`] of its offset.
-pub(super) fn is_in_place(header: &BatchHeader, marker: &MarkerRecord) -> bool {
+pub(super) fn is_filler(header: &BatchHeader, marker: &MarkerRecord) -> bool {
     let expected = filler(header.base_offset.0, header.producer_epoch);
-    (header.producer_id, marker.coordinator_epoch) == (expected.producer, expected.coordinator_epoch)
+    (header.producer_id, marker.coordinator_epoch, marker.result)
+        == (expected.producer, expected.coordinator_epoch, expected.result)
 }

@@ -32,7 +32,11 @@ impl Read {
     ) -> Result<Self, AttemptError> {
         positions.truncate(PARTITIONS_MAX);
         let partition_bytes = PARTITION_BYTES_MIN.max(READ_BYTES / positions.len().max(1) as i32);
-        let fetch = Fetch { bytes: READ_BYTES, ..Fetch::new(Isolation::ReadCommitted, partition_bytes) };
+        let fetch = Fetch {
+            bytes: READ_BYTES,
+            checks_epoch: true,
+            ..Fetch::new(Isolation::ReadCommitted, partition_bytes)
+        };
         let requests =
             fetch.send(side.cluster, side.topics, &positions).await.map_err(|error| side.locate(error))?;
         Ok(Self { positions, requests })

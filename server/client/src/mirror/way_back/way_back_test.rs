@@ -22,6 +22,7 @@ use super::{
     producer::{RECORDS_PRODUCER, filler, is_own, marker_producer},
     proof::{check_producers, compare},
     share_groups,
+    validation::ReadPosition,
 };
 use crate::mirror::topic_configs::{Config, Configs, Overrides};
 use crate::mirror::{
@@ -219,6 +220,34 @@ fn the_proof_finds_a_late_marker_a_foreign_batch_and_a_record_in_place_of_a_mark
     assert_eq!(check_producers(&ours.read(START), START + 2), Ok(()));
     assert!(compare(&source.read(START), &ours.read(START)).unwrap_err().contains("no committed one"));
     assert!(is_own(marker_producer(i64::MAX)) && !is_own(ProducerId(1 << 62)));
+}
+
+#[test]
+fn the_proof_accepts_a_record_where_the_return_has_found_a_gap_and_not_where_it_was_aborted() {
+    let after = |kind, gap| Log::new(vec![(Codec::None, kind, gap, vec![(5, None, true)])]);
+    let proof = |former: Log| compare(&plain(1).read(START), &former.returned(START).read(START));
+    assert_eq!(proof(after(6, 1)), Ok(()));
+    assert!(proof(after(1, 0)).unwrap_err().contains("marker instead"));
+}
+
+#[test]
+fn a_new_leader_continues_a_return_only_with_the_last_batch_that_was_read() {
+    let end = START + 2;
+    for (leader_epoch, found, continues) in [
+        (10, (9, end), true),
+        (10, (9, end + 1), true),
+        (10, (9, end - 1), false),
+        (10, (8, end), false),
+        (10, (-1, -1), false),
+        (9, (-1, -1), true),
+    ] {
+        let mut position = ReadPosition::default();
+        assert!(!position.follow(9, (9, end)));
+        [plain(2).read(START), plain(1).read(START), Chunk::empty(end + 5)]
+            .iter()
+            .for_each(|read| position.extend(read));
+        assert_eq!(position.follow(leader_epoch, found), continues, "{leader_epoch} {found:?}");
+    }
 }
 
 #[test]
