@@ -15,7 +15,7 @@ use crate::topics::{AGAIN, BRIEF, LOOSE, ORDERS, Topic, is_internal};
 /// Kafka's resource type of a topic.
 const TOPIC: i8 = 2;
 
-pub(super) const UNCLEAN: &str = "unclean.leader.election.enable";
+const UNCLEAN: &str = "unclean.leader.election.enable";
 
 pub(super) struct Admin {
     topics: Vec<Topic>,
@@ -38,6 +38,11 @@ impl Admin {
             self.client.clock.sleep(Duration::from_millis(pause)).await;
             self.act().await;
         }
+        self.repair().await;
+    }
+
+    /// Enables unclean elections where no complete replica is left, and cancels the reassignments that prevent them.
+    pub(super) async fn repair(mut self) {
         loop {
             self.client.clock.sleep(Duration::from_millis(200)).await;
             let blocking = self.history.lock().blocking_reassignments.clone();

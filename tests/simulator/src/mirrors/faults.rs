@@ -73,6 +73,7 @@ pub(super) async fn run(cluster: &mut SimulatedCluster) -> Result<(), Violation>
             next = now.plus(REPAIR_INTERVAL);
         } else if now >= next {
             cluster.history.lock().unclean_topics.clear();
+            cluster.history.lock().blocking_reassignments.clear();
             inject(cluster, &site).await?;
             (next, is_healed) = (cluster.shared.clock.now().plus(cluster.random_duration(20, 1800)), false);
         }

@@ -14,10 +14,7 @@ use quorate_core::protocol::{
 
 use self::{groups::Committer, writers::Writer};
 use super::{
-    ClusterClient, REQUEST_TIMEOUT, SharedHistory,
-    admin::{Admin, UNCLEAN},
-    producer::Producer,
-    share::Member,
+    ClusterClient, REQUEST_TIMEOUT, SharedHistory, admin::Admin, producer::Producer, share::Member,
     transactional::TransactionalProducer,
 };
 use crate::{
@@ -56,7 +53,7 @@ impl Clients {
     pub(crate) fn administer(&mut self) {
         let (inspector, repairer) = (self.client(), self.client());
         self.shared.tasks.spawn(groups::inspect(inspector, self.site.clone()));
-        self.shared.tasks.spawn(repair(repairer, self.history.clone()));
+        self.shared.tasks.spawn(Admin::new(Vec::new(), repairer, self.history.clone()).repair());
         super::start_commands(&self.shared, &topics::of_producers(self.site.sites.migration), &self.history);
         if self.site.sites.copies_access && self.site.side == Side::East {
             let client = self.client();
@@ -174,19 +171,6 @@ async fn find_transaction_coordinator(mut client: ClusterClient) {
             && response.coordinators.iter().any(|found| found.error_code == 0)
         {
             return;
-        }
-    }
-}
-
-/// Enables unclean elections where no complete replica is left.
-async fn repair(client: ClusterClient, history: SharedHistory) {
-    let clock = client.clock.clone();
-    let mut admin = Admin::new(Vec::new(), client, history.clone());
-    loop {
-        clock.sleep(Duration::from_millis(200)).await;
-        let topics = history.lock().unclean_topics.clone();
-        for name in topics {
-            admin.configure(&name, UNCLEAN, "true").await;
         }
     }
 }
