@@ -162,7 +162,9 @@ impl ExpectedMetadata {
             // A restored topic lacks the records that were not in the bucket.
             let is_unclean = before.map_or(next.tiered.restores.contains_key(&id.topic), |before| {
                 is_unclean_election(before, partition)
-                    && (may_lose_records(next, id, before) || self.damaged.contains(&id))
+                    && (may_lose_records(next, id, before)
+                        || self.damaged.contains(&id)
+                        || self.losses.reaches_emptied_end(id, partition.leader))
             });
             self.unclean.extend(is_unclean.then_some(id));
             if is_unclean || is_resync(next, id) {

@@ -17,11 +17,13 @@ pub(crate) struct Losses(BTreeMap<PartitionId, Past>);
 #[derive(Default)]
 struct Past {
     lost: Lost,
-    /// The leader epochs in the log of the last leader.
+    /// The leader epochs in the log of the last leader, also those of its deleted records.
     epochs: Option<LeaderEpochCache>,
     /// The last stable offset at each high watermark.
     stable: BTreeMap<Offset, Offset>,
     log_ends: BTreeMap<NodeId, Offset>,
+    /// The end of the last leader's log, if all of its records are deleted.
+    emptied_end: Option<Offset>,
 }
 
 /// The losses of one partition.
@@ -114,6 +116,12 @@ impl Losses {
         self.0.get(&id).and_then(|past| past.log_ends.get(&node)).copied().unwrap_or_default()
     }
 
+    /// Returns whether the last leader has deleted all of its records, and a replica reaches their end. An election cannot compare
+    /// the epochs of deleted records, so that replica may lead with others at their offsets.
+    pub(crate) fn reaches_emptied_end(&self, id: PartitionId, node: NodeId) -> bool {
+        self.0.get(&id).and_then(|past| past.emptied_end).is_some_and(|end| self.log_end(id, node) >= end)
+    }
+
     /// Narrows the losses of a partition to their offsets.
     pub(crate) fn observe(&mut self, id: PartitionId, seen: Sighting, now: Moment) {
         let past = self.0.entry(id).or_default();
@@ -141,7 +149,19 @@ impl Losses {
                 loss.end = seen.high_watermark;
             }
         }
-        past.epochs = seen.leader.map(|(epochs, _)| epochs).or(past.epochs.take());
+        if let Some((epochs, end)) = seen.leader {
+            past.emptied_end =
+                (end.0 > 0 && epochs.entries().iter().all(|entry| entry.start >= end)).then_some(end);
+            let former = past.epochs.take().unwrap_or_default();
+            let deleted = former.entries().iter().filter(|old| {
+                epochs
+                    .entries()
+                    .first()
+                    .is_none_or(|first| old.start < first.start && old.epoch <= first.epoch)
+            });
+            let known = past.epochs.insert(LeaderEpochCache::default());
+            deleted.chain(epochs.entries()).for_each(|entry| _ = known.assign(entry.epoch, entry.start));
+        }
         past.stable.extend(seen.stable);
         past.log_ends = seen.log_ends;
     }
