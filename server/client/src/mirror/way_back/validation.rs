@@ -22,7 +22,7 @@ use crate::{
 /// A leader epoch, and the end of its batches.
 type EpochEnd = (i32, i64);
 
-/// How far a partition of this cluster was read, and under which leader.
+/// The fetch position in a partition of this cluster, with the leader that has validated it.
 #[derive(Debug, Default)]
 pub(super) struct ReadPosition {
     /// This leader has all those records.
